@@ -12,8 +12,7 @@ use embed::layer::Layer;
 use embed::parts::node::layers::AnyLayer;
 use embed::parts::placement::config::MAX_REPLICAS;
 use embed::transactions::border;
-use sim::run::Settings;
-use sim::{Guests, Members, Profile, Report};
+use sim::{Guests, Members, Profile, Report, Settings};
 use types::{Instant, KeyGroups, StoreId};
 
 use super::node::Node;

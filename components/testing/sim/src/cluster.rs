@@ -7,13 +7,18 @@ use types::{ClusterKind, Instant, StoreId};
 
 use crate::chance::Dice;
 use crate::faults::moves::Moves;
-use crate::faults::{Fault, Faults};
+use crate::faults::{self, Fault, Faults};
 use crate::node::guests::{Guests, NoGuests};
-use crate::profiles::static_mode::{Growth, Members};
-use crate::run::{Failure, LIVENESS_BOUND, Report, Settings, caught};
+use crate::node::member::programs::Members;
+use crate::outcome::{Failure, Report, caught};
+use crate::phases::{self, LIVENESS_BOUND, founding, probe, rest, settle};
+use crate::profiles::static_mode;
+use crate::profiles::static_mode::growth;
+use crate::setup::Settings;
 use crate::setup::profile::Profile;
 use crate::setup::shape::Shape;
 use crate::simulation::Simulation;
+use crate::world::growth::Growth;
 
 const FIXED: &str = "the stores of this cluster are fixed: give the scenario `replicas`";
 
@@ -35,11 +40,11 @@ pub fn scenario(
     let mut shape = shape(settings, split_keys, guests.kind());
     shape.balances = false;
     caught(settings, prepare(settings, shape, guests), |simulation| {
-        simulation.admit_guests();
-        simulation.found()?;
+        simulation.world.admit_guests();
+        founding::found(simulation)?;
         let mut cluster = ScenarioCluster { simulation, regions_move: false };
         scenario(&mut cluster)?;
-        cluster.simulation.dismiss_guests();
+        cluster.simulation.world.dismiss_guests();
         cluster.finish()
     })
 }
@@ -59,10 +64,15 @@ pub fn scenario_of_members(
     shape.allow_growth(members.replicas, members.spares);
     let mut simulation = prepare(settings, shape, Box::new(NoGuests));
     let growth = Growth::by_hand(settings.stores);
-    simulation.make_static(Dice::fork(settings.seed, "static", 1), Some(growth), Some(members));
+    static_mode::make_static(
+        &mut simulation.world,
+        Dice::fork(settings.seed, "static", 1),
+        Some(growth),
+        Some(members),
+    );
     caught(settings, simulation, |simulation| {
-        simulation.found_static();
-        simulation.await_coordinator(LIVENESS_BOUND)?;
+        static_mode::found_static(&mut simulation.world);
+        founding::await_coordinator(simulation, LIVENESS_BOUND)?;
         let mut cluster = ScenarioCluster { simulation, regions_move: false };
         scenario(&mut cluster)?;
         cluster.finish()
@@ -97,15 +107,15 @@ impl ScenarioCluster<'_> {
         self.heal();
         self.serve()?;
         if settles {
-            self.simulation.come_to_rest_settled()?;
+            rest::come_to_rest_settled(self.simulation)?;
         } else {
-            self.simulation.come_to_rest()?;
+            rest::come_to_rest(self.simulation)?;
         }
         self.simulation.finish()
     }
 
     fn has_members(&self) -> bool {
-        self.simulation.static_cluster.is_some()
+        self.simulation.world.static_cluster.is_some()
     }
 
     /// Turns a spare machine on. It joins while time passes.
@@ -113,7 +123,7 @@ impl ScenarioCluster<'_> {
     /// # Errors
     /// When the members have no `replicas`, or no spare machine is left.
     pub fn join(&mut self) -> Result<StoreId, String> {
-        if self.has_members() { self.simulation.join_member() } else { Err(FIXED.to_owned()) }
+        if self.has_members() { growth::join_member(&mut self.simulation.world) } else { Err(FIXED.to_owned()) }
     }
 
     /// Has a member removed while time passes. Then its machine is turned off.
@@ -121,25 +131,32 @@ impl ScenarioCluster<'_> {
     /// # Errors
     /// When the members have no `replicas`, the store is none of them, or too few would stay.
     pub fn remove(&mut self, store: StoreId) -> Result<(), String> {
-        if self.has_members() { self.simulation.dismiss_member(store) } else { Err(FIXED.to_owned()) }
+        if self.has_members() {
+            growth::dismiss_member(&mut self.simulation.world, store)
+        } else {
+            Err(FIXED.to_owned())
+        }
     }
 
     /// The ids of its stores, without those that leave.
     pub fn stores(&self) -> Vec<StoreId> {
         if self.has_members() {
-            return self.simulation.staying_members();
+            return growth::staying_members(&self.simulation.world);
         }
-        (1..=self.simulation.shape.stores as u64).map(StoreId).collect()
+        (1..=self.simulation.world.shape.stores as u64).map(StoreId).collect()
     }
 
     /// The stores that have not lost their disks for good. Faults take a minority of them at most.
     pub fn living(&self) -> Vec<StoreId> {
-        self.stores().into_iter().filter(|store| self.simulation.nodes[self.node(*store)].loss.is_none()).collect()
+        self.stores()
+            .into_iter()
+            .filter(|store| self.simulation.world.nodes[self.node(*store)].loss.is_none())
+            .collect()
     }
 
     /// The simulation's own time, which no store sees.
     pub fn now(&self) -> Instant {
-        self.simulation.now
+        self.simulation.world.now
     }
 
     /// Lets time pass.
@@ -147,11 +164,7 @@ impl ScenarioCluster<'_> {
     /// # Errors
     /// When something happened that must not.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), String> {
-        let end = self.simulation.now + duration;
-        while self.simulation.now < end {
-            self.simulation.step()?;
-        }
-        Ok(())
+        self.simulation.pass(duration)
     }
 
     /// Lets time pass until something is so.
@@ -167,7 +180,7 @@ impl ScenarioCluster<'_> {
     pub fn let_regions_move(&mut self) {
         // The coordinator of members moves their regions in any case.
         self.regions_move = !self.has_members();
-        self.simulation.shape.balances = true;
+        self.simulation.world.shape.balances = true;
     }
 
     /// Lets `steps` events happen while the faults of a profile strike. What they did stays until [`heal`](Self::heal).
@@ -175,14 +188,16 @@ impl ScenarioCluster<'_> {
     /// # Errors
     /// When something happened that must not.
     pub fn disturb(&mut self, profile: Profile, steps: u64) -> Result<(), String> {
-        let dice = Dice::fork(self.simulation.dice.number(), "faults", 1);
+        let dice = Dice::fork(self.simulation.world.dice.number(), "faults", 1);
         self.simulation.faults = Faults::new(profile, dice);
+        self.simulation.world.faults_are_over = false;
         if self.regions_move {
-            self.simulation.moves = Moves::new(Dice::fork(self.simulation.dice.number(), "moves", 1), None);
+            self.simulation.moves = Moves::new(Dice::fork(self.simulation.world.dice.number(), "moves", 1), None);
+            self.simulation.world.moves_are_over = false;
         }
-        self.simulation.disturb(steps)?;
-        self.simulation.faults.are_over = true;
-        self.simulation.moves.are_over = true;
+        phases::disturb(self.simulation, steps)?;
+        self.simulation.world.faults_are_over = true;
+        self.simulation.world.moves_are_over = true;
         Ok(())
     }
 
@@ -198,15 +213,15 @@ impl ScenarioCluster<'_> {
     /// When one does not within two simulated minutes, or when something happened that must not.
     pub fn serve(&mut self) -> Result<(), String> {
         if self.settles() {
-            self.simulation.start_again()?;
-            self.simulation.settle()?;
+            phases::start_again(self.simulation)?;
+            settle::settle(self.simulation)?;
         }
-        self.simulation.serve_again()
+        probe::serve_again(self.simulation)
     }
 
     /// Whether regions have moved, and come to an end of it in peace. Where a disk was lost nobody takes its place.
     fn settles(&self) -> bool {
-        self.has_members() || self.regions_move && self.living().len() == self.simulation.shape.stores
+        self.has_members() || self.regions_move && self.living().len() == self.simulation.world.shape.stores
     }
 
     /// Ends a store's process without warning; with its machine, what was not synced may be lost. It is started again
@@ -235,14 +250,14 @@ impl ScenarioCluster<'_> {
     }
 
     fn inflict(&mut self, fault: Fault) -> Result<(), String> {
-        self.simulation.carry_out(fault)?;
+        faults::carry_out(&mut self.simulation.world, fault)?;
         self.simulation.look()
     }
 
     /// # Panics
     /// When there is no such store.
     fn node(&self, store: StoreId) -> usize {
-        assert!((1..=self.simulation.shape.machines as u64).contains(&store.0), "there is no store {store}");
+        assert!((1..=self.simulation.world.shape.machines as u64).contains(&store.0), "there is no store {store}");
         store.0 as usize - 1
     }
 }

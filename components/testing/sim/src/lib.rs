@@ -11,14 +11,22 @@
 //! Invariants: the seed and the profile determine every event. This crate reads no clock, takes random numbers only
 //! from the seed, starts no thread, and iterates over no unordered map.
 //!
-//! Reading order: [`run()`], then `simulation` (the events), `stores` (how nodes start, work and end), `joining`,
-//! `agent` and `coordinator_node` (stores and their coordinator), `scheduling` and `directives` (its schedulers, and what
-//! people tell it), `delivery` and `wire` (the network), `serving` (the calls
-//! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
-//! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`clients`];
-//! `balance` for the checkers of the schedulers, `txn` for transactional clusters, `hosting` for a coordinator inside the stores,
-//! `static_mode` for members without a coordinator, `disaster` for a lost quorum, and [`cluster`] for
-//! tests of programs that embed a store.
+//! Each module imports only from the ones below it:
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | [`planted`], [`mod@run`], [`scenes`], [`cluster`] | the entrances: hunts for planted bugs, a seed, a script, a program that embeds a store |
+//! | `outcome`, `phases` | the end of a run, and the scripts that let time pass |
+//! | `simulation` | owns the world and the parts, and hands each event to its part |
+//! | `oversight`, `profiles`, `faults`, [`clients`] | the parts: each has its own state, and borrows the world for one event |
+//! | `process` | what processes do at their events, as functions over the world |
+//! | `world` | the state that all parts share: the time, the nodes, the wires |
+//! | `node` | one node: its disk, its clocks, and the state of its process |
+//! | `setup` | the settings of a run, its profile of faults, and the shape of its cluster |
+//! | [`check`], [`ledger`], [`observation`] | the checkers and what they read; they lie below the world, which feeds them |
+//! | [`history`], [`call`], [`chance`] | the clients' records, their calls, and the random numbers |
+//!
+//! Reading order: [`run()`], `phases`, `simulation`, `world`; then the part that you need.
 
 pub mod call;
 pub mod chance;
@@ -30,6 +38,7 @@ pub mod history;
 pub mod ledger;
 mod node;
 pub mod observation;
+mod outcome;
 mod oversight;
 mod phases;
 pub mod planted;
@@ -41,12 +50,14 @@ mod setup;
 mod simulation;
 mod world;
 
+pub use self::cluster::{ScenarioCluster, scenario, scenario_of_members};
 pub use self::node::guests::{Guests, Host};
-pub use clients::txn::Api;
-pub use cluster::{ScenarioCluster, scenario, scenario_of_members};
-pub use faults::races::Topic;
-pub use observation::{DiskContent, Event, Observation};
-pub use process::hosting::WayIn;
-pub use profiles::static_mode::{Members, OpenMember, Programs};
-pub use run::{Failure, Report, Settings, run};
-pub use setup::profile::Profile;
+pub use self::node::member::programs::{Members, OpenMember, Programs};
+pub use self::observation::{DiskContent, Event, Observation};
+pub use self::outcome::{Failure, Report};
+pub use self::run::run;
+pub use self::setup::Settings;
+pub use self::setup::api::Api;
+pub use self::setup::profile::Profile;
+pub use self::setup::topic::Topic;
+pub use self::setup::way_in::WayIn;

@@ -9,7 +9,7 @@ use std::fs;
 use tools::{FOLDERS, files, root};
 
 /// The crates that have a circle. The list may only become shorter.
-const TANGLED: &[&str] = &["apply", "embed", "engine", "net", "observe", "runtime", "sim", "snapshot", "transport"];
+const TANGLED: &[&str] = &["apply", "embed", "engine", "net", "observe", "runtime", "snapshot", "transport"];
 
 /// For each module, the modules that it imports, each with a file that does so.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;

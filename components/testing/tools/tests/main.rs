@@ -9,3 +9,4 @@ mod layers;
 mod package;
 mod programs;
 mod scenarios;
+mod simulator;

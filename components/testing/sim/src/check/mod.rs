@@ -43,27 +43,10 @@ pub mod watermark;
 
 use store::StoreConfig;
 
-pub use watch::Watch;
-
+pub use self::watch::Watch;
 use crate::ledger::Ledger;
+pub use crate::ledger::Violation;
 use crate::observation::Observation;
-
-/// Something that must never happen did.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{checker}: {what}")]
-pub struct Violation {
-    /// Which checker says so.
-    pub checker: &'static str,
-    /// What is wrong, with names, numbers and indexes.
-    pub what: String,
-}
-
-impl Violation {
-    /// Something wrong, in the words of a checker.
-    pub fn new(checker: &'static str, what: impl Into<String>) -> Self {
-        Self { checker, what: what.into() }
-    }
-}
 
 /// Watches a run and says when something is wrong.
 pub trait Checker {

@@ -6,38 +6,16 @@
 
 use std::time::Duration;
 
-use types::{Instant, SafePoints, Timestamp};
+use types::{Instant, SafePoints};
 
-use crate::check::{Checker, Violation, ensure};
+use super::{Checker, Violation, ensure};
 use crate::ledger::Ledger;
-use crate::node::clock::true_unix_ms;
-use crate::observation::{Event, Observation};
+use crate::observation::{Event, Given, Observation, true_unix_ms};
 
 const NAME: &str = "answers";
 
 /// How far a timestamp may be from the true time. The clocks of most voters are off by an hour at most.
 const TOLERANCE: Duration = Duration::from_secs(2 * 3600);
-
-/// An answer of a coordinator.
-#[derive(Clone, Copy, Debug)]
-pub enum Given {
-    /// A batch of timestamps.
-    Timestamps {
-        /// The largest one.
-        last: Timestamp,
-        /// How many.
-        count: u32,
-    },
-    /// A batch of ids.
-    Ids {
-        /// The largest one.
-        last: u64,
-        /// How many.
-        count: u32,
-    },
-    /// The safe points.
-    SafePoints(SafePoints),
-}
 
 /// The largest number that was given, from each moment at which it grew.
 #[derive(Debug, Default)]

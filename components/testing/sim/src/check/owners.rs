@@ -6,8 +6,8 @@ use region::Role;
 use types::{Cordons, KeySet, RegionDescriptor, StoreId};
 
 use super::{Checker, Violation, ensure};
-use crate::faults::losses::keeps_majority;
 use crate::ledger::Ledger;
+use crate::ledger::region::keeps_majority;
 use crate::observation::{Event, Observation, RecoveryEvent};
 
 const NAME: &str = "owners";

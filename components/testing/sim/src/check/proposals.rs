@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use types::{Instant, LogIndex, RegionId, StoreId};
 
-use crate::check::{Checker, Violation, ensure};
-use crate::ledger::digest::command_hash;
+use super::{Checker, Violation, ensure};
 use crate::ledger::{CommittedCommand, Ledger};
+use crate::observation::digest::command_hash;
 use crate::observation::{Event, Observation};
 
 pub(crate) const NAME: &str = "proposals";

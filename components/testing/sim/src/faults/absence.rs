@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use types::{LogIndex, RegionId, StoreId};
 
-use crate::faults::races::Topic;
 use crate::setup::shape::Shape;
-use crate::simulation::{Simulation, Wrong};
+use crate::setup::topic::Topic;
+use crate::world::{World, Wrong};
 
 /// How many times longer than it should be a log may be for a moment: sizes are measured now and then.
 const TOLERANCE: u64 = 2;
@@ -38,28 +38,31 @@ impl Shape {
     }
 }
 
-impl Simulation {
-    /// Looks at the log that a leader keeps while another member's machine is off.
-    pub(crate) fn look_at_kept_log(&self, leader: usize, region: RegionId, kept: &mut KeptLog) -> Result<(), Wrong> {
-        let store = self.nodes[leader].store;
-        let ledger = self.stores_watch.ledger();
-        let (Some(account), Some(log)) = (ledger.store(store), ledger.log(store, region)) else { return Ok(()) };
-        let Some(state) = account.state.regions().get(&region) else { return Ok(()) };
-        let (applied, truncated) = (state.apply_state.applied, state.apply_state.truncated);
-        let before = std::mem::replace(&mut kept.seen, (store, applied, truncated));
-        let entries = (truncated.next().0..=applied.0).filter_map(|index| log.slot(LogIndex(index)));
-        let log_bytes: usize = entries.map(|entry| entry.data.len() + entry.context.len()).sum();
-        let range = &state.descriptor.range;
-        let data_bytes: usize = account.state.pairs(range).map(|(key, value)| key.1.len() + value.len()).sum();
-        let worth = (data_bytes as u64).max(16 * self.shape.store.region.compact_bytes);
-        let goes_on = before.0 == store && applied > before.1 && truncated == before.2;
-        let is_too_long = log_bytes as u64 > TOLERANCE * worth && goes_on && !self.has_all_regions();
-        kept.too_long = if is_too_long { kept.too_long + 1 } else { 0 };
-        if kept.too_long > MOST_LOOKS {
-            return Err(format!(
-                "absence: region {region} holds {data_bytes} bytes, and store {store} keeps a log of {log_bytes} for a store that is away"
-            ));
-        }
-        Ok(())
+/// Looks at the log that a leader keeps while another member's machine is off.
+pub(super) fn look_at_kept_log(
+    world: &World,
+    leader: usize,
+    region: RegionId,
+    kept: &mut KeptLog,
+) -> Result<(), Wrong> {
+    let store = world.nodes[leader].store;
+    let ledger = world.stores_watch.ledger();
+    let (Some(account), Some(log)) = (ledger.store(store), ledger.log(store, region)) else { return Ok(()) };
+    let Some(state) = account.state.regions().get(&region) else { return Ok(()) };
+    let (applied, truncated) = (state.apply_state.applied, state.apply_state.truncated);
+    let before = std::mem::replace(&mut kept.seen, (store, applied, truncated));
+    let entries = (truncated.next().0..=applied.0).filter_map(|index| log.slot(LogIndex(index)));
+    let log_bytes: usize = entries.map(|entry| entry.data.len() + entry.context.len()).sum();
+    let range = &state.descriptor.range;
+    let data_bytes: usize = account.state.pairs(range).map(|(key, value)| key.1.len() + value.len()).sum();
+    let worth = (data_bytes as u64).max(16 * world.shape.store.region.compact_bytes);
+    let goes_on = before.0 == store && applied > before.1 && truncated == before.2;
+    let is_too_long = log_bytes as u64 > TOLERANCE * worth && goes_on && !world.has_all_regions();
+    kept.too_long = if is_too_long { kept.too_long + 1 } else { 0 };
+    if kept.too_long > MOST_LOOKS {
+        return Err(format!(
+            "absence: region {region} holds {data_bytes} bytes, and store {store} keeps a log of {log_bytes} for a store that is away"
+        ));
     }
+    Ok(())
 }

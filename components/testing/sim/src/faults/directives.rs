@@ -12,12 +12,14 @@ use parking_lot::Mutex;
 use placement::{Rule, Scheduler};
 use types::StoreId;
 
+use super::Fault;
 use crate::chance::Dice;
-use crate::faults::Fault;
+use crate::faults;
 use crate::node::cell::Life;
 use crate::setup::rules::{RULE_IDS, draw_rule};
 use crate::setup::shape::Shape;
-use crate::simulation::{Happening, Simulation, Wrong};
+use crate::world::happening::Happening;
+use crate::world::{World, Wrong, hosting};
 
 /// No directive is drawn while so many wait.
 const MOST_WAITING: usize = 4;
@@ -182,6 +184,79 @@ impl Directives {
             None
         }
     }
+
+    /// Draws a directive when its time has come, and plans the next one.
+    pub(crate) fn direct(&mut self, world: &mut World) {
+        let Some(pause) = self.pause().filter(|_| !world.faults_are_over) else { return };
+        world.plan(pause, Happening::Direct);
+        if self.waiting.len() >= MOST_WAITING {
+            return;
+        }
+        let stores = world.homes().len();
+        let directive = self.draw(&world.shape, stores);
+        self.order(directive);
+        if self.dice.one_in(12) {
+            let after = self.dice.millis(0, 300);
+            faults::plan_fault(world, after, Fault::StopInOrder { node: world.coordinator_node() });
+        }
+    }
+
+    /// Takes the answer to the oldest directive. For a store that was told to stay, returns the store and whether it has left.
+    pub(crate) fn hear_answer(&mut self, world: &mut World) -> Option<(StoreId, bool)> {
+        let (directive, outcome) = self.take_answer()?;
+        world.recorder.tell(0, "directive", format!("{directive:?}: {outcome:?}"));
+        let restored = if let Directive::RestoreStore(store) = directive { Some(store) } else { None };
+        self.acknowledge(directive, &outcome);
+        Some((restored?, matches!(outcome, Err(CoordinatorError::StoreTombstone { .. }))))
+    }
+
+    /// Sends the oldest directive. Without a directive, checks the coordinator.
+    pub(crate) fn follow(&mut self, world: &mut World) -> Result<(), Wrong> {
+        let Some(directive) = self.open().cloned() else {
+            // A store may lead again before its coordinator has noticed the end of the earlier term.
+            let kept = world
+                .ask_coordinator(|view| hosting::is_newest_term(world, view.term()).then(|| Kept::of(view)))
+                .flatten();
+            let difference = kept.and_then(|kept| self.difference(&kept));
+            return difference
+                .map_or(Ok(()), |difference| Err(format!("directives: the coordinator has {difference}")));
+        };
+        let process = world.nodes[world.coordinator_node()].life().cloned();
+        let Some(process) = process.filter(|_| self.attempt.is_none()) else { return Ok(()) };
+        let outcome = Arc::new(Mutex::new(None));
+        self.attempt = Some(Attempt { life: process.clone(), outcome: Arc::clone(&outcome) });
+        world.tell_operator(|coordinator| coordinator.request(directive.change(process, outcome)))
+    }
+
+    /// People resume the schedulers, and remove the rules that the remaining stores cannot keep. Timed pauses end by themselves.
+    pub(crate) fn mend(&mut self, world: &World) {
+        if self.open().is_some() {
+            return;
+        }
+        let lasting = self.paused.iter().filter(|(_, lasts)| **lasts);
+        let resumed: Vec<_> = lasting.map(|(scheduler, _)| Directive::Resume(*scheduler)).collect();
+        self.waiting.extend(resumed);
+        let homes = world.homes();
+        self.remove_rules(|rule| !crate::setup::rules::can_be_kept(rule, &homes));
+    }
+
+    /// People remove some rules.
+    pub(crate) fn remove_rules(&mut self, goes: impl Fn(&Rule) -> bool) {
+        let Directives { rules, waiting, .. } = self;
+        waiting.extend(rules.values().filter(|rule| goes(rule)).map(|rule| Directive::RemoveRule(rule.id.clone())));
+    }
+
+    /// A directive without an answer, a store that still leaves, or a pause that has not ended, in words.
+    pub(crate) fn open_directive(&self, world: &World) -> Option<String> {
+        if let Some(directive) = self.open() {
+            return Some(format!("{directive:?} has no answer"));
+        }
+        if let Some(store) = world.draining {
+            return Some(format!("store {store} leaves"));
+        }
+        let paused = world.ask_coordinator(|view| view.placement().paused().first().copied())??;
+        Some(format!("the scheduler {} is paused", paused.name()))
+    }
 }
 
 /// What the coordinator keeps of directives, and its stores.
@@ -201,77 +276,6 @@ impl Kept {
             rules: placement.rules().iter().map(|rule| (rule.id.clone(), rule.clone())).collect(),
             stores: placement.cluster().stores().map(|store| store.id).collect(),
         }
-    }
-}
-
-impl Simulation {
-    /// Draws a directive when its time has come, and plans the next one.
-    pub(crate) fn direct(&mut self) {
-        let Some(pause) = self.directives.pause().filter(|_| !self.faults.are_over) else { return };
-        self.plan(pause, Happening::Direct);
-        if self.directives.waiting.len() >= MOST_WAITING {
-            return;
-        }
-        let stores = self.homes().len();
-        let directive = self.directives.draw(&self.shape, stores);
-        self.directives.order(directive);
-        if self.directives.dice.one_in(12) {
-            let after = self.directives.dice.millis(0, 300);
-            self.plan(after, Happening::Inflict(Fault::StopInOrder { node: self.coordinator_node() }));
-        }
-    }
-
-    /// Takes the answer to the oldest directive and sends the next one. Without a directive, checks the coordinator.
-    pub(crate) fn follow_directives(&mut self) -> Result<(), Wrong> {
-        if let Some((directive, outcome)) = self.directives.take_answer() {
-            self.recorder.tell(0, "directive", format!("{directive:?}: {outcome:?}"));
-            if let Directive::RestoreStore(store) = directive {
-                self.end_drain(store, matches!(outcome, Err(CoordinatorError::StoreTombstone { .. })));
-            }
-            self.directives.acknowledge(directive, &outcome);
-        }
-        let Some(directive) = self.directives.open().cloned() else {
-            // A store may lead again before its coordinator has noticed the end of the earlier term.
-            let kept = self.ask_coordinator(|view| self.is_newest_term(view.term()).then(|| Kept::of(view))).flatten();
-            let difference = kept.and_then(|kept| self.directives.difference(&kept));
-            return difference
-                .map_or(Ok(()), |difference| Err(format!("directives: the coordinator has {difference}")));
-        };
-        let process = self.nodes[self.coordinator_node()].life().cloned();
-        let Some(process) = process.filter(|_| self.directives.attempt.is_none()) else { return Ok(()) };
-        let outcome = Arc::new(Mutex::new(None));
-        self.directives.attempt = Some(Attempt { life: process.clone(), outcome: Arc::clone(&outcome) });
-        self.tell_operator(|coordinator| coordinator.request(directive.change(process, outcome)))
-    }
-
-    /// People resume the schedulers, and remove the rules that the remaining stores cannot keep. Timed pauses end by themselves.
-    pub(crate) fn mend_directives(&mut self) {
-        if self.directives.open().is_some() {
-            return;
-        }
-        let lasting = self.directives.paused.iter().filter(|(_, lasts)| **lasts);
-        let resumed: Vec<_> = lasting.map(|(scheduler, _)| Directive::Resume(*scheduler)).collect();
-        self.directives.waiting.extend(resumed);
-        let homes = self.homes();
-        self.remove_rules(|rule| !crate::setup::rules::can_be_kept(rule, &homes));
-    }
-
-    /// People remove some rules.
-    pub(crate) fn remove_rules(&mut self, goes: impl Fn(&Rule) -> bool) {
-        let Directives { rules, waiting, .. } = &mut self.directives;
-        waiting.extend(rules.values().filter(|rule| goes(rule)).map(|rule| Directive::RemoveRule(rule.id.clone())));
-    }
-
-    /// A directive without an answer, a store that still leaves, or a pause that has not ended, in words.
-    pub(crate) fn open_directive(&self) -> Option<String> {
-        if let Some(directive) = self.directives.open() {
-            return Some(format!("{directive:?} has no answer"));
-        }
-        if let Some(store) = self.draining {
-            return Some(format!("store {store} leaves"));
-        }
-        let paused = self.ask_coordinator(|view| view.placement().paused().first().copied())??;
-        Some(format!("the scheduler {} is paused", paused.name()))
     }
 }
 

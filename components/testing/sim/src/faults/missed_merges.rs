@@ -8,8 +8,12 @@ use std::time::Duration;
 use store::RegionView;
 use types::{RegionId, StoreId};
 
-use crate::faults::moves::Choice;
-use crate::simulation::{Happening, Simulation, Wrong};
+use super::orders;
+use super::orders::Choice;
+use super::races::Races;
+use crate::faults;
+use crate::world::happening::Happening;
+use crate::world::{World, Wrong};
 
 /// How often the region is asked for its next step.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,57 +40,53 @@ pub(crate) struct Laggard {
     looks: u32,
 }
 
-impl Simulation {
+impl Races {
     /// From now on a member loses the messages of its region.
-    pub(crate) fn miss_merges(&mut self, choice: u64) {
+    pub(super) fn miss_merges(&mut self, world: &mut World, choice: u64) {
         let mut choice = Choice(choice);
-        let led = self.led();
+        let led = world.led();
         let has_source =
             |target: &RegionView| led.iter().any(|(_, view)| target.descriptor.absorb(&view.descriptor).is_ok());
         let targets: Vec<_> = led.iter().filter(|(_, view)| has_source(view)).collect();
         let Some((at, view)) = choice.pick(&targets) else { return };
-        let Some(peer) = self.pick_sound(&mut choice, *at, view) else { return };
+        let Some(peer) = self.pick_sound(world, &mut choice, *at, view) else { return };
         let (region, store, version) = (view.descriptor.id, peer.store_id, view.descriptor.epoch.version);
-        (self.is_someone_absent, self.unheard) = (true, Some((region, store)));
+        (self.is_someone_absent, world.unheard) = (true, Some((region, store)));
         let splits = choice.below(2) == 0;
         let merges_left = if splits { 1 } else { 1 + choice.below(MOST_MERGES) };
         let laggard = Laggard { region, store, choice: choice.0, version, merges_left, splits, split: None, looks: 0 };
-        self.plan(LOOK_INTERVAL, Happening::LookAtLaggard(laggard));
-    }
-
-    /// Whether a leader has compacted its log beyond the end of another store's.
-    fn needs_snapshot(&self, leader: usize, region: RegionId, store: StoreId) -> bool {
-        let ledger = self.stores_watch.ledger();
-        let truncated = ledger.state(self.nodes[leader].store, region).map(|state| state.apply_state.truncated);
-        truncated > ledger.log(store, region).map(|log| log.last_index())
+        self.laggard = Some(laggard);
+        world.plan(LOOK_INTERVAL, Happening::LookAtLaggard);
     }
 
     /// Asks for the next merge, or lets the member hear its region again.
-    pub(crate) fn look_at_laggard(&mut self, mut laggard: Laggard) -> Result<(), Wrong> {
+    pub(crate) fn look_at_laggard(&mut self, world: &mut World) -> Result<(), Wrong> {
+        let mut laggard = self.laggard.take().expect("a look is planned only during its race");
         let Laggard { region, store, .. } = laggard;
         let at = store.0 as usize - 1;
-        let led = self.led();
+        let led = world.led();
         let target = led.iter().find(|(_, view)| view.descriptor.id == region);
         laggard.looks += 1;
-        if laggard.split.is_some() && !self.faults.are_over {
-            self.rest_apply(at, LOOK_INTERVAL * 2);
+        if laggard.split.is_some() && !world.faults_are_over {
+            faults::rest_apply(world, at, LOOK_INTERVAL * 2);
         }
-        let is_behind = target.is_some_and(|(leader, _)| self.needs_snapshot(*leader, region, store));
+        let is_behind = target.is_some_and(|(leader, _)| needs_snapshot(world, *leader, region, store));
         if laggard.merges_left == 0 && is_behind {
-            self.unheard = None;
+            world.unheard = None;
         }
-        let has_snapshot = self.unheard.is_none()
-            && self.nodes[at].running().is_some_and(|running| {
+        let has_snapshot = world.unheard.is_none()
+            && world.nodes[at].running().is_some_and(|running| {
                 running.stepper.handle().snapshots().iter().any(|snapshot| snapshot.region == region)
             });
-        if self.faults.are_over || has_snapshot || laggard.looks > MOST_LOOKS {
-            self.recorder.tell(0, "missed", format!("{laggard:?}"));
-            (self.is_someone_absent, self.unheard) = (false, None);
+        if world.faults_are_over || has_snapshot || laggard.looks > MOST_LOOKS {
+            world.recorder.tell(0, "missed", format!("{laggard:?}"));
+            (self.is_someone_absent, world.unheard) = (false, None);
             return Ok(());
         }
         if let Some((_, target)) = target.filter(|_| laggard.merges_left > 0) {
             let target = &target.descriptor;
-            if std::mem::replace(&mut laggard.version, target.epoch.version) != target.epoch.version {
+            if laggard.version != target.epoch.version {
+                laggard.version = target.epoch.version;
                 laggard.merges_left -= 1;
             }
             let fitting = led.iter().filter(|(_, view)| target.absorb(&view.descriptor).is_ok());
@@ -100,16 +100,24 @@ impl Simulation {
                 let has_split =
                     laggard.split.is_some_and(|(id, before)| id == source.id && before < source.epoch.version);
                 if laggard.splits && !has_split {
-                    self.rest_apply(at, LOOK_INTERVAL * 2);
+                    faults::rest_apply(world, at, LOOK_INTERVAL * 2);
                     laggard.split = Some((source.id, source.epoch.version));
                     // The parent stays the target's neighbour.
-                    self.split_this(*leader, view, choice, 1, source.range.start < target.range.start)?;
+                    orders::split_this(world, *leader, view, choice, 1, source.range.start < target.range.start)?;
                 } else {
-                    self.merge_this(*leader, view, region)?;
+                    orders::merge_this(world, *leader, view, region)?;
                 }
             }
         }
-        self.plan(LOOK_INTERVAL, Happening::LookAtLaggard(laggard));
+        self.laggard = Some(laggard);
+        world.plan(LOOK_INTERVAL, Happening::LookAtLaggard);
         Ok(())
     }
+}
+
+/// Whether a leader has compacted its log beyond the end of another store's.
+fn needs_snapshot(world: &World, leader: usize, region: RegionId, store: StoreId) -> bool {
+    let ledger = world.stores_watch.ledger();
+    let truncated = ledger.state(world.nodes[leader].store, region).map(|state| state.apply_state.truncated);
+    truncated > ledger.log(store, region).map(|log| log.last_index())
 }

@@ -1,11 +1,17 @@
 //! Faults: how they are drawn from the seed, injected and ended.
+//!
+//! This file has the single faults, and `hosted` those of a hosted coordinator. `losses` takes stores for good. `moves` changes regions
+//! through `orders`. `races` with `missed_merges` and `absence`, and `drains`, combine moves with faults. `directives` is what people
+//! tell the coordinator.
 
-pub(crate) mod absence;
+mod absence;
 pub(crate) mod directives;
 pub(crate) mod drains;
+pub(crate) mod hosted;
 pub(crate) mod losses;
-pub(crate) mod missed_merges;
+mod missed_merges;
 pub(crate) mod moves;
+pub(crate) mod orders;
 pub(crate) mod races;
 
 use std::sync::atomic::Ordering;
@@ -15,12 +21,34 @@ use engine::Disk;
 use engine::memory::{Fault as DiskFault, FaultPoint};
 use types::{RegionId, Responder, StoreId};
 
+use self::directives::Directives;
+use self::drains::Drains;
+use self::hosted::HostingFault;
 use crate::chance::Dice;
-use crate::node::Loss;
-use crate::process::hosting::HostingFault;
+use crate::node::{Endpoint, Loss};
+use crate::process::hosted_tasks;
 use crate::setup::profile::{FaultKind, HOSTING, Profile};
-use crate::simulation::{Happening, Simulation, Wrong};
-use crate::world::wire::{Endpoint, Weather};
+use crate::world::happening::Happening;
+use crate::world::wire::Weather;
+use crate::world::{World, Wrong};
+
+/// Engine calls in which a process can die.
+pub(crate) const KILL_POINTS: [FaultPoint; 11] = [
+    FaultPoint::LogWrite,
+    FaultPoint::LogSync,
+    FaultPoint::LogSync,
+    FaultPoint::LogSyncOfMany,
+    FaultPoint::LogSyncOfMany,
+    FaultPoint::LogSyncOfMany,
+    FaultPoint::LogRead,
+    FaultPoint::LogCut,
+    FaultPoint::StateWrite,
+    FaultPoint::StateFlush,
+    FaultPoint::StateRead,
+];
+
+const ERROR_POINTS: [FaultPoint; 5] =
+    [FaultPoint::LogWrite, FaultPoint::LogRead, FaultPoint::StateWrite, FaultPoint::StateFlush, FaultPoint::StateRead];
 
 /// A fault. Nodes are given by their index; the coordinator is the last node.
 #[derive(Clone, Copy, Debug)]
@@ -191,58 +219,18 @@ pub(crate) enum Fault {
     Hosting(HostingFault),
 }
 
-/// The end of a fault.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Undo {
-    Weather,
-    Wire(Endpoint, Endpoint),
-    Slow(Endpoint, Endpoint),
-    Clog(Endpoint, Endpoint),
-    SlowDisk(usize),
-    SlowSyncs(usize),
-    FullDisk(usize),
-    Clock(usize),
-    /// A store comes back whose region was told to do without it.
-    Absence(RegionId, StoreId),
-    /// A store that was told to leave is told to stay.
-    Drain(StoreId),
-    /// A store that is away is lost for good now, if that is bearable.
-    Lose(usize, Loss),
-    /// The disk of a store that the others refuse is thrown away.
-    Scrap(usize),
-}
-
 /// Draws faults.
 pub(crate) struct Faults {
     dice: Dice,
     mixture: Vec<(FaultKind, u64)>,
     /// The usual time between two of them.
     interval: Duration,
-    pub(crate) are_over: bool,
 }
-
-/// Engine calls in which a process can die.
-pub(crate) const KILL_POINTS: [FaultPoint; 11] = [
-    FaultPoint::LogWrite,
-    FaultPoint::LogSync,
-    FaultPoint::LogSync,
-    FaultPoint::LogSyncOfMany,
-    FaultPoint::LogSyncOfMany,
-    FaultPoint::LogSyncOfMany,
-    FaultPoint::LogRead,
-    FaultPoint::LogCut,
-    FaultPoint::StateWrite,
-    FaultPoint::StateFlush,
-    FaultPoint::StateRead,
-];
-
-const ERROR_POINTS: [FaultPoint; 5] =
-    [FaultPoint::LogWrite, FaultPoint::LogRead, FaultPoint::StateWrite, FaultPoint::StateFlush, FaultPoint::StateRead];
 
 impl Faults {
     pub(crate) fn new(profile: Profile, mut dice: Dice) -> Self {
         let interval = dice.millis(200, 4000);
-        Self { dice, mixture: profile.mixture(), interval, are_over: false }
+        Self { dice, mixture: profile.mixture(), interval }
     }
 
     /// Adds the faults of a hosted coordinator.
@@ -255,13 +243,10 @@ impl Faults {
     }
 
     /// The next fault, and when the one after it comes. `coordinator` is the node of the coordinator.
-    pub(crate) fn next(&mut self, stores: usize, coordinator: usize) -> Option<(Fault, Duration)> {
-        if self.are_over {
-            return None;
-        }
+    pub(crate) fn next(&mut self, stores: usize, coordinator: usize) -> (Fault, Duration) {
         let interval = self.interval.as_micros() as u64;
         let pause = self.dice.micros(interval / 4, interval * 2);
-        Some((self.draw(stores, coordinator), pause))
+        (self.draw(stores, coordinator), pause)
     }
 
     fn draw(&mut self, stores: usize, coordinator: usize) -> Fault {
@@ -358,281 +343,300 @@ impl Faults {
             FaultKind::RestTasks => Fault::Hosting(HostingFault::RestTasks { node, lasts }),
         }
     }
+
+    /// Makes a fault happen when its time has come, and plans the next. In a calm time the fault is drawn and dropped.
+    pub(crate) fn strike(&mut self, world: &mut World, is_calm: bool) -> Result<(), Wrong> {
+        if world.faults_are_over {
+            return Ok(());
+        }
+        let (fault, next) = self.next(world.shape.machines, world.coordinator_node());
+        world.plan(next, Happening::Fault);
+        if is_calm { Ok(()) } else { inflict(world, fault) }
+    }
 }
 
-impl Simulation {
-    pub(crate) fn carry_out(&mut self, fault: Fault) -> Result<(), Wrong> {
-        match fault {
-            Fault::MoveLeader { choice } => self.move_leader(choice)?,
-            Fault::Rebuild { node, all, choice } => self.rebuild(node, all, choice)?,
-            Fault::StopInOrder { node } => self.stop_in_order(node)?,
-            Fault::Hosting(fault) => self.carry_out_hosting(fault)?,
-            Fault::Weather { weather, lasts } => {
-                self.network.weather = weather;
-                self.plan_end(lasts, Undo::Weather);
+/// Begins a fault, and plans its end.
+pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
+    match fault {
+        Fault::MoveLeader { choice } => move_leader(world, choice)?,
+        Fault::Rebuild { node, all, choice } => rebuild(world, node, all, choice)?,
+        Fault::StopInOrder { node } => hosted_tasks::stop_in_order(world, node)?,
+        Fault::Hosting(fault) => hosted::carry_out_hosting(world, fault)?,
+        Fault::Weather { weather, lasts } => {
+            world.network.weather = weather;
+            plan_end(world, lasts, |world| world.network.weather = Weather::default());
+        }
+        Fault::Cut { left, right, both, lasts } => {
+            cut(world, left, right, lasts);
+            if both {
+                cut(world, right, left, lasts);
             }
-            Fault::Cut { left, right, both, lasts } => {
-                self.cut(left, right, lasts);
-                if both {
-                    self.cut(right, left, lasts);
+        }
+        Fault::CutOff { node, from_all, incoming, outgoing, lasts } => {
+            let others = if from_all { world.nodes.len() + 1 } else { world.shape.machines };
+            for other in (0..others).filter(|other| *other != node) {
+                if incoming {
+                    cut(world, other, node, lasts);
+                }
+                if outgoing {
+                    cut(world, node, other, lasts);
                 }
             }
-            Fault::CutOff { node, from_all, incoming, outgoing, lasts } => {
-                let others = if from_all { self.nodes.len() + 1 } else { self.shape.machines };
-                for other in (0..others).filter(|other| *other != node) {
-                    if incoming {
-                        self.cut(other, node, lasts);
-                    }
-                    if outgoing {
-                        self.cut(node, other, lasts);
-                    }
+        }
+        Fault::StrandLeaders { node, choice, lasts } => {
+            hand_over(world, node, |peers| peers.get(choice as usize % peers.len().max(1)).copied())?;
+            let others = (0..world.shape.machines).filter(|other| *other != node);
+            others.for_each(|other| cut(world, other, node, lasts));
+        }
+        Fault::Split { side, lasts } => {
+            let places = 0..=world.nodes.len();
+            let pairs = places.clone().flat_map(|left| places.clone().map(move |right| (left, right)));
+            for (left, right) in pairs.filter(|(left, right)| side >> left & 1 != side >> right & 1) {
+                cut(world, left, right, lasts);
+            }
+        }
+        Fault::SlowWire { from, to, by, lasts } => {
+            let (from, to) = (Endpoint(from), Endpoint(to));
+            world.network.slow(from, to, by);
+            plan_end(world, lasts, move |world| world.network.slow(from, to, Duration::ZERO));
+        }
+        Fault::Clog { from, to, lasts } => {
+            let (from, to) = (Endpoint(from), Endpoint(to));
+            world.network.clog(from, to);
+            plan_end(world, lasts, move |world| {
+                for packet in world.network.unclog(from, to) {
+                    world.plan(Duration::ZERO, Happening::Arrive(Box::new(packet)));
                 }
+            });
+        }
+        Fault::Kill { node, machine } => world.kill(node, machine),
+        Fault::KillMany { nodes, machine } => {
+            for node in (0..world.nodes.len()).filter(|node| nodes >> node & 1 == 1) {
+                world.kill(node, machine);
             }
-            Fault::StrandLeaders { node, choice, lasts } => {
-                self.hand_over(node, |peers| peers.get(choice as usize % peers.len().max(1)).copied())?;
-                let others = (0..self.shape.machines).filter(|other| *other != node);
-                others.for_each(|other| self.cut(other, node, lasts));
+        }
+        Fault::KillInCall { node, point, nth, machine } => kill_in_call(world, node, point, nth, machine),
+        Fault::KillInStart { node, point, nth, machine } => {
+            world.kill(node, machine);
+            kill_in_call(world, node, point, nth, machine);
+        }
+        Fault::ReplaySlowly { node, machine, lasts } => {
+            world.kill(node, machine);
+            rest_apply(world, node, lasts);
+        }
+        Fault::Stall { node, lasts } => world.nodes[node].cell.set_pace(|pace| pace.stall = lasts),
+        Fault::RebuildStalled { node, lasts } => {
+            world.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts);
+            plan_fault(world, lasts / 2, Fault::Stall { node, lasts });
+            plan_fault(world, lasts / 4 * 3, Fault::Rebuild { node, all: true, choice: 0 });
+        }
+        Fault::LeadStalled { node, lasts } => {
+            let target = world.nodes[node].store;
+            world.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts);
+            for other in (0..world.shape.machines).filter(|other| *other != node) {
+                hand_over(world, other, |peers| peers.iter().copied().find(|store| *store == target))?;
             }
-            Fault::Split { side, lasts } => {
-                let places = 0..=self.nodes.len();
-                let pairs = places.clone().flat_map(|left| places.clone().map(move |right| (left, right)));
-                for (left, right) in pairs.filter(|(left, right)| side >> left & 1 != side >> right & 1) {
-                    self.cut(left, right, lasts);
-                }
+        }
+        Fault::StallWrites { node, lasts } => world.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts),
+        Fault::RestApply { node, lasts } => rest_apply(world, node, lasts),
+        Fault::Crowd { node, lasts } => world.nodes[node].is_crowded_until = world.now + lasts,
+        Fault::SlowDisk { node, slowness, lasts } => {
+            world.nodes[node].cell.set_pace(|pace| pace.slowness = slowness);
+            // What rewrites files in the background falls behind.
+            world.nodes[node].disk.set_crowded(true);
+            plan_end(world, lasts, move |world| {
+                world.nodes[node].cell.set_pace(|pace| pace.slowness = 1);
+                world.nodes[node].disk.set_crowded(false);
+            });
+        }
+        Fault::SlowSyncs { node, by, lasts } => {
+            for node in node.map_or(0..world.shape.machines, |node| node..node + 1) {
+                world.nodes[node].cell.set_pace(|pace| pace.delay = by);
+                plan_end(world, lasts, move |world| {
+                    world.nodes[node].cell.set_pace(|pace| pace.delay = Duration::ZERO)
+                });
             }
-            Fault::SlowWire { from, to, by, lasts } => {
-                let (from, to) = (Endpoint(from), Endpoint(to));
-                self.network.slow(from, to, by);
-                self.plan_end(lasts, Undo::Slow(from, to));
+        }
+        Fault::DiskError { node, point, nth, full } => {
+            let node = &world.nodes[node];
+            node.cell.expect_faults();
+            node.disk.inject(point, nth, if full { DiskFault::DiskFull } else { DiskFault::Io });
+        }
+        Fault::FullDisk { node, free_bytes, lasts } => {
+            // What is reserved is safe from those who fill the rest.
+            let disk = &world.nodes[node].disk;
+            disk.set_capacity(disk.used_bytes() + disk.reserved() + free_bytes);
+            world.nodes[node].cell.expect_faults();
+            plan_end(world, lasts, move |world| {
+                let bytes = if node == world.home() { u64::MAX } else { world.shape.disk_bytes };
+                world.nodes[node].disk.set_capacity(bytes);
+            });
+        }
+        Fault::FlipBit { node } => losses::begin_loss(world, node, Loss::Damaged),
+        Fault::Wipe { node } => losses::begin_loss(world, node, Loss::Wiped),
+        Fault::Drift { node, speed, lasts } => {
+            world.nodes[node].time.drift(world.now, speed);
+            plan_end(world, lasts, move |world| world.nodes[node].time.mend(world.now));
+        }
+        Fault::Jump { node, by } => world.nodes[node].time.jump(world.now, by),
+        Fault::WallJump { by_ms } => {
+            let at = world.coordinator_node();
+            world.nodes[at].time.set_wall_offset(by_ms);
+        }
+        Fault::HiddenPause { node } => {
+            let timeout = world.shape.election_timeout();
+            // One such pause in the time of a lease is covered, two are not.
+            if world.now >= world.nodes[node].paused_until + timeout * 2 && !world.nodes[node].is_down() {
+                let lasts = timeout * 18 / 100;
+                world.nodes[node].time.stop(world.now, lasts);
+                carry_out(world, Fault::Pause { node, lasts })?;
             }
-            Fault::Clog { from, to, lasts } => {
-                let (from, to) = (Endpoint(from), Endpoint(to));
-                self.network.clog(from, to);
-                self.plan_end(lasts, Undo::Clog(from, to));
+        }
+        Fault::Pause { node, lasts } => {
+            if !world.nodes[node].is_down() {
+                // What fell due during an earlier pause waits for the end of that one.
+                let paused_until = &mut world.nodes[node].paused_until;
+                *paused_until = (*paused_until).max(world.now + lasts);
             }
-            Fault::Kill { node, machine } => self.kill(node, machine),
-            Fault::KillMany { nodes, machine } => {
-                for node in (0..self.nodes.len()).filter(|node| nodes >> node & 1 == 1) {
-                    self.kill(node, machine);
-                }
-            }
-            Fault::KillInCall { node, point, nth, machine } => self.kill_in_call(node, point, nth, machine),
-            Fault::KillInStart { node, point, nth, machine } => {
-                self.kill(node, machine);
-                self.kill_in_call(node, point, nth, machine);
-            }
-            Fault::ReplaySlowly { node, machine, lasts } => {
-                self.kill(node, machine);
-                self.rest_apply(node, lasts);
-            }
-            Fault::Stall { node, lasts } => self.nodes[node].cell.set_pace(|pace| pace.stall = lasts),
-            Fault::RebuildStalled { node, lasts } => {
-                self.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts);
-                self.plan(lasts / 2, Happening::Inflict(Fault::Stall { node, lasts }));
-                self.plan(lasts / 4 * 3, Happening::Inflict(Fault::Rebuild { node, all: true, choice: 0 }));
-            }
-            Fault::LeadStalled { node, lasts } => {
-                let target = self.nodes[node].store;
-                self.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts);
-                for other in (0..self.shape.machines).filter(|other| *other != node) {
-                    self.hand_over(other, |peers| peers.iter().copied().find(|store| *store == target))?;
-                }
-            }
-            Fault::StallWrites { node, lasts } => self.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts),
-            Fault::RestApply { node, lasts } => self.rest_apply(node, lasts),
-            Fault::Crowd { node, lasts } => self.nodes[node].is_crowded_until = self.now + lasts,
-            Fault::SlowDisk { node, slowness, lasts } => {
-                self.nodes[node].cell.set_pace(|pace| pace.slowness = slowness);
-                // What rewrites files in the background falls behind.
-                self.nodes[node].disk.set_crowded(true);
-                self.plan_end(lasts, Undo::SlowDisk(node));
-            }
-            Fault::SlowSyncs { node, by, lasts } => {
-                for node in node.map_or(0..self.shape.machines, |node| node..node + 1) {
-                    self.nodes[node].cell.set_pace(|pace| pace.delay = by);
-                    self.plan_end(lasts, Undo::SlowSyncs(node));
-                }
-            }
-            Fault::DiskError { node, point, nth, full } => {
-                let node = &self.nodes[node];
-                node.cell.expect_faults();
-                node.disk.inject(point, nth, if full { DiskFault::DiskFull } else { DiskFault::Io });
-            }
-            Fault::FullDisk { node, free_bytes, lasts } => {
-                // What is reserved is safe from those who fill the rest.
-                let disk = &self.nodes[node].disk;
-                disk.set_capacity(disk.used_bytes() + disk.reserved() + free_bytes);
-                self.nodes[node].cell.expect_faults();
-                self.plan_end(lasts, Undo::FullDisk(node));
-            }
-            Fault::FlipBit { node } => self.begin_loss(node, Loss::Damaged),
-            Fault::Wipe { node } => self.begin_loss(node, Loss::Wiped),
-            Fault::Drift { node, speed, lasts } => {
-                self.nodes[node].time.drift(self.now, speed);
-                self.plan_end(lasts, Undo::Clock(node));
-            }
-            Fault::Jump { node, by } => self.nodes[node].time.jump(self.now, by),
-            Fault::WallJump { by_ms } => {
-                let at = self.coordinator_node();
-                self.nodes[at].time.set_wall_offset(by_ms);
-            }
-            Fault::HiddenPause { node } => {
-                let timeout = self.shape.election_timeout();
-                // One such pause in the time of a lease is covered, two are not.
-                if self.now >= self.nodes[node].paused_until + timeout * 2 && !self.nodes[node].is_down() {
-                    let lasts = timeout * 18 / 100;
-                    self.nodes[node].time.stop(self.now, lasts);
-                    self.carry_out(Fault::Pause { node, lasts })?;
-                }
-            }
-            Fault::Pause { node, lasts } => {
-                if !self.nodes[node].is_down() {
-                    // What fell due during an earlier pause waits for the end of that one.
-                    let paused_until = &mut self.nodes[node].paused_until;
-                    *paused_until = (*paused_until).max(self.now + lasts);
-                }
-            }
+        }
+    }
+    Ok(())
+}
+
+/// Plans a fault. It does not happen if the faults are over by then.
+fn plan_fault(world: &mut World, after: Duration, fault: Fault) {
+    world.plan_action(after, move |world| if world.faults_are_over { Ok(()) } else { inflict(world, fault) });
+}
+
+/// Plans the end of a fault that [`heal`] may end sooner.
+fn plan_end(world: &mut World, lasts: Duration, end: impl FnOnce(&mut World) + 'static) {
+    let heals = world.heals;
+    world.plan_action(lasts, move |world| {
+        // The end of a healed fault must not end a later fault of the same kind.
+        if world.heals == heals {
+            end(world);
         }
         Ok(())
-    }
+    });
+}
 
-    /// Plans the end of a fault that [`heal`](Self::heal) may end sooner.
-    pub(crate) fn plan_end(&mut self, lasts: Duration, undo: Undo) {
-        self.plan(lasts, Happening::End { undo, heals: self.heals });
+/// Ends every fault that can be ended, and lets every store that can start.
+pub(crate) fn heal(world: &mut World, drains: &mut Drains, directives: &mut Directives) {
+    world.faults_are_over = true;
+    world.heals += 1;
+    world.recorder.tell(0, "heal", String::new());
+    for packet in world.network.heal() {
+        world.schedule.plan(world.now, Happening::Arrive(Box::new(packet)));
     }
-
-    pub(crate) fn undo(&mut self, undo: Undo) {
-        match undo {
-            Undo::Weather => self.network.weather = Weather::default(),
-            Undo::Wire(from, to) => self.network.cut(from, to, false),
-            Undo::Slow(from, to) => self.network.slow(from, to, Duration::ZERO),
-            Undo::Clog(from, to) => {
-                for packet in self.network.unclog(from, to) {
-                    self.schedule.plan(self.now, Happening::Arrive(Box::new(packet)));
-                }
-            }
-            Undo::SlowDisk(node) => {
-                self.nodes[node].cell.set_pace(|pace| pace.slowness = 1);
-                self.nodes[node].disk.set_crowded(false);
-            }
-            Undo::SlowSyncs(node) => self.nodes[node].cell.set_pace(|pace| pace.delay = Duration::ZERO),
-            Undo::FullDisk(node) => {
-                let bytes = if node == self.home() { u64::MAX } else { self.shape.disk_bytes };
-                self.nodes[node].disk.set_capacity(bytes);
-            }
-            Undo::Clock(node) => self.nodes[node].time.mend(self.now),
-            Undo::Absence(region, store) => {
-                self.is_someone_absent = false;
-                self.add_again(region, store);
-            }
-            Undo::Drain(store) => self.restore(store),
-            Undo::Lose(node, loss) => self.lose(node, loss),
-            Undo::Scrap(node) => self.scrap(node),
+    // Another store may go on leaving. The store of the race is off, and must start.
+    if let Some(store) = world.draining.filter(|_| drains.is_racing()) {
+        drains.restore(world, directives, store);
+    }
+    for at in 0..world.nodes.len() {
+        let node = &mut world.nodes[at];
+        node.disk.clear_faults();
+        node.disk.set_capacity(u64::MAX);
+        node.disk.set_crowded(false);
+        node.cell.calm_disk();
+        node.cell.old_store.store(0, Ordering::Relaxed);
+        (node.apply_rests_until, node.is_crowded_until) = (world.now, world.now);
+        node.time.mend(world.now);
+        if node.is_paused(world.now) {
+            // Events that wait for the end of the pause are planned for that moment already.
+            node.paused_until = node.paused_until.min(world.now + Duration::from_secs(15));
+        }
+        if node.is_down() && node.is_in_service && !matches!(node.loss, Some(Loss::Damaged | Loss::Scrapped)) {
+            world.plan_start(Duration::from_millis(10), at);
         }
     }
+}
 
-    /// Ends every fault that can be ended, and lets every store that can start.
-    pub(crate) fn heal(&mut self) {
-        self.faults.are_over = true;
-        self.heals += 1;
-        self.recorder.tell(0, "heal", String::new());
-        for packet in self.network.heal() {
-            self.schedule.plan(self.now, Happening::Arrive(Box::new(packet)));
-        }
-        // Another store may go on leaving. The store of the race is off, and must start.
-        if let Some(store) = self.draining.filter(|_| self.burial_race.is_some()) {
-            self.restore(store);
-        }
-        for at in 0..self.nodes.len() {
-            let node = &mut self.nodes[at];
-            node.disk.clear_faults();
-            node.disk.set_capacity(u64::MAX);
-            node.disk.set_crowded(false);
-            node.cell.calm_disk();
-            node.cell.old_store.store(0, Ordering::Relaxed);
-            (node.apply_rests_until, node.is_crowded_until) = (self.now, self.now);
-            node.time.mend(self.now);
-            if node.is_paused(self.now) {
-                // Events that wait for the end of the pause are planned for that moment already.
-                node.paused_until = node.paused_until.min(self.now + Duration::from_secs(15));
+pub(crate) fn cut(world: &mut World, from: usize, to: usize, lasts: Duration) {
+    let (from, to) = (Endpoint(from), Endpoint(to));
+    world.network.cut(from, to, true);
+    plan_end(world, lasts, move |world| world.network.cut(from, to, false));
+}
+
+/// A store applies nothing for a while.
+pub(crate) fn rest_apply(world: &mut World, at: usize, lasts: Duration) {
+    let until = &mut world.nodes[at].apply_rests_until;
+    *until = (*until).max(world.now + lasts);
+}
+
+fn kill_in_call(world: &mut World, at: usize, point: FaultPoint, nth: u64, machine: bool) {
+    let node = &world.nodes[at];
+    let (cell, disk) = (node.cell.clone(), node.disk.clone());
+    let is_written = matches!(point, FaultPoint::LogSync | FaultPoint::LogSyncOfMany);
+    let hook = move || cell.crash_here(&disk, machine, is_written);
+    node.disk.inject(point, nth, DiskFault::Stall(Box::new(hook)));
+}
+
+fn move_leader(world: &mut World, choice: u64) -> Result<(), Wrong> {
+    let led = |at: usize| {
+        let views = world.nodes[at].running().map(|running| running.stepper.handle().regions()).unwrap_or_default();
+        let led = views.into_iter().filter(|view| view.role == region::Role::Leader);
+        led.map(move |view| (at, view)).collect::<Vec<_>>()
+    };
+    let all: Vec<_> = (0..world.shape.machines).flat_map(led).collect();
+    if all.is_empty() {
+        return Ok(());
+    }
+    let (at, view) = &all[(choice % all.len() as u64) as usize];
+    let (at, region): (usize, RegionId) = (*at, view.descriptor.id);
+    if world.nodes[at].is_paused(world.now) {
+        return Ok(());
+    }
+    let peers = &view.descriptor.peers;
+    let to: StoreId = peers[(choice >> 32) as usize % peers.len()].store_id;
+    world.run(at, true, |running, _| {
+        running.stepper.handle().transfer_leader(region, to, Responder::new(|_| {}));
+    })
+}
+
+/// Asks a store to transfer its leaderships. `pick` chooses each target among the stores of the region's other voters.
+pub(crate) fn hand_over(
+    world: &mut World,
+    at: usize,
+    pick: impl Fn(&[StoreId]) -> Option<StoreId>,
+) -> Result<(), Wrong> {
+    if world.nodes[at].is_paused(world.now) {
+        return Ok(());
+    }
+    let own = world.nodes[at].store;
+    world.run(at, true, |running, _| {
+        let handle = running.stepper.handle();
+        for view in handle.all_regions().iter().filter(|view| view.role == region::Role::Leader) {
+            let voters = view.descriptor.peers.iter().filter(|peer| peer.role == types::PeerRole::Voter);
+            let others: Vec<StoreId> = voters.map(|peer| peer.store_id).filter(|store| *store != own).collect();
+            if let Some(target) = pick(&others) {
+                handle.transfer_leader(view.descriptor.id, target, Responder::new(|_| {}));
             }
-            if node.is_down() && node.is_in_service && !matches!(node.loss, Some(Loss::Damaged | Loss::Scrapped)) {
-                self.plan_start(Duration::from_millis(10), at);
-            }
         }
-    }
+    })
+}
 
-    pub(crate) fn cut(&mut self, from: usize, to: usize, lasts: Duration) {
-        let (from, to) = (Endpoint(from), Endpoint(to));
-        self.network.cut(from, to, true);
-        self.plan_end(lasts, Undo::Wire(from, to));
+fn rebuild(world: &mut World, at: usize, all: bool, choice: u64) -> Result<(), Wrong> {
+    if world.nodes[at].is_paused(world.now) {
+        return Ok(());
     }
-
-    /// A store applies nothing for a while.
-    pub(crate) fn rest_apply(&mut self, at: usize, lasts: Duration) {
-        let until = &mut self.nodes[at].apply_rests_until;
-        *until = (*until).max(self.now + lasts);
-    }
-
-    fn kill_in_call(&mut self, at: usize, point: FaultPoint, nth: u64, machine: bool) {
-        let node = &self.nodes[at];
-        let (cell, disk) = (node.cell.clone(), node.disk.clone());
-        let is_written = matches!(point, FaultPoint::LogSync | FaultPoint::LogSyncOfMany);
-        let hook = move || cell.crash_here(&disk, machine, is_written);
-        node.disk.inject(point, nth, DiskFault::Stall(Box::new(hook)));
-    }
-
-    fn move_leader(&mut self, choice: u64) -> Result<(), Wrong> {
-        let led = |at: usize| {
-            let views = self.nodes[at].running().map(|running| running.stepper.handle().regions()).unwrap_or_default();
-            let led = views.into_iter().filter(|view| view.role == region::Role::Leader);
-            led.map(move |view| (at, view)).collect::<Vec<_>>()
-        };
-        let all: Vec<_> = (0..self.shape.machines).flat_map(led).collect();
-        if all.is_empty() {
-            return Ok(());
+    world.run(at, true, |running, _| {
+        let handle = running.stepper.handle();
+        let regions = handle.all_regions();
+        let chosen = choice as usize % regions.len().max(1);
+        for (_, view) in regions.iter().enumerate().filter(|(place, _)| all || *place == chosen) {
+            handle.rebuild(view.descriptor.id, Responder::new(|_| {}));
         }
-        let (at, view) = &all[(choice % all.len() as u64) as usize];
-        let (at, region): (usize, RegionId) = (*at, view.descriptor.id);
-        if self.nodes[at].is_paused(self.now) {
-            return Ok(());
-        }
-        let peers = &view.descriptor.peers;
-        let to: StoreId = peers[(choice >> 32) as usize % peers.len()].store_id;
-        self.run(at, true, |running, _| {
-            running.stepper.handle().transfer_leader(region, to, Responder::new(|_| {}));
-        })
-    }
+    })
+}
 
-    /// Asks a store to transfer its leaderships. `pick` chooses each target among the stores of the region's other voters.
-    pub(crate) fn hand_over(&mut self, at: usize, pick: impl Fn(&[StoreId]) -> Option<StoreId>) -> Result<(), Wrong> {
-        if self.nodes[at].is_paused(self.now) {
-            return Ok(());
-        }
-        let own = self.nodes[at].store;
-        self.run(at, true, |running, _| {
-            let handle = running.stepper.handle();
-            for view in handle.all_regions().iter().filter(|view| view.role == region::Role::Leader) {
-                let voters = view.descriptor.peers.iter().filter(|peer| peer.role == types::PeerRole::Voter);
-                let others: Vec<StoreId> = voters.map(|peer| peer.store_id).filter(|store| *store != own).collect();
-                if let Some(target) = pick(&others) {
-                    handle.transfer_leader(view.descriptor.id, target, Responder::new(|_| {}));
-                }
-            }
-        })
-    }
+/// In a run about a slow disk, one store becomes slow early.
+pub(crate) fn plan_slow_disk(world: &mut World) {
+    let (node, by) = (Some(world.dice.place(world.shape.stores)), world.dice.millis(260, 500));
+    let (after, lasts) = (world.dice.millis(1000, 3000), world.dice.millis(7000, 20_000));
+    plan_fault(world, after, Fault::SlowSyncs { node, by, lasts });
+}
 
-    fn rebuild(&mut self, at: usize, all: bool, choice: u64) -> Result<(), Wrong> {
-        if self.nodes[at].is_paused(self.now) {
-            return Ok(());
-        }
-        self.run(at, true, |running, _| {
-            let handle = running.stepper.handle();
-            let regions = handle.all_regions();
-            let chosen = choice as usize % regions.len().max(1);
-            for (_, view) in regions.iter().enumerate().filter(|(place, _)| all || *place == chosen) {
-                handle.rebuild(view.descriptor.id, Responder::new(|_| {}));
-            }
-        })
-    }
+fn inflict(world: &mut World, fault: Fault) -> Result<(), Wrong> {
+    world.recorder.tell(0, "fault", format!("{fault:?}"));
+    carry_out(world, fault)
 }

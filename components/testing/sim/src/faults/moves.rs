@@ -10,22 +10,23 @@ use std::time::Duration;
 use metadata::{Reply, Request};
 use placement::{AdminRequest, SplitPolicy};
 use store::RegionView;
-use types::limits::MAX_SPLIT_REGIONS;
-use types::{MemberChangeKind, Peer, PeerRole, RegionId, Responder, StoreId};
+use types::{MemberChangeKind, Peer, PeerRole};
 
+use super::directives::Directives;
+use super::drains::Drains;
+use super::orders;
+use super::orders::Choice;
+use super::races::{Races, Until};
 use crate::chance::Dice;
-use crate::faults::Undo;
-use crate::faults::races::{Topic, Until};
-use crate::node::Part;
-use crate::node::coordinator_node::ToCoordinator;
-use crate::node::direct_moves::{Wanted, WantedMove, keys_in};
-use crate::simulation::{Happening, Simulation, Wrong};
+use crate::node::direct_moves::{Wanted, keys_in};
+use crate::setup::topic::Topic;
+use crate::world::happening::Happening;
+use crate::world::{World, Wrong};
 
 /// Most keys of one split.
 const MOST_CUTS: u64 = 4;
 
-/// How often splits may make of each region that there was at first.
-const MOST_REGIONS_EACH: usize = 4;
+const KINDS: usize = 18;
 
 /// Something that is asked for. Which region, store or key is meant is taken from the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,10 +76,7 @@ pub(crate) struct Moves {
     /// The usual time between two; none where nothing moves.
     interval: Option<Duration>,
     weights: [u64; KINDS],
-    pub(crate) are_over: bool,
 }
-
-const KINDS: usize = 18;
 
 impl Moves {
     /// How often what happens is drawn for each run: in some nothing moves at all, in some hardly anything else. A run may be
@@ -99,22 +97,17 @@ impl Moves {
             // A region that gets its neighbour's data is worth a longer log.
             (weights[Topic::Merge as usize], weights[Topic::MissMerges as usize]) = (0, 0);
         }
-        Self { dice, interval, weights, are_over: false }
+        Self { dice, interval, weights }
     }
 
     /// None at all.
     pub(crate) fn none() -> Self {
-        Self { dice: Dice::fork(0, "moves", 0), interval: None, weights: [1; KINDS], are_over: true }
-    }
-
-    /// Only the splits and merges that the stores begin by themselves.
-    pub(crate) fn automatic() -> Self {
-        Self { are_over: false, ..Self::none() }
+        Self { dice: Dice::fork(0, "moves", 0), interval: None, weights: [1; KINDS] }
     }
 
     /// When the next one comes.
     pub(crate) fn pause(&mut self) -> Option<Duration> {
-        let interval = self.interval.filter(|_| !self.are_over)?.as_micros() as u64;
+        let interval = self.interval?.as_micros() as u64;
         Some(self.dice.micros(interval / 4, interval * 2))
     }
 
@@ -153,339 +146,214 @@ impl Moves {
             _ => Move::Drain { choice, lasts: lasts * 3 },
         }
     }
-}
 
-/// A number, of which each use takes a part.
-pub(crate) struct Choice(pub(crate) u64);
-
-impl Choice {
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
-        let bound = bound.max(1) as u64;
-        let taken = self.0 % bound;
-        self.0 /= bound;
-        taken as usize
-    }
-
-    pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
-        of.get(self.below(of.len())).copied()
-    }
-}
-
-impl Simulation {
     /// Makes a move when its time has come, and plans the next.
-    pub(crate) fn move_on(&mut self) -> Result<(), Wrong> {
-        let Some(pause) = self.moves.pause() else { return Ok(()) };
-        self.plan(pause, Happening::Move);
-        let next = self.moves.draw();
-        self.make_move(next)
-    }
-
-    pub(crate) fn make_move(&mut self, what: Move) -> Result<(), Wrong> {
-        self.recorder.tell(0, "move", format!("{what:?}"));
-        match what {
-            Move::Split { choice, cuts, right_derive } => self.split_region(choice, cuts, right_derive),
-            Move::AddVoter { choice } => self.add_member(choice, MemberChangeKind::Vote),
-            Move::AddLearner { choice } => self.add_member(choice, MemberChangeKind::Learn),
-            Move::Remove { choice } => self.remove_member(choice),
-            Move::Replace { choice } => self.replace_member(choice),
-            Move::Demote { choice } => self.change_role(choice, PeerRole::Voter, MemberChangeKind::Learn),
-            Move::Promote { choice } => self.change_role(choice, PeerRole::Learner, MemberChangeKind::Vote),
-            Move::Fill { choice } => self.fill_region(choice),
-            Move::RemoveStranded { choice, lasts } => self.remove_stranded(choice, lasts),
-            Move::SplitBehindSnapshot { choice, cuts, right_derive } => {
-                self.split_behind_snapshot(choice, cuts, right_derive)
-            }
-            Move::RemoveFallen { choice, lasts } => self.fall(choice, Until::Replaced, lasts),
-            Move::LeaveBehind { choice, lasts } => self.fall(choice, Until::LeftBehind, lasts),
-            Move::Overtake { choice, until } => {
-                self.overtake(choice, until);
-                Ok(())
-            }
-            Move::Compare { choice } => self.compare(choice),
-            Move::Operator { choice } => self.ask_operator(choice),
-            Move::Merge { choice } => self.merge_region(choice),
-            Move::MissMerges { choice } => {
-                self.miss_merges(choice);
-                Ok(())
-            }
-            Move::Drain { choice, lasts } => {
-                self.drain(choice, lasts);
-                Ok(())
-            }
-        }
-    }
-
-    /// Every region that is led by a store that does something now, with its node.
-    pub(crate) fn led(&self) -> Vec<(usize, RegionView)> {
-        let mut led = Vec::new();
-        for (at, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.part == Part::Store) {
-            let Some(running) = node.running().filter(|_| !node.is_paused(self.now)) else { continue };
-            let views = running.stepper.handle().regions().into_iter();
-            led.extend(views.filter(|view| view.role == region::Role::Leader).map(|view| (at, view)));
-        }
-        led
-    }
-
-    pub(crate) fn pick_led(&self, choice: &mut Choice) -> Option<(usize, RegionView)> {
-        let led = self.led();
-        led.get(choice.below(led.len())).cloned()
-    }
-
-    /// Stores on which peers may be put: they belong to the cluster, and their disks are theirs.
-    pub(crate) fn homes(&self) -> Vec<StoreId> {
-        let nodes = self.nodes.iter().filter(|node| node.part == Part::Store && node.is_in_service);
-        nodes.filter(|node| node.loss.is_none() && !node.has_left).map(|node| node.store).collect()
-    }
-
-    pub(crate) fn free_homes(&self, view: &RegionView) -> Vec<StoreId> {
-        let is_free = |store: &StoreId| {
-            view.descriptor.peer_on(*store).is_none() && self.burial_race.is_none_or(|race| race.store != *store)
-        };
-        self.homes().into_iter().filter(is_free).collect()
-    }
-
-    fn split_region(&mut self, choice: u64, cuts: u64, right_derive: bool) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        if self.has_all_regions() {
+    pub(crate) fn move_on(
+        &mut self,
+        world: &mut World,
+        races: &mut Races,
+        drains: &mut Drains,
+        directives: &mut Directives,
+    ) -> Result<(), Wrong> {
+        if world.moves_are_over {
             return Ok(());
         }
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        self.split_this(at, &view, choice, cuts, right_derive)
+        let Some(pause) = self.pause() else { return Ok(()) };
+        world.plan(pause, Happening::Move);
+        let next = self.draw();
+        make(world, races, drains, directives, next)
     }
+}
 
-    /// Has a region end in one of its neighbours. Where no two neighbours have the same stores, one gets the other's.
-    fn merge_region(&mut self, choice: u64) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let led = self.led();
-        let mut pairs = Vec::new();
-        for (at, source) in &led {
-            let own = &source.descriptor.range;
-            let is_neighbour = |(_, other): &&(usize, RegionView)| {
-                let other = &other.descriptor.range;
-                !own.end.is_empty() && own.end == other.start || !own.start.is_empty() && own.start == other.end
-            };
-            pairs.extend(led.iter().filter(is_neighbour).map(|(_, target)| (*at, source, target)));
+fn make(
+    world: &mut World,
+    races: &mut Races,
+    drains: &mut Drains,
+    directives: &mut Directives,
+    what: Move,
+) -> Result<(), Wrong> {
+    world.recorder.tell(0, "move", format!("{what:?}"));
+    match what {
+        Move::Split { choice, cuts, right_derive } => split_region(world, choice, cuts, right_derive),
+        Move::AddVoter { choice } => add_member(world, drains, choice, MemberChangeKind::Vote),
+        Move::AddLearner { choice } => add_member(world, drains, choice, MemberChangeKind::Learn),
+        Move::Remove { choice } => remove_member(world, choice),
+        Move::Replace { choice } => replace_member(world, drains, choice),
+        Move::Demote { choice } => change_role(world, choice, PeerRole::Voter, MemberChangeKind::Learn),
+        Move::Promote { choice } => change_role(world, choice, PeerRole::Learner, MemberChangeKind::Vote),
+        Move::Fill { choice } => fill_region(world, drains, choice),
+        Move::RemoveStranded { choice, lasts } => races.remove_stranded(world, choice, lasts),
+        Move::SplitBehindSnapshot { choice, cuts, right_derive } => {
+            races.split_behind_snapshot(world, drains, choice, cuts, right_derive)
         }
-        let stores =
-            |view: &RegionView| view.descriptor.peers.iter().map(|peer| peer.store_id).collect::<BTreeSet<_>>();
-        let fits = |(_, source, target): &&(usize, &RegionView, &RegionView)| stores(source) == stores(target);
-        let fitting: Vec<_> = pairs.iter().filter(fits).copied().collect();
-        let pair = choice.pick(&fitting).or(choice.pick(&pairs));
-        if let Some((_, source, target)) = pair.filter(|_| choice.below(3) == 0) {
-            // The coordinator moves the region's peers where the neighbour's are, and orders the merge then.
-            let (region, command) = (source.descriptor.id, AdminRequest::Merge { into: target.descriptor.id });
-            return self.tell_operator(move |coordinator| {
-                let (command, reply) = (Box::new(command), Reply::new(|_| {}));
-                coordinator.request(Request::Admin { region, admin_request: command, reply });
-            });
+        Move::RemoveFallen { choice, lasts } => races.fall(world, choice, Until::Replaced, lasts),
+        Move::LeaveBehind { choice, lasts } => races.fall(world, choice, Until::LeftBehind, lasts),
+        Move::Overtake { choice, until } => {
+            races.overtake(world, choice, until);
+            Ok(())
         }
-        if let Some((at, source, target)) = choice.pick(&fitting) {
-            // A second merge may compete for the target, or end the target itself. One of the two must thaw.
-            let ids =
-                |(_, source, target): &(usize, &RegionView, &RegionView)| [source.descriptor.id, target.descriptor.id];
-            let competes =
-                |other: &&_| ids(other).contains(&target.descriptor.id) && ids(other)[0] != source.descriptor.id;
-            let rivals: Vec<_> = fitting.iter().filter(competes).copied().collect();
-            let rival = choice.pick(&rivals).filter(|_| choice.below(2) == 0);
-            let mut merges = rival.into_iter().chain([(at, source, target)]);
-            return merges.try_for_each(|(at, source, target)| self.merge_this(at, source, target.descriptor.id));
+        Move::Compare { choice } => compare(world, choice),
+        Move::Operator { choice } => ask_operator(world, choice),
+        Move::Merge { choice } => merge_region(world, choice),
+        Move::MissMerges { choice } => {
+            races.miss_merges(world, choice);
+            Ok(())
         }
-        let Some((at, source, target)) = choice.pick(&pairs) else { return Ok(()) };
-        let new_stores = stores(target).difference(&stores(source)).copied().collect::<Vec<_>>();
-        let leavers = source.descriptor.peers.iter().filter(|peer| target.descriptor.peer_on(peer.store_id).is_none());
-        let wanted = new_stores.into_iter().map(|store| Wanted::new_peer(MemberChangeKind::Vote, store));
-        let wanted = wanted.chain(leavers.map(|peer| Wanted::of(MemberChangeKind::Remove, *peer))).collect();
-        let source = source.clone();
-        self.ask_members(at, &source, wanted);
-        Ok(())
-    }
-
-    /// Has a leader end its region in a neighbour.
-    pub(crate) fn merge_this(&mut self, at: usize, source: &RegionView, into: RegionId) -> Result<(), Wrong> {
-        let (region, epoch) = (source.descriptor.id, source.descriptor.epoch);
-        self.run(at, true, |running, _| running.stepper.handle().merge(region, epoch, into, Responder::new(|_| {})))
-    }
-
-    /// Whether there are as many regions as splits by chance may make. Races may make more.
-    pub(crate) fn has_all_regions(&self) -> bool {
-        self.led().len() >= self.shape.regions * MOST_REGIONS_EACH
-    }
-
-    /// Has a leader cut its region at so many of its keys.
-    pub(crate) fn split_this(
-        &mut self,
-        at: usize,
-        view: &RegionView,
-        mut choice: Choice,
-        cuts: u64,
-        right_derive: bool,
-    ) -> Result<(), Wrong> {
-        let mut keys = Vec::new();
-        self.run(at, true, |running, _| keys = keys_in(&running.stepper.handle(), &view.descriptor))?;
-        let mut chosen = Vec::new();
-        for _ in 0..cuts.min(MAX_SPLIT_REGIONS as u64) {
-            if let Some(key) = keys.get(choice.below(keys.len())) {
-                chosen.push(key.clone());
-            }
-            choice.0 = choice.0.rotate_left(17) ^ 0x9e37_79b9_7f4a_7c15;
-        }
-        chosen.sort_unstable();
-        chosen.dedup();
-        if !chosen.is_empty() {
-            let region = Box::new((*view.descriptor).clone());
-            self.ask_for_ids(at, WantedMove::Split { region, keys: chosen, right_derive });
-        }
-        Ok(())
-    }
-
-    /// Has a leader change its region's members, as soon as the coordinator has given ids for the new peers.
-    pub(crate) fn ask_members(&mut self, at: usize, view: &RegionView, changes: Vec<Wanted>) {
-        self.ask_for_ids(at, WantedMove::Members { region: view.descriptor.id, epoch: view.descriptor.epoch, changes });
-    }
-
-    fn ask_for_ids(&mut self, at: usize, wanted: WantedMove) {
-        if self.nodes[at].running().is_some() {
-            self.tell_coordinator(at, Duration::ZERO, ToCoordinator::Move(wanted));
+        Move::Drain { choice, lasts } => {
+            drains.drain(world, directives, choice, lasts);
+            Ok(())
         }
     }
+}
 
-    fn add_member(&mut self, choice: u64, kind: MemberChangeKind) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        if let Some(home) = choice.pick(&self.free_homes(&view)) {
-            self.ask_members(at, &view, vec![Wanted::new_peer(kind, home)]);
-        }
-        Ok(())
+fn split_region(world: &mut World, choice: u64, cuts: u64, right_derive: bool) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    if world.has_all_regions() {
+        return Ok(());
     }
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    orders::split_this(world, at, &view, choice, cuts, right_derive)
+}
 
-    fn remove_member(&mut self, choice: u64) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        if let Some(peer) = choice.pick(&view.descriptor.peers) {
-            self.ask_members(at, &view, vec![Wanted::of(MemberChangeKind::Remove, peer)]);
-        }
-        Ok(())
-    }
-
-    fn replace_member(&mut self, choice: u64) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        let (peer, home) = (choice.pick(&view.descriptor.peers), choice.pick(&self.free_homes(&view)));
-        if let Some((peer, home)) = peer.zip(home) {
-            let leaves = Wanted::of(MemberChangeKind::Remove, peer);
-            self.ask_members(at, &view, vec![leaves, Wanted::new_peer(MemberChangeKind::Vote, home)]);
-        }
-        Ok(())
-    }
-
-    fn change_role(&mut self, choice: u64, from: PeerRole, to: MemberChangeKind) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        let peers: Vec<Peer> = view.descriptor.peers.iter().filter(|peer| peer.role == from).copied().collect();
-        if let Some(peer) = choice.pick(&peers) {
-            self.ask_members(at, &view, vec![Wanted::of(to, peer)]);
-        }
-        Ok(())
-    }
-
-    /// All that is missing, or all that is too much, at once.
-    fn fill_region(&mut self, choice: u64) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        let (mut wanted, target) = (Vec::new(), self.shape.replicas);
-        let (voters, learners): (Vec<Peer>, Vec<Peer>) =
-            view.descriptor.peers.iter().partition(|peer| peer.role == PeerRole::Voter);
-        let mut missing = target.saturating_sub(voters.len());
-        for learner in learners {
-            let kind = if missing > 0 { MemberChangeKind::Vote } else { MemberChangeKind::Remove };
-            missing = missing.saturating_sub(1);
-            wanted.push(Wanted::of(kind, learner));
-        }
-        let new_voter = |store| Wanted::new_peer(MemberChangeKind::Vote, store);
-        wanted.extend(self.free_homes(&view).into_iter().take(missing).map(new_voter));
-        let extra = voters.len().saturating_sub(target);
-        wanted.extend(voters.iter().rev().take(extra).map(|peer| Wanted::of(MemberChangeKind::Remove, *peer)));
-        if !wanted.is_empty() {
-            self.ask_members(at, &view, wanted);
-        }
-        Ok(())
-    }
-
-    fn remove_stranded(&mut self, choice: u64, lasts: Duration) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        let own = self.nodes[at].store;
-        let others: Vec<Peer> = view.descriptor.peers.iter().filter(|peer| peer.store_id != own).copied().collect();
-        // One at a time: where most stores are away, nothing else can move.
-        let Some(peer) = choice.pick(&others).filter(|_| !self.is_someone_absent) else { return Ok(()) };
-        if !self.faults.are_over {
-            self.is_someone_absent = true;
-            let stranded = peer.store_id.0 as usize - 1;
-            for other in (0..self.shape.machines).filter(|other| *other != stranded) {
-                self.cut(other, stranded, lasts);
-                self.cut(stranded, other, lasts);
-            }
-            self.plan(lasts + lasts / 2, Happening::Undo(Undo::Absence(view.descriptor.id, peer.store_id)));
-        }
-        self.ask_members(at, &view, vec![Wanted::of(MemberChangeKind::Remove, peer)]);
-        Ok(())
-    }
-
-    /// A region gets a voter on a store again, if it has room for one.
-    pub(crate) fn add_again(&mut self, region: RegionId, store: StoreId) {
-        let led = self.led().into_iter().find(|(_, view)| view.descriptor.id == region);
-        let Some((at, view)) = led.filter(|_| !self.moves.are_over) else { return };
-        if view.descriptor.peers.len() < self.shape.replicas && self.free_homes(&view).contains(&store) {
-            self.ask_members(at, &view, vec![Wanted::new_peer(MemberChangeKind::Vote, store)]);
-        }
-    }
-
-    fn compare(&mut self, choice: u64) -> Result<(), Wrong> {
-        let Some((at, view)) = self.pick_led(&mut Choice(choice)) else { return Ok(()) };
-        self.run(at, true, |running, _| running.stepper.handle().check_consistency(view.descriptor.id))
-    }
-
-    fn ask_operator(&mut self, choice: u64) -> Result<(), Wrong> {
-        let mut choice = Choice(choice);
-        let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
-        let (region, homes) = (view.descriptor.id, self.homes());
-        let kind = choice.below(7);
-        let Some(from) = choice.pick(&view.descriptor.peers).map(|peer| peer.store_id) else { return Ok(()) };
-        let Some(to) = choice.pick(&homes) else { return Ok(()) };
-        let command = match kind {
-            0 => AdminRequest::TransferLeader { to: from },
-            1 => AdminRequest::AddPeer { to },
-            2 => AdminRequest::AddLearner { to },
-            3 => AdminRequest::RemovePeer { from },
-            4 => AdminRequest::MovePeer { from, to },
-            5 if self.has_all_regions() => return Ok(()),
-            5 => {
-                let mut keys = Vec::new();
-                self.run(at, true, |running, _| keys = keys_in(&running.stepper.handle(), &view.descriptor))?;
-                let key = keys.get(choice.below(keys.len())).cloned();
-                let keys = key.map(|key| SplitPolicy::Keys(vec![key]));
-                AdminRequest::Split { policy: keys.filter(|_| choice.below(2) == 0).unwrap_or(SplitPolicy::Scan) }
-            }
-            _ => AdminRequest::Scatter { group: "all".to_owned() },
+/// Has a region end in one of its neighbours. Where no two neighbours have the same stores, one gets the other's.
+fn merge_region(world: &mut World, choice: u64) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let led = world.led();
+    let mut pairs = Vec::new();
+    for (at, source) in &led {
+        let own = &source.descriptor.range;
+        let is_neighbour = |(_, other): &&(usize, RegionView)| {
+            let other = &other.descriptor.range;
+            !own.end.is_empty() && own.end == other.start || !own.start.is_empty() && own.start == other.end
         };
-        self.tell_operator(move |coordinator| {
+        pairs.extend(led.iter().filter(is_neighbour).map(|(_, target)| (*at, source, target)));
+    }
+    let stores = |view: &RegionView| view.descriptor.peers.iter().map(|peer| peer.store_id).collect::<BTreeSet<_>>();
+    let fits = |(_, source, target): &&(usize, &RegionView, &RegionView)| stores(source) == stores(target);
+    let fitting: Vec<_> = pairs.iter().filter(fits).copied().collect();
+    let pair = choice.pick(&fitting).or(choice.pick(&pairs));
+    if let Some((_, source, target)) = pair.filter(|_| choice.below(3) == 0) {
+        // The coordinator moves the region's peers where the neighbour's are, and orders the merge then.
+        let (region, command) = (source.descriptor.id, AdminRequest::Merge { into: target.descriptor.id });
+        return world.tell_operator(move |coordinator| {
             let (command, reply) = (Box::new(command), Reply::new(|_| {}));
             coordinator.request(Request::Admin { region, admin_request: command, reply });
-        })
+        });
     }
+    if let Some((at, source, target)) = choice.pick(&fitting) {
+        // A second merge may compete for the target, or end the target itself. One of the two must thaw.
+        let ids =
+            |(_, source, target): &(usize, &RegionView, &RegionView)| [source.descriptor.id, target.descriptor.id];
+        let competes = |other: &&_| ids(other).contains(&target.descriptor.id) && ids(other)[0] != source.descriptor.id;
+        let rivals: Vec<_> = fitting.iter().filter(competes).copied().collect();
+        let rival = choice.pick(&rivals).filter(|_| choice.below(2) == 0);
+        let mut merges = rival.into_iter().chain([(at, source, target)]);
+        return merges.try_for_each(|(at, source, target)| orders::merge_this(world, at, source, target.descriptor.id));
+    }
+    let Some((at, source, target)) = choice.pick(&pairs) else { return Ok(()) };
+    let new_stores = stores(target).difference(&stores(source)).copied().collect::<Vec<_>>();
+    let leavers = source.descriptor.peers.iter().filter(|peer| target.descriptor.peer_on(peer.store_id).is_none());
+    let wanted = new_stores.into_iter().map(|store| Wanted::new_peer(MemberChangeKind::Vote, store));
+    let wanted = wanted.chain(leavers.map(|peer| Wanted::of(MemberChangeKind::Remove, *peer))).collect();
+    let source = source.clone();
+    orders::ask_members(world, at, &source, wanted);
+    Ok(())
+}
 
-    /// Somebody says something to the coordinator itself.
-    pub(crate) fn tell_operator(&mut self, say: impl FnOnce(&coordinator::Coordinator)) -> Result<(), Wrong> {
-        let at = self.coordinator_node();
-        if self.nodes[at].is_paused(self.now) {
-            return Ok(());
-        }
-        self.run(at, true, |running, _| {
-            if let Some(coordinator) = running.coordinator() {
-                say(&coordinator);
-            }
-        })
+fn add_member(world: &mut World, drains: &Drains, choice: u64, kind: MemberChangeKind) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    if let Some(home) = choice.pick(&drains.free_homes(world, &view)) {
+        orders::ask_members(world, at, &view, vec![Wanted::new_peer(kind, home)]);
     }
+    Ok(())
+}
+
+fn remove_member(world: &mut World, choice: u64) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    if let Some(peer) = choice.pick(&view.descriptor.peers) {
+        orders::ask_members(world, at, &view, vec![Wanted::of(MemberChangeKind::Remove, peer)]);
+    }
+    Ok(())
+}
+
+fn replace_member(world: &mut World, drains: &Drains, choice: u64) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    let (peer, home) = (choice.pick(&view.descriptor.peers), choice.pick(&drains.free_homes(world, &view)));
+    if let Some((peer, home)) = peer.zip(home) {
+        let leaves = Wanted::of(MemberChangeKind::Remove, peer);
+        orders::ask_members(world, at, &view, vec![leaves, Wanted::new_peer(MemberChangeKind::Vote, home)]);
+    }
+    Ok(())
+}
+
+fn change_role(world: &mut World, choice: u64, from: PeerRole, to: MemberChangeKind) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    let peers: Vec<Peer> = view.descriptor.peers.iter().filter(|peer| peer.role == from).copied().collect();
+    if let Some(peer) = choice.pick(&peers) {
+        orders::ask_members(world, at, &view, vec![Wanted::of(to, peer)]);
+    }
+    Ok(())
+}
+
+/// All that is missing, or all that is too much, at once.
+fn fill_region(world: &mut World, drains: &Drains, choice: u64) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    let (mut wanted, target) = (Vec::new(), world.shape.replicas);
+    let (voters, learners): (Vec<Peer>, Vec<Peer>) =
+        view.descriptor.peers.iter().partition(|peer| peer.role == PeerRole::Voter);
+    let mut missing = target.saturating_sub(voters.len());
+    for learner in learners {
+        let kind = if missing > 0 { MemberChangeKind::Vote } else { MemberChangeKind::Remove };
+        missing = missing.saturating_sub(1);
+        wanted.push(Wanted::of(kind, learner));
+    }
+    let new_voter = |store| Wanted::new_peer(MemberChangeKind::Vote, store);
+    wanted.extend(drains.free_homes(world, &view).into_iter().take(missing).map(new_voter));
+    let extra = voters.len().saturating_sub(target);
+    wanted.extend(voters.iter().rev().take(extra).map(|peer| Wanted::of(MemberChangeKind::Remove, *peer)));
+    if !wanted.is_empty() {
+        orders::ask_members(world, at, &view, wanted);
+    }
+    Ok(())
+}
+
+fn compare(world: &mut World, choice: u64) -> Result<(), Wrong> {
+    let Some((at, view)) = orders::pick_led(world, &mut Choice(choice)) else { return Ok(()) };
+    world.run(at, true, |running, _| running.stepper.handle().check_consistency(view.descriptor.id))
+}
+
+fn ask_operator(world: &mut World, choice: u64) -> Result<(), Wrong> {
+    let mut choice = Choice(choice);
+    let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
+    let (region, homes) = (view.descriptor.id, world.homes());
+    let kind = choice.below(7);
+    let Some(from) = choice.pick(&view.descriptor.peers).map(|peer| peer.store_id) else { return Ok(()) };
+    let Some(to) = choice.pick(&homes) else { return Ok(()) };
+    let command = match kind {
+        0 => AdminRequest::TransferLeader { to: from },
+        1 => AdminRequest::AddPeer { to },
+        2 => AdminRequest::AddLearner { to },
+        3 => AdminRequest::RemovePeer { from },
+        4 => AdminRequest::MovePeer { from, to },
+        5 if world.has_all_regions() => return Ok(()),
+        5 => {
+            let mut keys = Vec::new();
+            world.run(at, true, |running, _| keys = keys_in(&running.stepper.handle(), &view.descriptor))?;
+            let key = keys.get(choice.below(keys.len())).cloned();
+            let keys = key.map(|key| SplitPolicy::Keys(vec![key]));
+            AdminRequest::Split { policy: keys.filter(|_| choice.below(2) == 0).unwrap_or(SplitPolicy::Scan) }
+        }
+        _ => AdminRequest::Scatter { group: "all".to_owned() },
+    };
+    world.tell_operator(move |coordinator| {
+        let (command, reply) = (Box::new(command), Reply::new(|_| {}));
+        coordinator.request(Request::Admin { region, admin_request: command, reply });
+    })
 }
 
 #[cfg(test)]

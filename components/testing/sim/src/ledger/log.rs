@@ -10,8 +10,8 @@ use engine::{
 };
 use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 
-use super::digest::{chain, entry_hash};
 use crate::observation::DiskContent;
+use crate::observation::digest::{chain, entry_hash};
 
 /// An entry as the ledger keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,9 +10,8 @@
 //! needs some rules for its own work, and checks them itself: synced data are found again, S is at one moment for all
 //! keys, entries that were ever durable are equal in all logs, and applied entries are durable in the local log.
 //!
-//! Reading order: [`digest`], [`log`], [`state`], [`replay`], [`region`], then this file.
+//! Reading order: [`digest`](crate::observation::digest), [`log`], [`state`], [`replay`], [`region`], then this file.
 
-pub mod digest;
 pub mod log;
 pub mod region;
 pub mod replay;
@@ -27,12 +26,11 @@ use engine::{Durability, LogBatch, LogOp, StateBatch};
 use layer::Mutation;
 use types::{Cordons, InstanceId, LogIndex, PeerId, RegionDescriptor, RegionId, StoreId};
 
-use crate::check::Violation;
+pub use self::log::{LogAccount, LogContent, LogLedger, Slot};
+pub use self::region::{Committed, RegionTruth};
+pub use self::replay::{Outcome, Replay};
+pub use self::state::{StateAccount, StateChange, StateLedger};
 use crate::observation::{DiskContent, Event, Observation, RecoveryEvent};
-pub use log::{LogAccount, LogContent, LogLedger, Slot};
-pub use region::{Committed, RegionTruth};
-pub use replay::{Outcome, Replay};
-pub use state::{StateAccount, StateChange, StateLedger};
 
 const NAME: &str = "ledger";
 
@@ -97,7 +95,7 @@ pub struct CommittedCommand {
 pub struct Ledger {
     stores: BTreeMap<StoreId, StoreLedger>,
     regions: BTreeMap<RegionId, RegionTruth>,
-    changes: Vec<StateChange>,
+    pub(crate) changes: Vec<StateChange>,
     commands: Vec<CommittedCommand>,
     writes: Vec<Vec<Mutation>>,
     successors: Vec<RegionDescriptor>,
@@ -365,5 +363,22 @@ impl Ledger {
                 truth.forget_before(oldest);
             }
         }
+    }
+}
+
+/// Something that must never happen did.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{checker}: {what}")]
+pub struct Violation {
+    /// Which checker says so.
+    pub checker: &'static str,
+    /// What is wrong, with names, numbers and indexes.
+    pub what: String,
+}
+
+impl Violation {
+    /// Something wrong, in the words of a checker.
+    pub fn new(checker: &'static str, what: impl Into<String>) -> Self {
+        Self { checker, what: what.into() }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use engine::ApplyState;
 use types::cordon::CORDON_STEP;
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
-use types::{InstanceId, LogIndex, Peer, PeerId, PeerRole, RegionDescriptor, Term};
+use types::{InstanceId, LogIndex, Peer, PeerId, PeerRole, RegionDescriptor, StoreId, Term};
 
 use super::log::{LogAccount, Slot};
 use super::replay::{Neighbours, Outcome, Replay};
@@ -14,6 +14,7 @@ use super::state::{StateAccount, StateLedger};
 
 /// Most peers of a region whose logs are followed at a time, removed ones included.
 const MAX_PEERS: usize = 64;
+
 /// Most configurations that are remembered: a store that lags may still count by an earlier one.
 const MAX_CONFIGURATIONS: usize = 4;
 
@@ -330,4 +331,13 @@ impl RegionTruth {
             self.first = self.first.next();
         }
     }
+}
+
+/// A majority of each half of a configuration.
+pub(crate) fn keeps_majority(region: &RegionDescriptor, lost: &impl Fn(StoreId) -> bool) -> bool {
+    let half = |votes: fn(PeerRole) -> bool| {
+        let voters = || region.peers.iter().filter(|peer| votes(peer.role));
+        voters().filter(|peer| lost(peer.store_id)).count() * 2 < voters().count()
+    };
+    half(PeerRole::voted_before) && half(PeerRole::votes_afterwards)
 }

@@ -20,8 +20,8 @@ use types::{
     SplitPlan, Term,
 };
 
-use super::digest::{command_hash, pair_hash};
 use super::log::Slot;
+use crate::observation::digest::{command_hash, pair_hash};
 
 type Content = BTreeMap<(Family, Bytes), Bytes>;
 

@@ -7,8 +7,8 @@ use engine::{ApplyState, Family, StateBatch, StateOp, meta};
 use types::codec::DecodeError;
 use types::{Cordons, KeyRange, PeerId, RegionDescriptor, RegionId};
 
-use super::digest::pair_hash;
 use crate::observation::DiskContent;
+use crate::observation::digest::pair_hash;
 
 type Key = (Family, Bytes);
 

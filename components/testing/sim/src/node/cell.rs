@@ -16,17 +16,17 @@ use runtime::clock::Clock;
 use store::{Outbox, RegionView, Shipment, StoreError, StoreObserver};
 use types::{Instant, RegionId, StoreId};
 
+use super::clock::{NodeClock, NodeWallClock};
+use super::coordinator_node::FromCoordinator;
+use super::due::Due;
+use super::exchange::Exchange;
+use super::guests::RemoteCall;
+use super::txn::message::Envelope;
 use crate::call::{CallId, Reply};
 use crate::chance::Dice;
-use crate::clients::txn::Envelope;
-use crate::node::clock::{NodeClock, NodeWallClock};
-use crate::node::coordinator_node::FromCoordinator;
-use crate::node::guests::RemoteCall;
 use crate::observation::Event;
 use crate::observation::recorder::Recorder;
 use crate::observation::trace::Kind;
-use crate::process::hosting::Exchange;
-use crate::simulation::Due;
 
 /// Something that a process gives away.
 pub(crate) enum Outgoing {
@@ -426,8 +426,11 @@ impl Outbox for Life {
 }
 
 const BEAT: Kind = Kind { name: "beat!", numbers: "to hears questions" };
+
 const ECHO: Kind = Kind { name: "echo", numbers: "to number denials" };
+
 const GONE: Kind = Kind { name: "gone", numbers: "region" };
+
 const CHANGED: Kind = Kind { name: "role", numbers: "region role term leader" };
 
 impl StoreObserver for Life {

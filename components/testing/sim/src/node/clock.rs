@@ -7,6 +7,8 @@ use std::time::Duration;
 use runtime::clock::{Clock, WallClock};
 use types::Instant;
 
+use crate::observation::true_unix_ms;
+
 /// What a node's process reads as the monotonic time. It stands still but for what the simulator makes of it: the
 /// moment of the event that is being handled, and how long the process has been at it.
 #[derive(Clone, Debug, Default)]
@@ -69,14 +71,6 @@ pub(crate) struct Timepiece {
     speed: u64,
     /// How far the time of day is off, in milliseconds.
     wall_offset_ms: i64,
-}
-
-/// The time of day at which every simulation begins: 2024-01-01 UTC.
-const EPOCH_MS: u64 = 1_704_067_200_000;
-
-/// The time of day by a clock that is right.
-pub(crate) fn true_unix_ms(now: Instant) -> u64 {
-    EPOCH_MS + now.0 / 1_000_000
 }
 
 impl Timepiece {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use coordinator::api::convert;
 use coordinator::{CommandSink, Coordinator, Journal, LoadDone, ROUTE_PATIENCE, StoreJournal, WriteDone};
 use metadata::{Change, CoordinatorError, IdBatch, Record, RecordWrite, Reply, Request, View};
-use node::agent::{self, Answer, Outcome};
+use node::agent;
+use node::agent::{Answer, Outcome};
 use placement::RegionCommand;
 use proto::log::Command;
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
@@ -15,12 +16,10 @@ use region::Inconsistency;
 use store::{RegionView, StoreError, StoreObserver};
 use types::{ColumnFamily, NewRegionIds, RegionId, StoreId, Term, Timestamp};
 
+use super::cell::{Life, Outgoing};
+use super::direct_moves::{ReadyMove, WantedMove};
 use crate::call::{self, Call, CallId, Route};
-use crate::check::oracle::Given;
-use crate::node::cell::{Life, Outgoing};
-use crate::node::direct_moves::{ReadyMove, WantedMove};
-use crate::observation::Event;
-use crate::process::hosting::stream_of;
+use crate::observation::{Event, Given};
 
 /// A store's message to the coordinator.
 #[derive(Clone, Debug)]
@@ -267,4 +266,9 @@ pub(crate) fn call(coordinator: &Coordinator, life: &Life, id: CallId, call: Cal
 pub(crate) fn route(view: View<'_>, key: &[u8]) -> Option<Route> {
     let info = if view.is_hosted() { view.route_at(key) } else { view.region_at(key) }?;
     Some(Route { region: info.descriptor().clone(), leader: info.leader() })
+}
+
+/// The stream of heartbeats to a hosted coordinator in a term. It is newer than each stream to a single coordinator.
+pub(crate) fn stream_of(term: Term) -> u64 {
+    (1 << 32) + term.0
 }

@@ -1,13 +1,25 @@
 //! A node: a disk, a clock, and the process that runs on them, if one does.
+//!
+//! Nothing here knows the schedule or another node. A process gives its packets and its timers to its `cell`, and the world takes them up.
+//!
+//! Reading order: this file, `cell`, `due`, `clock`, `engines`. The other files hold the state of one side of a process.
 
+pub(crate) mod agent;
 pub(crate) mod cell;
 pub(crate) mod clock;
 pub(crate) mod coordinator_node;
 pub(crate) mod direct_moves;
+pub(crate) mod due;
 pub(crate) mod engines;
+pub(crate) mod exchange;
 pub(crate) mod executor;
 pub(crate) mod guests;
+pub(crate) mod member;
+pub(crate) mod requests;
 pub(crate) mod session;
+pub(crate) mod streams;
+pub(crate) mod tasks;
+pub(crate) mod txn;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,16 +37,16 @@ use store::{Engines, Stepper, Store, StoreConfig, StoreError, StoreObserver, Sur
 use types::seed::Seed;
 use types::{InstanceId, Instant, RegionDescriptor, StoreId};
 
+use self::agent::{AgentDriver, Calls};
+use self::cell::{Cell, Life};
+use self::clock::Timepiece;
+use self::coordinator_node::{CoordinatorObserver, WatchedJournal};
+use self::requests::StalledReads;
+use self::session::Session;
+use self::streams::Streams;
+use self::tasks::Tasks;
+use self::txn::server::Server;
 use crate::chance::Dice;
-use crate::clients::txn::Server;
-use crate::node::cell::{Cell, Life};
-use crate::node::clock::Timepiece;
-use crate::node::coordinator_node::{CoordinatorObserver, WatchedJournal};
-use crate::node::session::Session;
-use crate::process::agent::{AgentDriver, Calls};
-use crate::process::hosting::Tasks;
-use crate::process::serving::StalledReads;
-use crate::process::streams::Streams;
 
 /// The store that holds the coordinator's region. Its id is of a space of its own in production; here it must be told
 /// from the others in a trace.
@@ -323,3 +335,7 @@ impl Running {
 pub(crate) fn draw_cpu(dice: &mut Dice) -> Duration {
     dice.micros(5, 60)
 }
+
+/// One end of a wire: a node by its index, or after the last node all clients together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Endpoint(pub(crate) usize);

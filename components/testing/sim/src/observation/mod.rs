@@ -1,7 +1,9 @@
 //! What happens in a simulated cluster, as the checkers see it.
 
+pub mod digest;
 pub(crate) mod recorder;
 pub(crate) mod trace;
+pub mod txn;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +15,12 @@ use lease::PromiseNumber;
 use proto::log::Command;
 use region::RegionMessage;
 use store::RegionView;
-use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, StoreId, Term};
+use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, SafePoints, StoreId, Term, Timestamp};
 
-use crate::check::oracle::Given;
-use crate::check::txn::TxnEvent;
+use self::txn::TxnEvent;
+
+/// The time of day at which every simulation begins: 2024-01-01 UTC.
+const EPOCH_MS: u64 = 1_704_067_200_000;
 
 /// Something that happened, and when.
 #[derive(Clone, Debug)]
@@ -231,4 +235,30 @@ pub enum Event {
         /// Bytes of entries in its regions' caches.
         cached_bytes: u64,
     },
+}
+
+/// An answer of a coordinator.
+#[derive(Clone, Copy, Debug)]
+pub enum Given {
+    /// A batch of timestamps.
+    Timestamps {
+        /// The largest one.
+        last: Timestamp,
+        /// How many.
+        count: u32,
+    },
+    /// A batch of ids.
+    Ids {
+        /// The largest one.
+        last: u64,
+        /// How many.
+        count: u32,
+    },
+    /// The safe points.
+    SafePoints(SafePoints),
+}
+
+/// The time of day by a clock that is right.
+pub(crate) fn true_unix_ms(now: Instant) -> u64 {
+    EPOCH_MS + now.0 / 1_000_000
 }

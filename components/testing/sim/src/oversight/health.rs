@@ -17,7 +17,7 @@ use store::{StoreHandle, StoreState, Trouble};
 use types::{Instant, LogIndex, RegionId};
 
 use crate::node::{Node, Running};
-use crate::simulation::{Simulation, Wrong};
+use crate::world::{World, Wrong};
 
 /// For so long a region may not serve while health says that the cluster is healthy.
 const OUTAGE: Duration = Duration::from_secs(60);
@@ -47,20 +47,20 @@ struct Outage {
     frozen: Option<LogIndex>,
 }
 
-impl Simulation {
+impl HealthCheck {
     /// Looks at the regions from time to time, and asks health while one has not served for long.
-    pub(crate) fn check_health(&mut self) -> Result<(), Wrong> {
-        let now = self.now;
-        if now < self.health.next_look {
+    pub(crate) fn check(&mut self, world: &World) -> Result<(), Wrong> {
+        let now = world.now;
+        if now < self.next_look {
             return Ok(());
         }
-        self.health.next_look = now + LOOK_INTERVAL;
-        let regions = self.stores_watch.ledger().living_regions();
-        self.health.outages =
-            regions.filter_map(|(id, truth)| Some((id, self.outage(id, truth.replay().frozen)?))).collect();
-        let inquiry = self.health.inquiry.take();
+        self.next_look = now + LOOK_INTERVAL;
+        let regions = world.stores_watch.ledger().living_regions();
+        self.outages =
+            regions.filter_map(|(id, truth)| Some((id, self.outage(world, id, truth.replay().frozen)?))).collect();
+        let inquiry = self.inquiry.take();
         let Some((region, since)) =
-            self.health.outages.iter().map(|(id, outage)| (*id, outage.since)).min_by_key(|(_, since)| *since)
+            self.outages.iter().map(|(id, outage)| (*id, outage.since)).min_by_key(|(_, since)| *since)
         else {
             return Ok(());
         };
@@ -68,13 +68,13 @@ impl Simulation {
             return Ok(());
         }
         let ((mut findings, first), mut poll) =
-            (inquiry.unwrap_or_else(|| (PendingFindings::default(), now)), self.poll());
+            (inquiry.unwrap_or_else(|| (PendingFindings::default(), now)), self.poll(world));
         findings.track(&mut poll, now);
         if findings.is_open(first) {
-            self.health.inquiry = Some((findings, first));
+            self.inquiry = Some((findings, first));
             return Ok(());
         }
-        self.health.verdicts += 1;
+        self.verdicts += 1;
         // A minor problem elsewhere, such as a missing replica, must not cover for the outage.
         let problems = Overview::new(&poll, 0).problems;
         if problems.iter().any(|problem| problem.is_critical || problem.kind == Kind::StatusSilent) {
@@ -86,10 +86,11 @@ impl Simulation {
     }
 
     /// `None` while a region serves: it is not frozen, and a leader has applied its whole log, or more than at the last look.
-    fn outage(&self, region: RegionId, frozen: Option<LogIndex>) -> Option<Outage> {
-        let (ledger, earlier) = (self.stores_watch.ledger(), self.health.outages.get(&region));
+    fn outage(&self, world: &World, region: RegionId, frozen: Option<LogIndex>) -> Option<Outage> {
+        let (ledger, earlier) = (world.stores_watch.ledger(), self.outages.get(&region));
         let mut applied = earlier.map_or(LogIndex(0), |earlier| earlier.applied);
-        for (node, running) in self.nodes[..self.home()].iter().filter_map(|node| Some((node, self.at_work(node)?))) {
+        for (node, running) in world.nodes[..world.home()].iter().filter_map(|node| Some((node, at_work(world, node)?)))
+        {
             let leads = running.stepper.handle().region(region).is_some_and(|view| view.role == Role::Leader);
             let Some((log, state)) =
                 ledger.log(node.store, region).zip(ledger.state(node.store, region)).filter(|_| leads)
@@ -102,26 +103,21 @@ impl Simulation {
             applied = applied.max(state.apply_state.applied);
         }
         let goes_on = |earlier: &&Outage| earlier.frozen == frozen && (frozen.is_some() || earlier.applied == applied);
-        Some(Outage { since: earlier.filter(goes_on).map_or(self.now, |earlier| earlier.since), applied, frozen })
-    }
-
-    /// A process that would answer a question now.
-    fn at_work<'a>(&self, node: &'a Node) -> Option<&'a Running> {
-        node.running().filter(|_| !node.is_paused(self.now))
+        Some(Outage { since: earlier.filter(goes_on).map_or(world.now, |earlier| earlier.since), applied, frozen })
     }
 
     /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages hardest to see.
-    fn poll(&self) -> Poll {
-        let at_work = self.at_work(&self.nodes[self.coordinator_node()]);
-        let Some(mut poll) = at_work.and_then(|_| self.ask_coordinator(of_coordinator)) else {
+    fn poll(&self, world: &World) -> Poll {
+        let coordinator = at_work(world, &world.nodes[world.coordinator_node()]);
+        let Some(mut poll) = coordinator.and_then(|_| world.ask_coordinator(of_coordinator)) else {
             return Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() };
         };
-        poll.hosting.region_id = self.hosting.region.map(|region| region.0);
+        poll.hosting.region_id = world.hosting.region.map(|region| region.0);
         for store in poll.stores.iter().map(Store::id) {
-            match self.nodes.iter().find(|node| node.store == store).and_then(|node| self.at_work(node)) {
+            match world.nodes.iter().find(|node| node.store == store).and_then(|node| at_work(world, node)) {
                 Some(running) => {
                     let mut now = of_store(&running.stepper.handle());
-                    now.vitals.take_if(|_| self.health.hides_vitals);
+                    now.vitals.take_if(|_| self.hides_vitals);
                     poll.probes.answers.insert(store, now);
                 }
                 None => _ = poll.probes.unanswered.insert(store, "no answer".to_owned()),
@@ -130,6 +126,11 @@ impl Simulation {
         poll.probes.judge(&poll.stores, true);
         poll
     }
+}
+
+/// A process that would answer a question now.
+fn at_work<'a>(world: &World, node: &'a Node) -> Option<&'a Running> {
+    node.running().filter(|_| !node.is_paused(world.now))
 }
 
 /// The part of the coordinator's answers that can show an outage.
@@ -189,16 +190,19 @@ mod tests {
 
     use super::*;
     use crate::chance::Dice;
+    use crate::faults;
     use crate::faults::Faults;
     use crate::node::guests::NoGuests;
+    use crate::phases::founding;
     use crate::setup::profile::Profile;
     use crate::setup::shape::Shape;
+    use crate::simulation::Simulation;
 
     const FAULT: Duration = Duration::from_secs(75);
 
     fn pass(simulation: &mut Simulation, time: Duration) -> Result<(), Wrong> {
-        let end = simulation.now + time;
-        simulation.until(time * 2, "the time", |simulation| simulation.now >= end)
+        let end = simulation.world.now + time;
+        simulation.until(time * 2, "the time", |simulation| simulation.world.now >= end)
     }
 
     /// Lets a fault meet a sound cluster of two regions, and the next write of each region.
@@ -209,20 +213,20 @@ mod tests {
         shape.old_store = None;
         let faults = Faults::new(Profile::Calm, Dice::fork(1, "faults", 0));
         let mut simulation = Simulation::new(1, shape, faults, None, Box::new(NoGuests), false);
-        simulation.admit_guests();
+        simulation.world.admit_guests();
         simulation.health.hides_vitals = hides_vitals;
-        simulation.found()?;
+        founding::found(&mut simulation)?;
         pass(&mut simulation, Duration::from_secs(8))?;
-        let (mut poll, mut findings) = (simulation.poll(), PendingFindings::default());
-        findings.track(&mut poll, simulation.now);
+        let (mut poll, mut findings) = (simulation.health.poll(&simulation.world), PendingFindings::default());
+        findings.track(&mut poll, simulation.world.now);
         assert!(
-            !findings.is_open(simulation.now) && Overview::new(&poll, 0).problems.is_empty(),
+            !findings.is_open(simulation.world.now) && Overview::new(&poll, 0).problems.is_empty(),
             "{findings:?}\n{poll:?}"
         );
         assert!(simulation.health.outages.is_empty(), "an idle region serves");
         fault(&mut simulation);
         for at in 0..3 {
-            simulation.run(at, true, |running, _| {
+            simulation.world.run(at, true, |running, _| {
                 let handle = running.stepper.handle();
                 for region in handle.regions().iter().map(|view| &view.descriptor) {
                     let header =
@@ -239,7 +243,7 @@ mod tests {
     }
 
     fn rest_apply(simulation: &mut Simulation) {
-        (0..3).for_each(|at| simulation.rest_apply(at, FAULT * 2));
+        (0..3).for_each(|at| faults::rest_apply(&mut simulation.world, at, FAULT * 2));
     }
 
     #[test]
@@ -251,7 +255,7 @@ mod tests {
     fn stores_that_reach_only_the_coordinator_are_not_well() {
         let cut = |simulation: &mut Simulation| {
             for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
-                simulation.cut(from, to, FAULT * 2);
+                faults::cut(&mut simulation.world, from, to, FAULT * 2);
             }
         };
         outage(false, cut).unwrap();

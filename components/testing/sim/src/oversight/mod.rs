@@ -1,4 +1,6 @@
-//! The checkers that look into the processes while a run goes on.
+//! The checkers and the people that look into the processes while a run goes on.
 
 pub(crate) mod health;
+mod move_in;
 pub(crate) mod scheduling;
+pub(crate) mod system;

@@ -9,11 +9,14 @@ use metadata::{Change, Reply};
 use parking_lot::Mutex;
 use region::{Inspector, RegionStatus, Role};
 use snapshot::MemoryFiles;
-use types::{KeyRange, PeerId, PeerRole, RegionDescriptor, RegionId, Responder, StoreId};
+use types::{KeyRange, PeerId, PeerRole, RegionId, Responder, StoreId};
 
 use crate::node::Part;
+use crate::oversight::{scheduling, system};
+use crate::profiles::static_mode::admin;
 use crate::setup::rules::Wanted;
-use crate::simulation::{Simulation, Wrong};
+use crate::simulation::Simulation;
+use crate::world::{World, Wrong};
 
 /// How long it may take until regions are as they should be. Generous: an operator may run into its timeout, and its region
 /// may have to wait until a new peer that no message reaches is given up.
@@ -28,231 +31,219 @@ const NUDGE_INTERVAL: Duration = Duration::from_secs(10);
 /// What one store says of its peers.
 type Peers = BTreeMap<RegionId, RegionStatus>;
 
-impl Simulation {
-    /// Steps until every region has a leader, the right number of voters and no other member, rules and evictions hold, and
-    /// nothing is under way.
-    pub(crate) fn settle(&mut self) -> Result<(), Wrong> {
-        self.mend_placement()?;
-        let deadline = self.now + SETTLE_BOUND;
-        let mut nudge_at = self.now + NUDGE_INTERVAL;
-        loop {
-            self.mend_directives();
-            let open = self.what_is_open()?;
-            let Some(open) = open else { return Ok(()) };
-            if self.now > deadline {
-                return Err(format!("settling: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
-            }
-            if self.now >= nudge_at {
-                nudge_at = self.now + NUDGE_INTERVAL;
-                self.mend_placement()?;
-                self.evict_leaders()?;
-            }
-            self.pass(LOOK_INTERVAL)?;
+/// Steps until every region has a leader, the right number of voters and no other member, rules and evictions hold, and
+/// nothing is under way.
+pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
+    mend_placement(&mut simulation.world)?;
+    let deadline = simulation.world.now + SETTLE_BOUND;
+    let mut nudge_at = simulation.world.now + NUDGE_INTERVAL;
+    loop {
+        simulation.directives.mend(&simulation.world);
+        let open = what_is_open(simulation)?;
+        let Some(open) = open else { return Ok(()) };
+        if simulation.world.now > deadline {
+            return Err(format!("settling: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
         }
+        if simulation.world.now >= nudge_at {
+            nudge_at = simulation.world.now + NUDGE_INTERVAL;
+            mend_placement(&mut simulation.world)?;
+            evict_leaders(&mut simulation.world)?;
+        }
+        simulation.pass(LOOK_INTERVAL)?;
     }
+}
 
-    /// People have the coordinator mend what it can.
-    fn mend_placement(&mut self) -> Result<(), Wrong> {
-        // A recovery may lose the coordinator's settings.
-        if self.disaster.is_some() {
-            self.configure(&[("replication.max-replicas", &self.shape.replicas.to_string())])?;
-        }
-        self.configure(&[
+/// People have the coordinator mend what it can.
+fn mend_placement(world: &mut World) -> Result<(), Wrong> {
+    // A recovery may lose the coordinator's settings.
+    if world.shape.has_disaster {
+        configure(world, &[("replication.max-replicas", &world.shape.replicas.to_string())])?;
+    }
+    configure(
+        world,
+        &[
             ("schedule.halt-scheduling", "false"),
             ("schedule.replica-schedule-limit", "64"),
             ("schedule.max-store-down-time", "3s"),
             // The data grow no more, and a small disk that is nearly full may be the only place for a peer.
             ("schedule.low-space-ratio", "1"),
-        ])
-    }
+        ],
+    )
+}
 
-    /// People change settings of placement, and do not wait for the answer.
-    pub(crate) fn configure(&mut self, settings: &[(&str, &str)]) -> Result<(), Wrong> {
-        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        self.tell_operator(|coordinator| {
-            coordinator.request(Change::Configure { settings, reply: Reply::new(|_| {}) });
-        })
-    }
+/// People change settings of placement, and do not wait for the answer.
+pub(crate) fn configure(world: &mut World, settings: &[(&str, &str)]) -> Result<(), Wrong> {
+    let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    world.tell_operator(|coordinator| {
+        coordinator.request(Change::Configure { settings, reply: Reply::new(|_| {}) });
+    })
+}
 
-    /// A store that has left for good reports nothing any more, so its leaders are moved by hand.
-    fn evict_leaders(&mut self) -> Result<(), Wrong> {
-        for at in 0..self.shape.machines {
-            if !self.nodes[at].has_left {
-                continue;
-            }
-            self.run(at, true, |running, _| {
-                let handle = running.stepper.handle();
-                for view in handle.regions().iter().filter(|view| view.role == Role::Leader) {
-                    let own = running.ident.store;
-                    let voter =
-                        view.descriptor.peers.iter().find(|peer| peer.store_id != own && peer.role == PeerRole::Voter);
-                    if let Some(heir) = voter {
-                        handle.transfer_leader(view.descriptor.id, heir.store_id, Responder::new(|_| {}));
-                    }
-                }
-            })?;
+/// A store that has left for good reports nothing any more, so its leaders are moved by hand.
+fn evict_leaders(world: &mut World) -> Result<(), Wrong> {
+    for at in 0..world.shape.machines {
+        if !world.nodes[at].has_left {
+            continue;
         }
-        Ok(())
-    }
-
-    /// The regions as their leaders know them.
-    pub(crate) fn led_regions(&self) -> Vec<RegionDescriptor> {
-        let mut regions = BTreeMap::<RegionId, (types::Term, RegionDescriptor)>::new();
-        for node in self.nodes.iter().filter(|node| node.part == Part::Store && node.loss.is_none()) {
-            let views = node.running().map(|running| running.stepper.handle().regions()).unwrap_or_default();
-            for view in views.into_iter().filter(|view| view.role == Role::Leader) {
-                let newer = regions.get(&view.descriptor.id).is_none_or(|(term, _)| *term < view.term);
-                if newer {
-                    regions.insert(view.descriptor.id, (view.term, (*view.descriptor).clone()));
-                }
-            }
-        }
-        let mut regions: Vec<RegionDescriptor> = regions.into_values().map(|(_, region)| region).collect();
-        regions.sort_by(|left, right| left.range.start.cmp(&right.range.start));
-        regions
-    }
-
-    /// What is not as it should be in the end, in words; nothing where all is.
-    pub(crate) fn what_is_open(&mut self) -> Result<Option<String>, Wrong> {
-        let mut peers = BTreeMap::new();
-        for at in 0..self.shape.machines {
-            let node = &self.nodes[at];
-            if node.loss == Some(crate::node::Loss::Wiped) {
-                return Ok(Some(format!("store {}, whose disk was emptied, still runs", node.store)));
-            }
-            if node.loss.is_some() || !node.is_in_service {
-                continue;
-            }
-            if node.is_paused(self.now) || node.running().is_none() {
-                return Ok(Some(format!("store {} does not run", node.store)));
-            }
-            if let Some(busy) = self.what_is_under_way(at) {
-                return Ok(Some(busy));
-            }
-            let (store, found) = (self.nodes[at].store, self.ask_peers(at)?);
-            let Some(found) = found else {
-                return Ok(Some(format!("a region of store {store} is too busy to answer")));
-            };
-            peers.insert(store, found);
-        }
-        let open = self.open_recovery().or_else(|| self.missing_coordinator());
-        let open = open.or_else(|| self.open_replacement()).or_else(|| self.open_directive());
-        let open = open.or_else(|| self.what_is_amiss(&peers));
-        Ok(open.or_else(|| self.open_hosting()).or_else(|| self.strangers()).or_else(|| self.open_operator()))
-    }
-
-    /// Snapshots, streams and tasks of one store that have not come to their end.
-    fn what_is_under_way(&self, at: usize) -> Option<String> {
-        let node = &self.nodes[at];
-        let running = node.running()?;
-        if running.is_stopping {
-            return Some(format!("store {} is about to stop", node.store));
-        }
-        let handle = running.stepper.handle();
-        if let Some(flight) = handle.snapshots().first() {
-            return Some(format!("store {}: a snapshot is in flight: {flight:?}", node.store));
-        }
-        if !running.streams.is_idle() {
-            return Some(format!("store {}: a stream of a snapshot is open", node.store));
-        }
-        if running.stepper.has_lifecycle_work() || running.stepper.has_snapshot_work() {
-            return Some(format!("store {}: tasks of its lifecycle or of its snapshots wait", node.store));
-        }
-        let folder = node.disk.open_folder(Path::new(MemoryFiles::FOLDER));
-        match folder.list() {
-            Ok(files) => {
-                files.first().map(|(name, _)| format!("store {}: snapshot file {name} is left over", node.store))
-            }
-            Err(error) => Some(format!("store {}: {error}", node.store)),
-        }
-    }
-
-    /// Every peer that a store shows; nothing when one of them does not answer.
-    fn ask_peers(&mut self, at: usize) -> Result<Option<Peers>, Wrong> {
-        let found = Arc::new(Mutex::new(Some(BTreeMap::new())));
-        self.run(at, true, |running, _| {
+        world.run(at, true, |running, _| {
             let handle = running.stepper.handle();
-            for view in handle.all_regions() {
-                let (found, region) = (Arc::clone(&found), view.descriptor.id);
-                let tell = move |status: Option<RegionStatus>| {
-                    let mut found = found.lock();
-                    match status.zip(found.as_mut()) {
-                        Some((status, peers)) => _ = peers.insert(region, status),
-                        None => *found = None,
-                    }
-                };
-                handle.inspect(region, Inspector::new(tell));
-            }
-            running.stepper.run_until_idle();
-        })?;
-        Ok(found.lock().take())
-    }
-
-    fn what_is_amiss(&self, peers: &BTreeMap<StoreId, Peers>) -> Option<String> {
-        let regions = self.led_regions();
-        if let Some(gap) = gap_of(regions.iter().map(|region| &region.range)) {
-            return Some(format!("the regions that are led leave a gap or overlap: {gap}"));
-        }
-        let wanted = Wanted {
-            rules: self.directives.rules.values().collect(),
-            replicas: self.shape.replicas,
-            evicted: &self.directives.evicted,
-            distrusted: &self.scheduling.distrusted,
-        };
-        for region in &regions {
-            let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count();
-            if voters != wanted.replicas(region) || voters != region.peers.len() {
-                return Some(format!("region {} has members {:?}", region.id, region.peers));
-            }
-            if let Some(peer) = region.peers.iter().find(|peer| !peers.contains_key(&peer.store_id)) {
-                return Some(format!(
-                    "region {} has peer {} on store {}, which is lost",
-                    region.id, peer.id, peer.store_id
-                ));
-            }
-            let leads = |peers: &Peers| peers.get(&region.id).is_some_and(|status| status.role == Role::Leader);
-            let mut leaders = peers.iter().filter(|(_, peers)| leads(peers));
-            if let Some(breach) = leaders.find_map(|(store, _)| wanted.breach(region, *store)) {
-                return Some(breach);
-            }
-        }
-        let frozen = peers.values().flat_map(BTreeMap::values).find(|status| status.freeze.is_some());
-        if let Some(status) = frozen {
-            return Some(format!("region {} is frozen: {:?}", status.descriptor.id, status.freeze));
-        }
-        let members: BTreeSet<(StoreId, RegionId, PeerId)> = regions
-            .iter()
-            .chain(self.system_region())
-            .flat_map(|region| region.peers.iter().map(move |peer| (peer.store_id, region.id, peer.id)))
-            .collect();
-        let here = peers.iter().flat_map(|(store, peers)| {
-            peers.values().map(move |status| (*store, status.descriptor.id, status.peer.id))
-        });
-        let here: BTreeSet<(StoreId, RegionId, PeerId)> = here.collect();
-        let missing = members.difference(&here).next();
-        let extra = here.difference(&members).next();
-        missing.or(extra).map(|(store, region, peer)| {
-            let kind = if missing.is_some() { "is not there" } else { "is no member" };
-            format!("peer {peer} of region {region} on store {store} {kind}")
-        })
-    }
-
-    /// Peers of which only the log engines know: those that were never initialised, or are dormant.
-    fn strangers(&self) -> Option<String> {
-        let ledger = self.stores_watch.ledger();
-        let regions = self.led_regions();
-        for node in self.nodes.iter().filter(|node| node.part == Part::Store && node.loss.is_none()) {
-            let Some(account) = ledger.store(node.store) else { continue };
-            for (region, log) in &account.log.durable().regions {
-                let Some(peer) = log.lifecycle.and_then(|lifecycle| lifecycle.peer) else { continue };
-                let known = regions.iter().chain(self.system_region()).find(|known| known.id == *region);
-                if known.is_none_or(|known| known.peer(peer).is_none()) {
-                    return Some(format!("store {} still has peer {peer} of region {region}", node.store));
+            for view in handle.regions().iter().filter(|view| view.role == Role::Leader) {
+                let own = running.ident.store;
+                let voter =
+                    view.descriptor.peers.iter().find(|peer| peer.store_id != own && peer.role == PeerRole::Voter);
+                if let Some(heir) = voter {
+                    handle.transfer_leader(view.descriptor.id, heir.store_id, Responder::new(|_| {}));
                 }
             }
-        }
-        None
+        })?;
     }
+    Ok(())
+}
+
+/// What is not as it should be in the end, in words; nothing where all is.
+pub(super) fn what_is_open(simulation: &mut Simulation) -> Result<Option<String>, Wrong> {
+    let mut peers = BTreeMap::new();
+    for at in 0..simulation.world.shape.machines {
+        let node = &simulation.world.nodes[at];
+        if node.loss == Some(crate::node::Loss::Wiped) {
+            return Ok(Some(format!("store {}, whose disk was emptied, still runs", node.store)));
+        }
+        if node.loss.is_some() || !node.is_in_service {
+            continue;
+        }
+        if node.is_paused(simulation.world.now) || node.running().is_none() {
+            return Ok(Some(format!("store {} does not run", node.store)));
+        }
+        if let Some(busy) = what_is_under_way(&simulation.world, at) {
+            return Ok(Some(busy));
+        }
+        let (store, found) = (simulation.world.nodes[at].store, ask_peers(&mut simulation.world, at)?);
+        let Some(found) = found else {
+            return Ok(Some(format!("a region of store {store} is too busy to answer")));
+        };
+        peers.insert(store, found);
+    }
+    let open =
+        simulation.disaster.open_recovery(&simulation.world).or_else(|| system::missing_coordinator(&simulation.world));
+    let open = open
+        .or_else(|| admin::open_replacement(&simulation.world))
+        .or_else(|| simulation.directives.open_directive(&simulation.world));
+    let open = open.or_else(|| what_is_amiss(simulation, &peers));
+    Ok(open
+        .or_else(|| system::open_hosting(&simulation.world, &simulation.directives, &simulation.scheduling))
+        .or_else(|| strangers(&simulation.world))
+        .or_else(|| scheduling::open_operator(&simulation.world)))
+}
+
+/// Snapshots, streams and tasks of one store that have not come to their end.
+fn what_is_under_way(world: &World, at: usize) -> Option<String> {
+    let node = &world.nodes[at];
+    let running = node.running()?;
+    if running.is_stopping {
+        return Some(format!("store {} is about to stop", node.store));
+    }
+    let handle = running.stepper.handle();
+    if let Some(flight) = handle.snapshots().first() {
+        return Some(format!("store {}: a snapshot is in flight: {flight:?}", node.store));
+    }
+    if !running.streams.is_idle() {
+        return Some(format!("store {}: a stream of a snapshot is open", node.store));
+    }
+    if running.stepper.has_lifecycle_work() || running.stepper.has_snapshot_work() {
+        return Some(format!("store {}: tasks of its lifecycle or of its snapshots wait", node.store));
+    }
+    let folder = node.disk.open_folder(Path::new(MemoryFiles::FOLDER));
+    match folder.list() {
+        Ok(files) => files.first().map(|(name, _)| format!("store {}: snapshot file {name} is left over", node.store)),
+        Err(error) => Some(format!("store {}: {error}", node.store)),
+    }
+}
+
+/// Every peer that a store shows; nothing when one of them does not answer.
+fn ask_peers(world: &mut World, at: usize) -> Result<Option<Peers>, Wrong> {
+    let found = Arc::new(Mutex::new(Some(BTreeMap::new())));
+    world.run(at, true, |running, _| {
+        let handle = running.stepper.handle();
+        for view in handle.all_regions() {
+            let (found, region) = (Arc::clone(&found), view.descriptor.id);
+            let tell = move |status: Option<RegionStatus>| {
+                let mut found = found.lock();
+                match status.zip(found.as_mut()) {
+                    Some((status, peers)) => _ = peers.insert(region, status),
+                    None => *found = None,
+                }
+            };
+            handle.inspect(region, Inspector::new(tell));
+        }
+        running.stepper.run_until_idle();
+    })?;
+    Ok(found.lock().take())
+}
+
+fn what_is_amiss(simulation: &Simulation, peers: &BTreeMap<StoreId, Peers>) -> Option<String> {
+    let regions = simulation.world.led_regions();
+    if let Some(gap) = gap_of(regions.iter().map(|region| &region.range)) {
+        return Some(format!("the regions that are led leave a gap or overlap: {gap}"));
+    }
+    let wanted = Wanted {
+        rules: simulation.directives.rules.values().collect(),
+        replicas: simulation.world.shape.replicas,
+        evicted: &simulation.directives.evicted,
+        distrusted: &simulation.scheduling.distrusted,
+    };
+    for region in &regions {
+        let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count();
+        if voters != wanted.replicas(region) || voters != region.peers.len() {
+            return Some(format!("region {} has members {:?}", region.id, region.peers));
+        }
+        if let Some(peer) = region.peers.iter().find(|peer| !peers.contains_key(&peer.store_id)) {
+            return Some(format!(
+                "region {} has peer {} on store {}, which is lost",
+                region.id, peer.id, peer.store_id
+            ));
+        }
+        let leads = |peers: &Peers| peers.get(&region.id).is_some_and(|status| status.role == Role::Leader);
+        let mut leaders = peers.iter().filter(|(_, peers)| leads(peers));
+        if let Some(breach) = leaders.find_map(|(store, _)| wanted.breach(region, *store)) {
+            return Some(breach);
+        }
+    }
+    let frozen = peers.values().flat_map(BTreeMap::values).find(|status| status.freeze.is_some());
+    if let Some(status) = frozen {
+        return Some(format!("region {} is frozen: {:?}", status.descriptor.id, status.freeze));
+    }
+    let members: BTreeSet<(StoreId, RegionId, PeerId)> = regions
+        .iter()
+        .chain(simulation.world.system_region())
+        .flat_map(|region| region.peers.iter().map(move |peer| (peer.store_id, region.id, peer.id)))
+        .collect();
+    let here = peers
+        .iter()
+        .flat_map(|(store, peers)| peers.values().map(move |status| (*store, status.descriptor.id, status.peer.id)));
+    let here: BTreeSet<(StoreId, RegionId, PeerId)> = here.collect();
+    let missing = members.difference(&here).next();
+    let extra = here.difference(&members).next();
+    missing.or(extra).map(|(store, region, peer)| {
+        let kind = if missing.is_some() { "is not there" } else { "is no member" };
+        format!("peer {peer} of region {region} on store {store} {kind}")
+    })
+}
+
+/// Peers of which only the log engines know: those that were never initialised, or are dormant.
+fn strangers(world: &World) -> Option<String> {
+    let ledger = world.stores_watch.ledger();
+    let regions = world.led_regions();
+    for node in world.nodes.iter().filter(|node| node.part == Part::Store && node.loss.is_none()) {
+        let Some(account) = ledger.store(node.store) else { continue };
+        for (region, log) in &account.log.durable().regions {
+            let Some(peer) = log.lifecycle.and_then(|lifecycle| lifecycle.peer) else { continue };
+            let known = regions.iter().chain(world.system_region()).find(|known| known.id == *region);
+            if known.is_none_or(|known| known.peer(peer).is_none()) {
+                return Some(format!("store {} still has peer {peer} of region {region}", node.store));
+            }
+        }
+    }
+    None
 }
 
 /// Where ranges, ordered by their starts, do not cover every key once.

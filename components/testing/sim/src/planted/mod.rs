@@ -5,11 +5,12 @@
 
 use std::ops::Range;
 
-use crate::clients::txn::Api;
-use crate::faults::races::Topic;
-use crate::process::hosting::WayIn;
-use crate::run::{Settings, run};
+use crate::run::run;
+use crate::setup::Settings;
+use crate::setup::api::Api;
 use crate::setup::profile::Profile;
+use crate::setup::topic::Topic;
+use crate::setup::way_in::WayIn;
 
 /// Most seeds that a test tries.
 pub const SEEDS: u64 = 120;

@@ -13,11 +13,12 @@ use types::{KeyRange, Peer, RegionDescriptor, RequestError, SafePoints, StoreId,
 
 use super::stage::{MOMENT, Pending, Played, StagedCluster};
 use crate::check::txn::{End, Level, Op, Purpose, TxnEvent, value_of};
-use crate::clients::txn::Parts;
+use crate::clients::txn::clients::Parts;
 use crate::observation::Event;
 
 /// How often a held message looks whether it may go on.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 const BROKEN: RequestError = RequestError::Undetermined { reason: "the connection broke" };
 
 /// What a tap does with messages. A script may change it at any time.
@@ -129,7 +130,7 @@ impl StagedCluster<'_> {
         client: &Client,
         options: TxnOptions,
     ) -> Played<Pending<Result<Watched, Error>>> {
-        let (client, recorder) = (client.clone(), self.simulation.recorder.clone());
+        let (client, recorder) = (client.clone(), self.simulation.world.recorder.clone());
         let level = if options.isolation == Isolation::Serializable { Level::Serializable } else { Level::Snapshot };
         let txn = recorder.number_request();
         self.tell(TxnEvent::Begins { txn, purpose: Purpose::Other, level });
@@ -192,7 +193,7 @@ impl StagedCluster<'_> {
 
     /// No time passes.
     pub(super) fn start_commit(&mut self, watched: Watched) -> Played<Pending<Result<(), Error>>> {
-        let (Watched { number: txn, transaction }, recorder) = (watched, self.simulation.recorder.clone());
+        let (Watched { number: txn, transaction }, recorder) = (watched, self.simulation.world.recorder.clone());
         self.tell(TxnEvent::Commits { txn });
         self.spawn(Box::pin(async move {
             let outcome = transaction.commit().await;
@@ -208,7 +209,7 @@ impl StagedCluster<'_> {
 
     /// Shows the checkers that a foreign client was told of the commit of a single request's put.
     pub(super) fn acknowledge(&mut self, key: &'static str, start_ts: u64, commit_ts: u64) {
-        let txn = self.simulation.recorder.number_request();
+        let txn = self.simulation.world.recorder.number_request();
         self.tell(TxnEvent::Begins { txn, purpose: Purpose::Other, level: Level::Foreign });
         self.tell(TxnEvent::Did { txn, op: Op::Put { key: key.into(), value: value_of(&[start_ts], 0) } });
         self.tell(TxnEvent::Ended { txn, end: End::Committed(Some(Timestamp(commit_ts))) });

@@ -11,6 +11,7 @@ use super::stage::{Played, StagedCluster, require};
 use crate::check::txn::{TxnEvent, garbage};
 
 const SECOND: Duration = Duration::from_secs(1);
+
 /// Of [`walks_follow_each_other`]. A walk is due at two life times, and a store looks after each quarter.
 pub(super) const LIFE_TIME: Duration = Duration::from_secs(4);
 
@@ -72,7 +73,7 @@ pub(super) fn the_first_region_changes_leaders(stage: &mut StagedCluster<'_>) ->
     stage.open()?;
     stage.put("second")?;
     for node in [2, 0].into_iter().cycle().take(6) {
-        if garbage::left(stage.simulation.stores_watch.ledger()).is_some() {
+        if garbage::left(stage.simulation.world.stores_watch.ledger()).is_some() {
             stage.lead("a", node)?;
             stage.pass(SECOND)?;
         }

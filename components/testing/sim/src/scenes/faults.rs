@@ -8,7 +8,8 @@ use types::{Responder, Timestamp};
 
 use super::requests::get;
 use super::stage::{MOMENT, Played, StagedCluster, require};
-use crate::faults::Fault;
+use crate::faults::{self, Fault, orders};
+use crate::process::starting;
 
 /// How long a store applies nothing. Long enough for six requests to start.
 const STALL: Duration = Duration::from_millis(600);
@@ -16,13 +17,13 @@ const STALL: Duration = Duration::from_millis(600);
 impl StagedCluster<'_> {
     /// Makes a node the leader of a key.
     pub(super) fn lead(&mut self, key: &str, node: usize) -> Played {
-        let to = self.simulation.nodes[node].store;
+        let to = self.simulation.world.nodes[node].store;
         for _ in 0..100 {
             let (leader, view) = self.leader(key.as_bytes())?;
             if leader == node {
                 return Ok(());
             }
-            self.simulation.run(leader, true, |running, _| {
+            self.simulation.world.run(leader, true, |running, _| {
                 running.stepper.handle().transfer_leader(view.descriptor.id, to, Responder::new(|_| {}));
             })?;
             self.pass(MOMENT)?;
@@ -33,11 +34,11 @@ impl StagedCluster<'_> {
     pub(super) fn split(&mut self, key: &str) -> Played {
         let ((leader, view), row) = (self.leader(key.as_bytes())?, key::encode(key.as_bytes()));
         let (region, keys) = (view.descriptor, vec![row.clone()]);
-        self.simulation.run(leader, true, |running, _| {
+        self.simulation.world.run(leader, true, |running, _| {
             running.stepper.handle().split_at(region.id, region.epoch, keys, Responder::new(|_| {}));
         })?;
         self.until("the region splits", |simulation| {
-            simulation.led().iter().any(|(_, view)| view.descriptor.range.start == row)
+            simulation.world.led().iter().any(|(_, view)| view.descriptor.range.start == row)
         })
     }
 
@@ -45,39 +46,47 @@ impl StagedCluster<'_> {
     pub(super) fn merge(&mut self) -> Played {
         let ((leader, source), (_, target)) = (self.leader(b"x")?, self.leader(b"a")?);
         let into = target.descriptor.id;
-        self.simulation.merge_this(leader, &source, into)?;
+        orders::merge_this(&mut self.simulation.world, leader, &source, into)?;
         self.until("the regions merge", |simulation| {
-            simulation.led().iter().any(|(_, view)| view.descriptor.id == into && view.descriptor.range.end.is_empty())
+            simulation
+                .world
+                .led()
+                .iter()
+                .any(|(_, view)| view.descriptor.id == into && view.descriptor.range.end.is_empty())
         })
     }
 
     /// The first store applies nothing for a while, so its writes keep their latches.
     pub(super) fn stall_apply(&mut self) {
-        self.simulation.rest_apply(0, STALL);
+        faults::rest_apply(&mut self.simulation.world, 0, STALL);
     }
 
     /// The first store's read workers get no turn for a while. In a scene each write is evaluated there, after its snapshot.
     pub(super) fn stall_workers(&mut self, lasts: Duration) {
-        let until = self.simulation.now + lasts;
-        self.simulation.nodes[0].running_mut().into_iter().for_each(|running| running.reads.free_at = until);
+        let until = self.simulation.world.now + lasts;
+        self.simulation.world.nodes[0].running_mut().into_iter().for_each(|running| running.reads.free_at = until);
     }
 
     /// The first store and the other stores do not hear each other for a while. Clients reach all of them.
     pub(super) fn isolate(&mut self, lasts: Duration) -> Played {
-        self.simulation.carry_out(Fault::CutOff { node: 0, from_all: false, incoming: true, outgoing: true, lasts })
+        faults::carry_out(
+            &mut self.simulation.world,
+            Fault::CutOff { node: 0, from_all: false, incoming: true, outgoing: true, lasts },
+        )
     }
 
     /// Waits until another node than the first one leads key `a`.
     pub(super) fn await_successor(&mut self) -> Played {
         let region = self
             .simulation
+            .world
             .stores_watch
             .ledger()
             .regions()
             .find(|(_, truth)| !truth.has_ended && truth.replay().descriptor.range.start.is_empty());
         let region = region.map(|(id, _)| id);
         self.until("another store leads", |simulation| {
-            simulation.led().iter().any(|(node, view)| *node != 0 && Some(view.descriptor.id) == region)
+            simulation.world.led().iter().any(|(node, view)| *node != 0 && Some(view.descriptor.id) == region)
         })
     }
 
@@ -99,14 +108,15 @@ impl StagedCluster<'_> {
     /// Lets every store write all that it has to its disk.
     pub(super) fn flush(&mut self) -> Played {
         self.until("all stores have applied everything", |simulation| {
-            let (ledger, stores) = (simulation.stores_watch.ledger(), &simulation.nodes[..simulation.home()]);
+            let (ledger, stores) =
+                (simulation.world.stores_watch.ledger(), &simulation.world.nodes[..simulation.world.home()]);
             ledger.regions().all(|(region, truth)| {
                 let applied = |store| ledger.state(store, region).map(|state| state.apply_state.applied);
                 stores.iter().all(|node| applied(node.store) == Some(truth.frontier()))
             })
         })?;
-        (0..self.simulation.home()).try_for_each(|node| {
-            self.simulation.run(node, true, |running, _| {
+        (0..self.simulation.world.home()).try_for_each(|node| {
+            self.simulation.world.run(node, true, |running, _| {
                 running.stepper.handle().engines().state.flush().expect("the disk is sound");
             })
         })
@@ -115,7 +125,7 @@ impl StagedCluster<'_> {
     /// Other programs take all but so many bytes of each store's disk, until the stores have noticed that.
     pub(super) fn leave_free(&mut self, bytes: u64) -> Played {
         (0..25).try_for_each(|_| {
-            let stores = &self.simulation.nodes[..self.simulation.home()];
+            let stores = &self.simulation.world.nodes[..self.simulation.world.home()];
             stores.iter().for_each(|node| node.disk.set_capacity(node.disk.used_bytes() + bytes));
             self.pass(MOMENT)
         })
@@ -123,7 +133,7 @@ impl StagedCluster<'_> {
 
     /// Ends a process and starts it again at once.
     pub(super) fn restart(&mut self, node: usize) -> Played {
-        self.simulation.kill(node, false);
-        self.simulation.start(node)
+        self.simulation.world.kill(node, false);
+        starting::start(&mut self.simulation.world, node)
     }
 }

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use engine::Reserve;
-
 use types::StoreId;
 
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::chance::Dice;
-use crate::faults::Fault;
+use crate::clients::at_members;
 use crate::faults::directives::Directive;
-use crate::run::LIVENESS_BOUND;
-
-use crate::profiles::static_mode::Growth;
+use crate::faults::{self, Fault, hosted};
+use crate::phases::{LIVENESS_BOUND, founding, settle};
+use crate::profiles::static_mode;
+use crate::world::growth::Growth;
 
 /// A coordinator leads for so long before it hands over by itself (C6).
 const FIRST_LEAD: Duration = Duration::from_secs(10);
@@ -25,11 +25,14 @@ pub(super) fn a_deposed_coordinator_is_asked(stage: &mut StagedCluster<'_>) -> P
     // The other voters must have the whole log, because the leader hears no later acknowledgement.
     stage.pass(MOMENT)?;
     let lasts = Duration::from_secs(5);
-    stage.simulation.carry_out(Fault::CutOff { node: 0, from_all: false, incoming: true, outgoing: false, lasts })?;
+    faults::carry_out(
+        &mut stage.simulation.world,
+        Fault::CutOff { node: 0, from_all: false, incoming: true, outgoing: false, lasts },
+    )?;
     stage.host_at(1)?;
     stage.advance_at(1)?;
     // Both questions must arrive before the old leader misses its quorum.
-    stage.simulation.hosting.entrance = Some(0);
+    stage.simulation.world.hosting.entrance = Some(0);
     let _points = stage.spawn(stage.parts.oracle.safe_points())?;
     stage.timestamp_at(0).map(drop)
 }
@@ -38,25 +41,26 @@ pub(super) fn a_deposed_coordinator_is_asked(stage: &mut StagedCluster<'_>) -> P
 pub(super) fn a_coordinator_misses_a_term(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.advance_at(0)?;
-    stage.simulation.rest_tasks(0, Duration::from_secs(3));
+    hosted::rest_tasks(&mut stage.simulation.world, 0, Duration::from_secs(3));
     stage.host_at(1)?;
     stage.advance_at(1)?;
-    stage.simulation.transfer_coordinator(0)?;
+    hosted::transfer_coordinator(&mut stage.simulation.world, 0)?;
     stage.until("the first store has a lease again", |simulation| {
-        let store = simulation.nodes[0].running().map(|running| running.stepper.handle());
-        store.zip(simulation.hosting.region).is_some_and(|(store, region)| store.lease(region).is_some())
+        let store = simulation.world.nodes[0].running().map(|running| running.stepper.handle());
+        store.zip(simulation.world.hosting.region).is_some_and(|(store, region)| store.lease(region).is_some())
     })?;
     stage.timestamp_at(0).map(drop)
 }
 
 /// The programs of two embedded members take timestamps in turn.
 pub(super) fn members_take_timestamps(stage: &mut StagedCluster<'_>) -> Played {
-    stage.simulation.make_static(Dice::fork(0, "static", 0), Some(Growth::by_hand(3)), None);
-    stage.simulation.found_static();
-    stage.simulation.await_coordinator(LIVENESS_BOUND)?;
-    let oracles = [1, 2].map(|node| (node, stage.simulation.oracle_of(node).expect("the member runs")));
+    static_mode::make_static(&mut stage.simulation.world, Dice::fork(0, "static", 0), Some(Growth::by_hand(3)), None);
+    static_mode::found_static(&mut stage.simulation.world);
+    founding::await_coordinator(stage.simulation, LIVENESS_BOUND)?;
+    let oracles =
+        [1, 2].map(|node| (node, at_members::oracle_of(&mut stage.simulation.world, node).expect("the member runs")));
     for (node, oracle) in oracles.iter().cycle().take(3) {
-        let mut answer = stage.simulation.ask_oracle(*node, &**oracle)?;
+        let mut answer = at_members::ask_oracle(&mut stage.simulation.world, *node, &**oracle)?;
         stage.until("a member gets a timestamp", |_| matches!(answer.try_recv(), Ok(Some(_))))?;
         stage.pass(MOMENT)?;
     }
@@ -66,7 +70,7 @@ pub(super) fn members_take_timestamps(stage: &mut StagedCluster<'_>) -> Played {
 /// A store whose clock is a year ahead becomes the leader.
 pub(super) fn a_wrong_clock_is_elected(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
-    stage.simulation.set_clock_off(1, true);
+    hosted::set_clock_off(&mut stage.simulation.world, 1, true);
     stage.host_at(1)?;
     stage.timestamp().map(drop)
 }
@@ -75,10 +79,10 @@ pub(super) fn a_wrong_clock_is_elected(stage: &mut StagedCluster<'_>) -> Played 
 pub(super) fn apply_stalls_under_the_coordinator(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.pass(FIRST_LEAD)?;
-    stage.simulation.rest_apply(0, FIRST_LEAD);
+    faults::rest_apply(&mut stage.simulation.world, 0, FIRST_LEAD);
     // Longer than the bound lasts, and shorter than the store needs to call itself slow (B7).
-    let end = stage.simulation.now + Duration::from_millis(3200);
-    while stage.simulation.now < end {
+    let end = stage.simulation.world.now + Duration::from_millis(3200);
+    while stage.simulation.world.now < end {
         _ = stage.timestamp_at(0)?;
         stage.pass(MOMENT)?;
     }
@@ -89,18 +93,18 @@ pub(super) fn apply_stalls_under_the_coordinator(stage: &mut StagedCluster<'_>) 
 /// All disks are full, and a new store comes to help.
 pub(super) fn a_store_joins_full_disks(stage: &mut StagedCluster<'_>) -> Played {
     const KEPT_BACK: u64 = 256 << 10;
-    stage.simulation.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    stage.simulation.world.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
     stage.open_hosted()?;
 
     stage.leave_free(KEPT_BACK * 3 / 4)?;
-    stage.simulation.nodes[3].disk.set_capacity(u64::MAX);
+    stage.simulation.world.nodes[3].disk.set_capacity(u64::MAX);
     stage.join()
 }
 
 /// A voter's store looks for the region of a key right above the range of the system region.
 pub(super) fn a_key_lies_behind_the_system_region(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
-    let found = stage.simulation.nodes[0].running().and_then(|running| running.stepper.handle().region_at(&[2]));
+    let found = stage.simulation.world.nodes[0].running().and_then(|running| running.stepper.handle().region_at(&[2]));
     let range = found.map(|view| view.descriptor.range.clone());
     require(range.as_ref().is_some_and(|range| range.contains(&[2])), "the store must find the key's region", range)
 }
@@ -108,10 +112,10 @@ pub(super) fn a_key_lies_behind_the_system_region(stage: &mut StagedCluster<'_>)
 /// Three stores for the coordinator alone join, so every voter must move.
 pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
-    stage.simulation.hosting.exclusive.extend([4, 5, 6].map(StoreId));
+    stage.simulation.world.hosting.exclusive.extend([4, 5, 6].map(StoreId));
     (0..3).try_for_each(|_| stage.join())?;
     stage.until("all voters have moved", |simulation| {
-        simulation.system_region().is_some_and(|system| system.peers.iter().all(|peer| peer.store_id.0 > 3))
+        simulation.world.system_region().is_some_and(|system| system.peers.iter().all(|peer| peer.store_id.0 > 3))
     })
 }
 
@@ -119,12 +123,15 @@ pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut StagedCluster<'_>)
 pub(super) fn a_silent_voter_is_removed(stage: &mut StagedCluster<'_>) -> Played {
     let store = StoreId(4);
     stage.open_hosted()?;
-    stage.simulation.hosting.exclusive.insert(store);
+    stage.simulation.world.hosting.exclusive.insert(store);
     stage.join()?;
     stage.until("the new store has a voter", |simulation| {
-        simulation.system_region().is_some_and(|system| system.peers.len() == 3 && system.peer_on(store).is_some())
+        simulation
+            .world
+            .system_region()
+            .is_some_and(|system| system.peers.len() == 3 && system.peer_on(store).is_some())
     })?;
-    stage.simulation.configure(&[("schedule.halt-scheduling", "true")])?;
+    settle::configure(&mut stage.simulation.world, &[("schedule.halt-scheduling", "true")])?;
     stage.pass(MOMENT)?;
     stage.turn_off(3);
     stage.simulation.directives.order(Directive::RemoveStore(store));

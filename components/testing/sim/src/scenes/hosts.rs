@@ -5,17 +5,21 @@ use std::time::Duration;
 use types::{RequestError, SafePoints, Timestamp};
 
 use super::stage::{MOMENT, Played, StagedCluster};
+use crate::faults::{hosted, losses};
+use crate::oversight::system;
+use crate::phases::founding;
 
 /// How many spare stores there are.
 pub(super) const SPARES: usize = 3;
+
 /// After so long without a heartbeat a store counts as disconnected.
 pub(super) const SILENCE: Duration = Duration::from_secs(21);
 
 impl StagedCluster<'_> {
     /// Starts the cluster, and waits until the first store leads a system region of three voters.
     pub(super) fn open_hosted(&mut self) -> Played {
-        self.simulation.shape.store_interval = Duration::from_secs(1);
-        self.simulation.found()?;
+        self.simulation.world.shape.store_interval = Duration::from_secs(1);
+        founding::found(self.simulation)?;
         self.settle()?;
         // A new voter does not campaign at once, and the rosters get the new stores within a second.
         self.pass(Duration::from_millis(1500))?;
@@ -25,20 +29,23 @@ impl StagedCluster<'_> {
     /// Waits until the system region has its voters, and the coordinator and all stores know each other.
     pub(super) fn settle(&mut self) -> Played {
         for _ in 0..400 {
-            if self.simulation.open_hosting().is_none() {
+            if system::open_hosting(&self.simulation.world, &self.simulation.directives, &self.simulation.scheduling)
+                .is_none()
+            {
                 return Ok(());
             }
             self.pass(MOMENT)?;
         }
-        self.simulation.open_hosting().map_or(Ok(()), |open| Err(format!("settling: {open}")))
+        system::open_hosting(&self.simulation.world, &self.simulation.directives, &self.simulation.scheduling)
+            .map_or(Ok(()), |open| Err(format!("settling: {open}")))
     }
 
     /// Makes a node the leader of the system region, and waits until its coordinator serves.
     pub(super) fn host_at(&mut self, node: usize) -> Played {
         for _ in 0..100 {
-            if self.simulation.coordinator_node() != node {
-                self.simulation.transfer_coordinator(node)?;
-            } else if self.simulation.ask_coordinator(|_| ()).is_some() {
+            if self.simulation.world.coordinator_node() != node {
+                hosted::transfer_coordinator(&mut self.simulation.world, node)?;
+            } else if self.simulation.world.ask_coordinator(|_| ()).is_some() {
                 return Ok(());
             }
             self.pass(MOMENT)?;
@@ -48,36 +55,36 @@ impl StagedCluster<'_> {
 
     /// Turns the next spare store on, and waits until it has joined.
     pub(super) fn join(&mut self) -> Played {
-        self.simulation.buy(Duration::ZERO);
+        losses::buy(&mut self.simulation.world, Duration::ZERO);
         self.await_stores()
     }
 
     pub(super) fn await_stores(&mut self) -> Played {
         self.until("all stores run", |simulation| {
-            simulation.nodes.iter().all(|node| !node.is_expected() || node.is_away || node.running().is_some())
+            simulation.world.nodes.iter().all(|node| !node.is_expected() || node.is_away || node.running().is_some())
         })
     }
 
     /// A machine goes off, and stays off.
     pub(super) fn turn_off(&mut self, node: usize) {
-        self.simulation.kill(node, true);
-        self.simulation.nodes[node].is_away = true;
+        self.simulation.world.kill(node, true);
+        self.simulation.world.nodes[node].is_away = true;
     }
 
     /// Asks one node once for a timestamp.
     pub(super) fn timestamp_at(&mut self, node: usize) -> Played<Result<Timestamp, RequestError>> {
-        self.simulation.hosting.entrance = Some(node);
+        self.simulation.world.hosting.entrance = Some(node);
         let pending = self.spawn(self.parts.oracle.timestamps(1))?;
-        self.simulation.hosting.entrance = None;
+        self.simulation.world.hosting.entrance = None;
         self.wait(pending)
     }
 
     /// Takes a timestamp at one node, and moves the transaction safe point there.
     pub(super) fn advance_at(&mut self, node: usize) -> Played {
-        self.simulation.hosting.entrance = Some(node);
+        self.simulation.world.hosting.entrance = Some(node);
         let txn = Timestamp(self.timestamp()?);
         self.run("an advance", self.parts.oracle.advance(SafePoints { txn, gc: Timestamp::ZERO }))?;
-        self.simulation.hosting.entrance = None;
+        self.simulation.world.hosting.entrance = None;
         Ok(())
     }
 }

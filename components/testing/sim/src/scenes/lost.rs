@@ -11,6 +11,7 @@ use types::{MemberChange, NewRegion, PeerId, PeerRole, RegionId, Responder, Spli
 use super::requests::get;
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::chance::Dice;
+use crate::profiles::disaster;
 use crate::profiles::disaster::Disaster;
 
 pub(super) const STORES: usize = 5;
@@ -33,7 +34,7 @@ pub(super) fn has_successors(kind: &Kind) -> bool {
 impl StagedCluster<'_> {
     /// Starts the cluster. Both regions have voters on these nodes, and the first node leads.
     pub(super) fn open_on(&mut self, nodes: &[usize]) -> Played {
-        let shape = &mut self.simulation.shape;
+        let shape = &mut self.simulation.world.shape;
         (shape.replicas, shape.placement.replica_schedule_limit) = (STORES, 0);
         self.open()?;
         self.place("a", nodes)?;
@@ -72,7 +73,7 @@ impl StagedCluster<'_> {
     /// Asks a leader for a change of members, and lets it get as far as it can.
     pub(super) fn change(&mut self, key: &str, change: MemberChange) -> Played {
         let (leader, view) = self.leader(key.as_bytes())?;
-        self.simulation.run(leader, true, |running, _| {
+        self.simulation.world.run(leader, true, |running, _| {
             let (handle, region) = (running.stepper.handle(), &view.descriptor);
             handle.change_members(region.id, region.epoch, vec![change], Responder::new(|_| {}));
         })?;
@@ -84,7 +85,7 @@ impl StagedCluster<'_> {
         let ((leader, view), id) = (self.leader(key.as_bytes())?, self.new_id());
         let peers = (1..=view.descriptor.peers.len() as u64).map(|number| PeerId(id + number)).collect();
         let child = NewRegion { key: key::encode(key.as_bytes()), id: RegionId(id), peers };
-        self.simulation.run(leader, true, |running, _| {
+        self.simulation.world.run(leader, true, |running, _| {
             let plan = SplitPlan { regions: vec![child], right_derive: false };
             running.stepper.handle().split(view.descriptor.id, view.descriptor.epoch, plan, Responder::new(|_| {}));
         })?;
@@ -93,7 +94,7 @@ impl StagedCluster<'_> {
 
     /// From now on this function sees each raft message before it arrives, and says whether it does.
     pub(super) fn sift(&mut self, passes: impl Fn(&mut RegionMessage) -> bool + 'static) {
-        self.simulation.sieve = Some(Box::new(passes));
+        self.simulation.world.sieve = Some(Box::new(passes));
     }
 
     /// These nodes get no message of a key's region. All other messages pass.
@@ -104,23 +105,25 @@ impl StagedCluster<'_> {
     }
 
     pub(super) fn let_all_pass(&mut self) {
-        self.simulation.sieve = None;
+        self.simulation.world.sieve = None;
     }
 
     /// These nodes are lost for good. At the first call a person begins a recovery, and accepts any loss.
     pub(super) fn lose(&mut self, nodes: &[usize]) {
-        if self.simulation.disaster.is_none() {
-            self.simulation.faults.are_over = true;
-            self.simulation.disaster = Some(Disaster::new(Dice::fork(self.simulation.dice.number(), "disaster", 0)));
-            (self.simulation.person().timing, self.simulation.person().accept) = (TIMING, Some(Loss::All));
-            self.simulation.begin_recovery();
+        if !self.simulation.world.shape.has_disaster {
+            self.simulation.world.shape.has_disaster = true;
+            self.simulation.world.faults_are_over = true;
+            self.simulation.disaster = Disaster::new(Dice::fork(self.simulation.world.dice.number(), "disaster", 0));
+            (self.simulation.disaster.person.timing, self.simulation.disaster.person.accept) =
+                (TIMING, Some(Loss::All));
+            disaster::begin_recovery(&mut self.simulation.world);
         }
-        nodes.iter().for_each(|node| self.simulation.give_up(*node));
+        nodes.iter().for_each(|node| self.simulation.disaster.give_up(&mut self.simulation.world, *node));
     }
 
     /// Waits until the driver sends such a request. All such requests stay on their way, until they are released.
     pub(super) fn hold(&mut self, holds: fn(&Kind) -> bool) -> Played {
-        let post = self.simulation.person().post.clone();
+        let post = self.simulation.disaster.person.post.clone();
         let before = post.lock().held.len();
         post.lock().holds = Some(holds);
         self.until("the driver sends the request", |_| post.lock().held.len() > before)
@@ -128,10 +131,10 @@ impl StagedCluster<'_> {
 
     /// The oldest requests that were held go on, at most so many. With the last one, no further request is held.
     pub(super) fn release(&mut self, most: usize) {
-        let post = self.simulation.person().post.clone();
+        let post = self.simulation.disaster.person.post.clone();
         let count = post.lock().held.len().min(most);
         let letters: Vec<_> = post.lock().held.drain(..count).collect();
-        letters.into_iter().for_each(|letter| self.simulation.send_letter(letter));
+        letters.into_iter().for_each(|letter| self.simulation.disaster.send_letter(&mut self.simulation.world, letter));
         let mut post = post.lock();
         post.holds = post.holds.filter(|_| !post.held.is_empty());
     }
@@ -139,7 +142,7 @@ impl StagedCluster<'_> {
     /// Waits for the end of the recovery. These keys must have a value then.
     pub(super) fn recover(&mut self, keys: &[&'static str]) -> Played {
         self.release(usize::MAX);
-        self.until("the recovery ends", |simulation| simulation.open_recovery().is_none())?;
+        self.until("the recovery ends", |simulation| simulation.disaster.open_recovery(&simulation.world).is_none())?;
         keys.iter().try_for_each(|key| {
             let now = self.timestamp()?;
             require(!self.send(get(key, now))?.not_found, "a survivor's key must be kept", format!("no key {key}"))

@@ -32,9 +32,17 @@ use txn::GcConfig;
 use types::ClusterKind;
 
 use self::stage::{Played, StagedCluster};
-use crate::clients::txn::prepare_scene;
-use crate::process::hosting::WayIn;
-use crate::run::{Failure, Report, Settings, caught};
+use crate::chance::Dice;
+use crate::faults::Faults;
+use crate::node::guests::NoGuests;
+use crate::node::txn::mix::Mix;
+use crate::outcome::{Failure, Report, caught};
+use crate::phases::founding;
+use crate::setup::Settings;
+use crate::setup::profile::Profile;
+use crate::setup::shape::Shape;
+use crate::setup::way_in::WayIn;
+use crate::simulation::Simulation;
 
 /// A script, and the cluster that it needs.
 #[derive(Clone, Copy, Debug)]
@@ -169,11 +177,28 @@ impl Scene {
         let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true });
         let spares = if self.way == WayIn::Single { 0 } else { hosts::SPARES };
         let mut simulation = prepare_scene(settings.seed, (self.stores, spares), self.kind, gc, settings.verbose);
-        simulation.choose_way(self.way, settings.seed);
+        founding::choose_way(&mut simulation, self.way, settings.seed);
         caught(settings, simulation, |simulation| {
             let mut stage = StagedCluster::new(simulation);
             (self.script)(&mut stage)?;
             stage.finish()
         })
     }
+}
+
+/// Some stores and some spare ones, with a border at `m`, and without clients, faults, moves or schedulers. Nothing runs yet.
+pub(crate) fn prepare_scene(
+    seed: u64,
+    (stores, spares): (usize, usize),
+    kind: ClusterKind,
+    gc: GcConfig,
+    verbose: bool,
+) -> Simulation {
+    let borders = vec![bytes::Bytes::from_static(b"m")];
+    let mut shape = Shape::with_split_keys(stores, borders, false, &mut Dice::fork(seed, "shape", 0)).with_kind(kind);
+    (shape.machines, shape.balances, shape.old_store) = (shape.stores + spares, false, None);
+    let faults = Faults::new(Profile::Calm, Dice::fork(seed, "faults", 0));
+    let mut simulation = Simulation::new(seed, shape, faults, None, Box::new(NoGuests), verbose);
+    simulation.clients.add_mix(&mut simulation.world, Mix::none(gc), Dice::fork(seed, "transactions", 0));
+    simulation
 }

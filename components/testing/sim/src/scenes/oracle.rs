@@ -8,7 +8,7 @@ use types::Timestamp;
 use super::actors::Mishap;
 use super::requests::{blind, commit, get, one_phase, prewrite};
 use super::stage::{MOMENT, Played, StagedCluster, require};
-use crate::faults::Fault;
+use crate::faults::{self, Fault};
 
 const AN_HOUR_BACK: Fault = Fault::WallJump { by_ms: -3_600_000 };
 
@@ -27,7 +27,7 @@ pub(super) fn a_question_is_in_flight(stage: &mut StagedCluster<'_>) -> Played {
 
 /// The oracle's time falls a second behind the stores' estimates, so the gate passes a read from the future.
 fn read_ahead_of_a_slow_oracle(stage: &mut StagedCluster<'_>) -> Played {
-    stage.simulation.carry_out(AN_HOUR_BACK)?;
+    faults::carry_out(&mut stage.simulation.world, AN_HOUR_BACK)?;
     stage.pass(Duration::from_secs(2))?;
     let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_millis(500));
     stage.send(get("b", ahead.get())).map(drop)
@@ -51,10 +51,10 @@ pub(super) fn blind_writes_come_quickly(stage: &mut StagedCluster<'_>) -> Played
 pub(super) fn a_read_lies_ahead(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_secs(5));
-    let began = stage.simulation.now;
+    let began = stage.simulation.world.now;
     stage.start(get("b", ahead.get()))?;
     stage.write_now("a")?;
-    let took = stage.simulation.now.since(began);
+    let took = stage.simulation.world.now.since(began);
     require(took < Duration::from_secs(1), "a commit must not wait for a read far ahead", took)?;
     stage.read_now("a")?;
     read_ahead_of_a_slow_oracle(stage)?;
@@ -65,7 +65,7 @@ pub(super) fn a_read_lies_ahead(stage: &mut StagedCluster<'_>) -> Played {
 /// The oracle's clock is set back an hour, and a client dies with a lock.
 pub(super) fn the_clock_is_set_back(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    stage.simulation.carry_out(AN_HOUR_BACK)?;
+    faults::carry_out(&mut stage.simulation.world, AN_HOUR_BACK)?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite("a", start_ts))?;
     stage.write_now("a")
@@ -75,8 +75,8 @@ pub(super) fn the_clock_is_set_back(stage: &mut StagedCluster<'_>) -> Played {
 pub(super) fn the_coordinator_restarts(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.walk()?;
-    let (home, client) = (stage.simulation.home(), stage.client.clone());
-    stage.simulation.rest_apply(home, MOMENT * 4);
+    let (home, client) = (stage.simulation.world.home(), stage.client.clone());
+    faults::rest_apply(&mut stage.simulation.world, home, MOMENT * 4);
     stage.restart(home)?;
     stage.run("the oracle", Box::pin(async move { client.safe_points().await })).map(drop)
 }

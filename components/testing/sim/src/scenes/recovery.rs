@@ -9,10 +9,11 @@ use types::MemberChange;
 use super::lost::{has_successors, store};
 use super::requests::one_phase;
 use super::stage::{MOMENT, Played, StagedCluster, require};
-use crate::faults::Fault;
+use crate::faults::{self, Fault, orders};
 use crate::node::coordinator_node::note_batch;
 
 const ALL: &[usize] = &[0, 1, 2, 3, 4];
+
 const THREE: &[usize] = &[0, 1, 2];
 
 /// Long enough for an election, or for a message that is sent again.
@@ -27,7 +28,7 @@ pub(super) fn a_survivor_misses_the_commits(stage: &mut StagedCluster<'_>) -> Pl
     stage.open_on(THREE)?;
     stage.pass(MOMENT)?;
     let region = stage.region("a")?;
-    let known = stage.simulation.stores_watch.ledger().region(region).map_or(0, |truth| truth.frontier().0);
+    let known = stage.simulation.world.stores_watch.ledger().region(region).map_or(0, |truth| truth.frontier().0);
     stage.sift(move |message| {
         if (message.region, message.to.store_id) == (region, store(2)) {
             message.raft.commit = message.raft.commit.min(known);
@@ -56,7 +57,7 @@ pub(super) fn a_removed_peer_survives(stage: &mut StagedCluster<'_>) -> Played {
     stage.sift(|message| message.note.is_none());
     stage.wait(write)?.map_err(|error| format!("scene: the write fails: {error}"))?;
     stage.until("the peer applies its removal", |simulation| {
-        let state = simulation.stores_watch.ledger().state(store(2), id);
+        let state = simulation.world.stores_watch.ledger().state(store(2), id);
         state.is_some_and(|state| state.descriptor.peer(peer).is_none())
     })?;
     stage.lose(&[0, 1]);
@@ -88,8 +89,8 @@ pub(super) fn a_parent_has_the_longer_log(stage: &mut StagedCluster<'_>) -> Play
     leave_a_parent_behind(stage)?;
     stage.lose(THREE);
     stage.hold(|kind| matches!(kind, Kind::Orders(_)) && !has_successors(kind))?;
-    stage.simulation.person().interrupt();
-    stage.simulation.person().post.lock().held.clear();
+    stage.simulation.disaster.person.interrupt();
+    stage.simulation.disaster.person.post.lock().held.clear();
     stage.recover(&["a", "h"])
 }
 
@@ -104,8 +105,8 @@ pub(super) fn a_winner_fails_too(stage: &mut StagedCluster<'_>) -> Played {
     stage.pass(A_WHILE)?;
     stage.lose(THREE);
     stage.hold(has_successors)?;
-    let late = stage.simulation.person().post.lock().held.len();
-    stage.simulation.person().interrupt();
+    let late = stage.simulation.disaster.person.post.lock().held.len();
+    stage.simulation.disaster.person.interrupt();
     stage.lose(&[3]);
     stage.hold(has_successors)?;
     stage.release(late);
@@ -120,7 +121,7 @@ fn serve_before_the_cordon(stage: &mut StagedCluster<'_>) -> Played {
     stage.deafen("a", THREE)?;
     stage.lose(&[4]);
     stage.hold(is_cordon)?;
-    let region = stage.simulation.stores_watch.ledger().living_regions().next().map(|(region, _)| region);
+    let region = stage.simulation.world.stores_watch.ledger().living_regions().next().map(|(region, _)| region);
     stage.sift(move |message| Some(message.region) != region || message.to.store_id != store(0));
     stage.put("h")
 }
@@ -135,7 +136,7 @@ pub(super) fn a_cordoned_parent_splits(stage: &mut StagedCluster<'_>) -> Played 
     serve_before_the_cordon(stage)?;
     stage.place("a", &[1])?;
     stage.pass(MOMENT * 5)?;
-    stage.simulation.rest_apply(1, Duration::from_secs(1));
+    faults::rest_apply(&mut stage.simulation.world, 1, Duration::from_secs(1));
     stage.cut_at("g")?;
     stage.recover(&["h"])
 }
@@ -161,7 +162,7 @@ pub(super) fn a_merge_names_a_cordoned_target(stage: &mut StagedCluster<'_>) -> 
     stage.lose(&[4]);
     stage.hold(has_successors)?;
     let (leader, source) = stage.leader(b"x")?;
-    stage.simulation.merge_this(leader, &source, target)?;
+    orders::merge_this(&mut stage.simulation.world, leader, &source, target)?;
     stage.pass(MOMENT)?;
     stage.recover(&["first", "second"])?;
     let now = stage.region("x")?;
@@ -203,7 +204,7 @@ pub(super) fn a_target_outlives_its_source(stage: &mut StagedCluster<'_>) -> Pla
     stage.put("a")?;
     let region = stage.region("a")?;
     stage.until("the stranded peer catches up", |simulation| {
-        let ledger = simulation.stores_watch.ledger();
+        let ledger = simulation.world.stores_watch.ledger();
         let applied = ledger.state(store(2), region).map(|state| state.apply_state.applied);
         applied == ledger.region(region).map(|truth| truth.frontier())
     })
@@ -213,18 +214,20 @@ pub(super) fn a_target_outlives_its_source(stage: &mut StagedCluster<'_>) -> Pla
 pub(super) fn each_look_finds_a_gap(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.lose(&[4]);
-    stage.simulation.person().timing.patience = Duration::from_secs(60);
-    let post = stage.simulation.person().post.clone();
+    stage.simulation.disaster.person.timing.patience = Duration::from_secs(60);
+    let post = stage.simulation.disaster.person.post.clone();
     for key in ["a", "x"].repeat(4) {
         post.lock().holds = Some(|kind| matches!(kind, Kind::Survey(survey) if !survey.keys.is_empty()));
-        stage.until("the driver looks or ends", |all| all.open_recovery().is_none() || !post.lock().held.is_empty())?;
+        stage.until("the driver looks or ends", |all| {
+            all.disaster.open_recovery(&all.world).is_none() || !post.lock().held.is_empty()
+        })?;
         stage.let_all_pass();
         stage.put(key)?;
         stage.put(if key == "a" { "x" } else { "a" })?;
         stage.deafen(key, THREE)?;
         stage.release(usize::MAX);
     }
-    let open = stage.simulation.open_recovery();
+    let open = stage.simulation.disaster.open_recovery(&stage.simulation.world);
     require(open.is_none(), "the answers of two looks must be enough", open)
 }
 
@@ -236,10 +239,10 @@ pub(super) fn a_failed_store_returns(stage: &mut StagedCluster<'_>) -> Played {
     stage.restart(2)?;
     // The roster would bring the bans back, but no cordon (U11).
     let has_cordon =
-        stage.simulation.nodes[2].running().map(|running| running.stepper.handle().has_recovered_coordinator());
+        stage.simulation.world.nodes[2].running().map(|running| running.stepper.handle().has_recovered_coordinator());
     require(has_cordon == Some(true), "the survivor must remember the recovery", has_cordon)?;
-    stage.simulation.switch(0, true);
-    stage.until("the failed store hears of its ban, and stops", |simulation| simulation.nodes[0].is_away)
+    stage.simulation.disaster.switch(&mut stage.simulation.world, 0, true);
+    stage.until("the failed store hears of its ban, and stops", |simulation| simulation.world.nodes[0].is_away)
 }
 
 /// A failed store comes back just before its ban, and leads.
@@ -247,18 +250,21 @@ pub(super) fn a_failed_store_has_a_lease(stage: &mut StagedCluster<'_>) -> Playe
     stage.open_on(THREE)?;
     stage.lose(&[0, 1]);
     stage.hold(|kind| matches!(kind, Kind::Ban(_)))?;
-    stage.simulation.switch(0, true);
+    stage.simulation.disaster.switch(&mut stage.simulation.world, 0, true);
     stage.lead("a", 0)?;
     let region = stage.region("a")?;
     stage.until("the failed store has a lease", |simulation| {
-        simulation.nodes[0].running().is_some_and(|running| running.stepper.handle().lease(region).is_some())
+        simulation.world.nodes[0].running().is_some_and(|running| running.stepper.handle().lease(region).is_some())
     })?;
     // So the store does not hear of its ban.
     let (lasts, outgoing) = (Duration::from_secs(60), true);
-    stage.simulation.carry_out(Fault::CutOff { node: 0, from_all: true, incoming: true, outgoing, lasts })?;
+    faults::carry_out(
+        &mut stage.simulation.world,
+        Fault::CutOff { node: 0, from_all: true, incoming: true, outgoing, lasts },
+    )?;
     stage.release(usize::MAX);
     stage.pass(A_WHILE)?;
-    stage.simulation.switch(0, false);
+    stage.simulation.disaster.switch(&mut stage.simulation.world, 0, false);
     stage.recover(&["first"])
 }
 
@@ -266,7 +272,10 @@ pub(super) fn a_failed_store_has_a_lease(stage: &mut StagedCluster<'_>) -> Playe
 pub(super) fn the_survivor_has_old_bounds(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     let lasts = A_WHILE;
-    stage.simulation.carry_out(Fault::CutOff { node: 2, from_all: false, incoming: true, outgoing: true, lasts })?;
+    faults::carry_out(
+        &mut stage.simulation.world,
+        Fault::CutOff { node: 2, from_all: false, incoming: true, outgoing: true, lasts },
+    )?;
     (0..4).try_for_each(|_| take_ids(stage))?;
     stage.lose(&[0, 1]);
     stage.recover(&[])?;
@@ -275,7 +284,7 @@ pub(super) fn the_survivor_has_old_bounds(stage: &mut StagedCluster<'_>) -> Play
 }
 
 fn take_ids(stage: &mut StagedCluster<'_>) -> Played {
-    stage.simulation.run(stage.simulation.coordinator_node(), true, |running, _| {
+    stage.simulation.world.run(stage.simulation.world.coordinator_node(), true, |running, _| {
         let life = running.life.clone();
         let reply = Reply::new(move |result: Result<IdBatch, _>| note_batch(&life, &result));
         running.coordinator().expect("the node leads").request(Change::AllocateIds { count: 1000, reply });

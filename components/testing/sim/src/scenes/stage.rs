@@ -17,12 +17,16 @@ use types::{ClusterKind, RequestError, RequestHeader, StoreId};
 use super::actors::client_of;
 use super::requests::{first_key, one_phase};
 use crate::check::txn::TxnEvent;
-use crate::clients::txn::Parts;
+use crate::clients::txn::clients::Parts;
 use crate::observation::Event;
-use crate::simulation::{Happening, Simulation, Wrong};
+use crate::phases::founding;
+use crate::simulation::Simulation;
+use crate::world::happening::Happening;
+use crate::world::{World, Wrong};
 
 /// The longest wait for anything.
 const BOUND: Duration = Duration::from_secs(30);
+
 /// Time for a request to reach its store, and to get as far as it can there.
 pub(super) const MOMENT: Duration = Duration::from_millis(80);
 
@@ -51,21 +55,22 @@ pub(super) fn require(holds: bool, what: &str, found: impl Debug) -> Played {
 impl<'a> StagedCluster<'a> {
     /// A cluster with the settings of production, in which nothing runs yet.
     pub(super) fn new(simulation: &'a mut Simulation) -> Self {
-        simulation.shape.store = StoreConfig { split: SplitConfig::default().never(), ..StoreConfig::default() };
-        (simulation.shape.placement, simulation.shape.disk) = (PlacementConfig::default(), MemOptions::default());
+        simulation.world.shape.store = StoreConfig { split: SplitConfig::default().never(), ..StoreConfig::default() };
+        (simulation.world.shape.placement, simulation.world.shape.disk) =
+            (PlacementConfig::default(), MemOptions::default());
         // Again, because the checkers know the settings of the stores.
-        simulation.admit_guests();
-        let parts = simulation.add_client();
+        simulation.world.admit_guests();
+        let parts = simulation.clients.add_client();
         Self { client: client_of(&parts), parts, simulation }
     }
 
     /// Starts the cluster. Each tenure has had its sync afterwards, unless the cluster is open.
     pub(super) fn open(&mut self) -> Played {
-        self.simulation.found()?;
-        self.until("all stores run", |simulation| simulation.nodes.iter().all(|node| node.running().is_some()))?;
+        founding::found(self.simulation)?;
+        self.until("all stores run", |simulation| simulation.world.nodes.iter().all(|node| node.running().is_some()))?;
         for (key, node) in [("first", 0), ("second", 1)] {
             self.lead(key, node)?;
-            if self.simulation.shape.kind == ClusterKind::TXN {
+            if self.simulation.world.shape.kind == ClusterKind::TXN {
                 self.put(key)?;
             }
         }
@@ -74,13 +79,13 @@ impl<'a> StagedCluster<'a> {
 
     pub(super) fn finish(self) -> Played {
         self.simulation.look()?;
-        let Simulation { transactions, stores_watch, .. } = self.simulation;
+        let World { transactions, stores_watch, .. } = &mut self.simulation.world;
         transactions.as_mut().map_or(Ok(()), |transactions| transactions.finish(stores_watch.ledger()))
     }
 
     /// Shows the checkers an event of a client.
     pub(super) fn tell(&self, event: TxnEvent) {
-        self.simulation.recorder.observe(StoreId(0), Event::Txn(event));
+        self.simulation.world.recorder.observe(StoreId(0), Event::Txn(event));
     }
 
     pub(super) fn until(&mut self, what: &str, mut is_so: impl FnMut(&Simulation) -> bool) -> Played {
@@ -91,9 +96,9 @@ impl<'a> StagedCluster<'a> {
     }
 
     pub(super) fn pass(&mut self, time: Duration) -> Played {
-        let end = self.simulation.now + time;
-        self.simulation.plan(time, Happening::WakeClients);
-        self.until("time passes", |simulation| simulation.now >= end)
+        let end = self.simulation.world.now + time;
+        self.simulation.world.plan(time, Happening::WakeClients);
+        self.until("time passes", |simulation| simulation.world.now >= end)
     }
 
     /// Starts a task. No time passes.
@@ -104,7 +109,7 @@ impl<'a> StagedCluster<'a> {
             let outcome = task.await;
             *slot.lock() = Some(outcome);
         }));
-        self.simulation.run_clients()?;
+        self.simulation.clients.run_transactions(&mut self.simulation.world)?;
         Ok(Pending(result))
     }
 
@@ -133,7 +138,7 @@ impl<'a> StagedCluster<'a> {
     pub(super) fn leader(&mut self, key: &[u8]) -> Played<(usize, RegionView)> {
         let (row, mut found) = (key::encode(key), None);
         self.until("the key has a leader", |simulation| {
-            let led = simulation.led().into_iter().filter(|(_, view)| view.descriptor.range.contains(&row));
+            let led = simulation.world.led().into_iter().filter(|(_, view)| view.descriptor.range.contains(&row));
             found = led.max_by_key(|(_, view)| (view.descriptor.epoch.version, view.term));
             found.is_some()
         })?;
@@ -149,9 +154,9 @@ impl<'a> StagedCluster<'a> {
     /// Sends a request once to a node, whether that node leads or not. No time passes.
     pub(super) fn post(&mut self, node: usize, request: impl Into<Request>, timeout: Duration) -> Played<Sent> {
         let request = request.into();
-        let (header, deadline) = (self.header(&first_key(&request))?, Some(self.simulation.now + timeout));
+        let (header, deadline) = (self.header(&first_key(&request))?, Some(self.simulation.world.now + timeout));
         let call = Call { header, deadline, is_background: false, request };
-        let reply = self.parts.links.send(self.simulation.nodes[node].store, call);
+        let reply = self.parts.links.send(self.simulation.world.nodes[node].store, call);
         self.spawn(reply)
     }
 
@@ -180,11 +185,11 @@ impl<'a> StagedCluster<'a> {
     }
 
     fn answer(&mut self, request: Request) -> Played<Answer> {
-        let deadline = self.simulation.now + BOUND;
+        let deadline = self.simulation.world.now + BOUND;
         loop {
             match self.try_send(request.clone())? {
                 Ok(answer) => return Ok(answer),
-                Err(error) if error.is_retryable() && self.simulation.now < deadline => self.pass(MOMENT)?,
+                Err(error) if error.is_retryable() && self.simulation.world.now < deadline => self.pass(MOMENT)?,
                 Err(error) => return Err(format!("scene: {request:?} fails: {error}")),
             }
         }

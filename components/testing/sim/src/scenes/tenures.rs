@@ -11,8 +11,7 @@ use types::RequestError;
 use super::requests::{commit, get, mutation, one_phase, prewrite, rollback};
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::check::txn::value_of;
-use crate::faults::Fault;
-use crate::faults::moves::Moves;
+use crate::faults::{self, Fault};
 
 /// Time for two changes of leaders, or for an election.
 const INTERREGNUM: Duration = Duration::from_secs(3);
@@ -76,7 +75,7 @@ pub(super) fn a_client_gives_up(stage: &mut StagedCluster<'_>) -> Played {
 pub(super) fn a_deposed_leader_is_asked(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.isolate(INTERREGNUM * 2)?;
-    stage.simulation.carry_out(Fault::Pause { node: 0, lasts: INTERREGNUM })?;
+    faults::carry_out(&mut stage.simulation.world, Fault::Pause { node: 0, lasts: INTERREGNUM })?;
     stage.await_successor()?;
     stage.put("a")?;
     let now = stage.timestamp()?;
@@ -87,18 +86,18 @@ pub(super) fn a_deposed_leader_is_asked(stage: &mut StagedCluster<'_>) -> Played
 /// Regions split by their numbers of keys, and most stored keys are versions of two keys.
 pub(super) fn a_long_row_is_split(stage: &mut StagedCluster<'_>) -> Played {
     let split = SplitConfig { check_interval: MOMENT * 4, check_diff_bytes: 1, ..SplitConfig::default().never() };
-    stage.simulation.shape.store.split = split.with_region_keys(8);
+    stage.simulation.world.shape.store.split = split.with_region_keys(8);
     stage.open()?;
     ["a"; 12].into_iter().chain(["b"; 12]).try_for_each(|key| stage.put(key))?;
-    stage.simulation.moves = Moves::automatic();
-    stage.until("the region splits", |simulation| simulation.led().len() > 2)
+    stage.simulation.world.moves_are_over = false;
+    stage.until("the region splits", |simulation| simulation.world.led().len() > 2)
 }
 
 /// All disks fill up between a prewrite and its commit. Then they lose most of their reserve, and clients go on rolling back.
 pub(super) fn disks_fill_up(stage: &mut StagedCluster<'_>) -> Played {
     const KEPT_BACK: u64 = 64 << 10;
     let is_refused = |result: &Result<_, _>| matches!(result, Err(RequestError::DiskFull { .. }));
-    stage.simulation.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    stage.simulation.world.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
     stage.open()?;
     let (first, second, third) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
     let mutations = vec![mutation(Op::Put, "a", value_of(&[first], KEPT_BACK as usize))];
@@ -134,7 +133,7 @@ pub(super) fn a_range_delete_meets_a_commit(stage: &mut StagedCluster<'_>) -> Pl
 /// A raw and a transactional client come to two stores of an open cluster at one moment.
 pub(super) fn two_kinds_race(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (header, store) = (stage.header(b"x")?, stage.simulation.nodes[1].store);
+    let (header, store) = (stage.header(b"x")?, stage.simulation.world.nodes[1].store);
     let put = (stage.parts.put_raw)(store, header, key::encode(b"x"));
     let (raw, transactional) = (stage.spawn(put)?, stage.post(0, get("a", u64::MAX), INTERREGNUM)?);
     let served = (stage.wait(raw)?.is_ok(), stage.wait(transactional)?.is_ok());

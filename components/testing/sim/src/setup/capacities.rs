@@ -2,9 +2,9 @@
 
 use types::Capacities;
 
+use super::shape::Shape;
+use super::topic::Topic;
 use crate::chance::Dice;
-use crate::faults::races::Topic;
-use crate::setup::shape::Shape;
 
 impl Shape {
     /// The same cluster, with each bound small in half of the runs.

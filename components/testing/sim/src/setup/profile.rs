@@ -24,8 +24,8 @@ pub enum Profile {
     Static,
     /// A few faults in a cluster with the sizes, loads and disks of production. Afterwards stores join.
     Balance,
-    /// Most stores are lost for good, and a person recovers the cluster during the faults. A [`ScenarioCluster`](crate::ScenarioCluster) gets only
-    /// these faults, and loses no store.
+    /// Most stores are lost for good, and a person recovers the cluster during the faults. A
+    /// [`ScenarioCluster`](crate::ScenarioCluster) gets only these faults, and loses no store.
     Disaster,
 }
 

@@ -12,7 +12,6 @@ use store::{SplitConfig, StoreConfig};
 use types::{ClusterId, ClusterKind, PeerRole, RegionDescriptor, StoreId};
 
 use crate::chance::Dice;
-use crate::clients::workload::WorkloadConfig;
 
 /// The only cluster of a simulation.
 pub(crate) const CLUSTER: ClusterId = ClusterId(7);
@@ -46,6 +45,8 @@ pub(crate) struct Shape {
     pub(crate) balances: bool,
     /// Whether the last machine joins during the faults.
     pub(crate) has_newcomer: bool,
+    /// Whether most stores are lost, and a person recovers the cluster.
+    pub(crate) has_disaster: bool,
     /// The time between two heartbeats of a store.
     pub(crate) store_interval: Duration,
     /// Whether pollers take regions in any order, rather than in the order in which they had work.
@@ -97,6 +98,7 @@ impl Shape {
             placement,
             balances: true,
             has_newcomer: false,
+            has_disaster: false,
             store_interval: Duration::from_secs(10),
             shuffles,
             preempts_apply: false,
@@ -166,27 +168,6 @@ pub fn split_keys(regions: usize) -> Vec<Bytes> {
 /// The border for a plain key, in a cluster that begins with this kind (T7).
 pub(crate) fn border(kind: ClusterKind, key: Bytes) -> Bytes {
     if matches!(kind, ClusterKind::Open | ClusterKind::TXN) { mvcc::key::encode(&key) } else { key }
-}
-
-/// How busy clients are.
-pub(crate) fn draw_workload(shape: &Shape, dice: &mut Dice) -> WorkloadConfig {
-    let mut config = WorkloadConfig {
-        clients: dice.within(4, 24) as u32,
-        split_keys: shape.split_keys.clone(),
-        registers_per_region: dice.within(2, 8) as u32,
-        rest: if dice.one_in(2) { dice.millis(1, 20) } else { dice.millis(20, 300) },
-        large_values_one_in: if dice.one_in(4) { 16 } else { 256 },
-        ..WorkloadConfig::default()
-    };
-    if shape.has_long_absences {
-        // Clients that wait for the absent member write too little.
-        config.replica_reads_one_in = u64::MAX;
-    }
-    if shape.has_small_disks() {
-        // A few of them would fill what is kept back.
-        config.large_values_one_in = u64::MAX;
-    }
-    config
 }
 
 /// When stores split by themselves: in half of the runs, and as soon as a region has a few keys or is asked a little.

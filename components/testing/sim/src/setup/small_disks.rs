@@ -5,9 +5,9 @@
 
 use engine::Reserve;
 
+use super::shape::Shape;
+use super::topic::Topic;
 use crate::chance::Dice;
-use crate::faults::races::Topic;
-use crate::setup::shape::Shape;
 
 impl Shape {
     /// The same cluster, in one run out of three with small disks.

@@ -9,15 +9,12 @@ use types::{InstanceId, Instant, StoreId};
 
 use crate::call::{Call, CallId, Reply};
 use crate::chance::Dice;
-use crate::clients::txn::Message;
+use crate::node::Endpoint;
 use crate::node::coordinator_node::{FromCoordinator, ToCoordinator};
+use crate::node::exchange::Exchange;
 use crate::node::guests::RemoteCall;
-use crate::process::hosting::Exchange;
-use crate::process::streams::Piece;
-
-/// One end of a wire: a node by its index, or after the last node all clients together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Endpoint(pub(crate) usize);
+use crate::node::streams::Piece;
+use crate::node::txn::message::Message;
 
 /// Lives of the two ends of a connection: of who opened it, and of who accepted.
 pub(crate) type Ends = (u64, u64);

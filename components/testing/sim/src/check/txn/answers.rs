@@ -19,10 +19,10 @@ use proto::kvrpcpb::{
 use types::range::successor;
 use types::{KeyRange, SafePoints, Timestamp};
 
-use super::events::TxnEvent;
 use super::history::{History, Moment, Write, only, shown, told};
 use super::versions::NAME;
 use crate::check::Violation;
+use crate::observation::txn::TxnEvent;
 
 #[derive(Debug, Default)]
 pub(super) struct Answers {

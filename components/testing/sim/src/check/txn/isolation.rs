@@ -17,10 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use types::{KeyRange, Timestamp};
 
-use super::events::{End, Level, Op, Purpose, TxnEvent};
 use super::history::{History, only, shown, told};
 use super::purposes::Purposes;
 use crate::check::Violation;
+use crate::observation::txn::{End, Level, Op, Purpose, TxnEvent};
 
 const NAME: &str = "isolation";
 

@@ -12,10 +12,9 @@
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
-//! Reading order: `events`, `history`, then the checkers: `tenures`, `versions` with `answers`, `isolation` with `purposes`.
+//! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers`, `isolation` with `purposes`.
 
 mod answers;
-mod events;
 pub mod garbage;
 mod history;
 mod isolation;
@@ -31,10 +30,9 @@ mod waits;
 use layer::Mutation;
 use types::{ClusterKind, Instant};
 
-pub use events::{End, Evaluation, Level, Op, Purpose, TxnEvent, numbers_of, value_of};
-
-use crate::check::{Checker, Violation};
+use super::{Checker, Violation};
 use crate::ledger::Ledger;
+pub use crate::observation::txn::{End, Evaluation, Level, Op, Purpose, TxnEvent, numbers_of, value_of};
 use crate::observation::{Event, Observation};
 
 /// The checkers of a cluster whose kind is `txn` or open.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::events::{Purpose, numbers_of};
 use super::isolation::Transaction;
+use crate::observation::txn::{Purpose, numbers_of};
 
 #[derive(Debug, Default)]
 pub(super) struct Purposes {

@@ -11,9 +11,9 @@ use layer::Mutation;
 use types::seed::Seed;
 use types::{ColumnFamily, KeyRange, RegionDescriptor};
 
-use super::events::{Digests, Evaluation, add_to_row};
 use crate::check::{Violation, ensure};
-use crate::ledger::digest::pair_hash;
+use crate::observation::digest::pair_hash;
+use crate::observation::txn::{Digests, Evaluation, add_to_row};
 
 const NAME: &str = "tenures";
 

@@ -12,14 +12,15 @@ use mvcc::{Answer, Request};
 use proto::deadlock::WaitForEntry;
 use types::{Instant, Timestamp};
 
-use super::events::{Level, TxnEvent};
 use super::history::History;
 use crate::check::{Violation, ensure};
+use crate::observation::txn::{Level, TxnEvent};
 
 const NAME: &str = "waits";
 
 /// The longest life of a cycle.
 const BOUND: Duration = Duration::from_secs(2);
+
 /// A wait that is not renewed for so long has ended. A request waits for a second at most, and its client asks again.
 const LAPSE: Duration = Duration::from_millis(1500);
 

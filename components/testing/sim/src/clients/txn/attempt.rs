@@ -8,9 +8,9 @@ use txn::{Error, Transaction, TxnOptions};
 use types::{KeyRange, Timestamp, successor};
 
 use super::foreign::Foreign;
-use super::mix::Style;
 use super::user::User;
 use crate::check::txn::{End, Level, Op, Purpose, TxnEvent};
+use crate::node::txn::mix::Style;
 
 /// No scan finds so many keys.
 pub(super) const NO_LIMIT: usize = 100_000;
@@ -38,7 +38,7 @@ impl Attempt {
     }
 
     /// Begins the announced transaction: in a foreign style, or else with these options.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         user: &Arc<User>,
         number: u64,
         style: Option<Style>,
@@ -92,7 +92,7 @@ impl Attempt {
         }
     }
 
-    pub(super) async fn get(&mut self, key: &Bytes) -> Result<Option<Bytes>, Error> {
+    pub(crate) async fn get(&mut self, key: &Bytes) -> Result<Option<Bytes>, Error> {
         let value = match &mut self.driver {
             Driver::Own(transaction) => transaction.get(key.clone()).await?,
             Driver::Foreign(foreign) => foreign.get(key.clone()).await?,
@@ -156,7 +156,7 @@ impl Attempt {
         self.did(Op::Put { key, value });
     }
 
-    pub(super) fn insert(&mut self, key: Bytes, numbers: &[u64]) {
+    pub(crate) fn insert(&mut self, key: Bytes, numbers: &[u64]) {
         let value = self.user.value(numbers);
         match &mut self.driver {
             Driver::Own(transaction) => transaction.insert(key.clone(), value.clone()),

@@ -7,16 +7,20 @@ use txn::Error;
 use types::KeyRange;
 
 use super::attempt::{Attempt, NO_LIMIT};
-use super::mix::Job;
 use crate::check::txn::numbers_of;
+use crate::node::txn::mix::Job;
 
 /// The money in the bank.
 pub(super) const TOTAL: u64 = 600;
+
 const ACCOUNTS: u64 = 6;
+
 /// The keys of each other workload that are in use at one time. Few, so that clients meet.
 const KEYS: u64 = 4;
+
 /// After so many appends, clients take new lists.
 const APPENDS: u64 = 48;
+
 /// The places of one span.
 const SPAN: u64 = 1250;
 

@@ -10,11 +10,11 @@ use runtime::clock::Clock;
 use txn::Oracle;
 use types::{Instant, RequestHeader, StoreId};
 
-use super::port::Port;
-use super::shared::TxnRun;
 use super::user::User;
 use crate::chance::Dice;
 use crate::node::executor::Runner;
+use crate::node::txn::port::Port;
+use crate::node::txn::shared::TxnRun;
 
 /// What a program needs to make a `txn::Client`.
 pub(crate) struct Parts {
@@ -26,7 +26,7 @@ pub(crate) struct Parts {
 }
 
 /// All clients of a run.
-pub(super) struct Clients {
+pub(crate) struct TxnClients {
     shared: Arc<TxnRun>,
     dice: Dice,
     /// Those that take jobs.
@@ -67,7 +67,7 @@ impl Process {
     }
 }
 
-impl Clients {
+impl TxnClients {
     pub(super) fn new(shared: Arc<TxnRun>, mut dice: Dice) -> Self {
         let workers = (0..shared.mix.clients).map(|_| Process::new(&shared, &mut dice)).collect();
         Self { shared, dice, workers, others: Vec::new() }
@@ -95,12 +95,12 @@ impl Clients {
         Parts { executor, links, oracle, put_raw: Box::new(move |to, header, key| port.put_raw(to, header, key)) }
     }
 
-    pub(super) fn are_idle(&self) -> bool {
+    pub(crate) fn are_idle(&self) -> bool {
         self.workers.iter().chain(&self.others).all(|process| !process.is_busy.load(Ordering::Relaxed))
     }
 
     /// Lets every process go on. Returns when the next one wants to run again.
-    pub(super) fn run(&mut self) -> Option<Instant> {
+    pub(crate) fn run(&mut self) -> Option<Instant> {
         let now = self.shared.clock.now();
         let mut next = self.others.iter_mut().filter_map(|process| process.run(now)).min();
         for process in &mut self.workers {

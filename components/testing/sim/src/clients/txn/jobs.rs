@@ -12,9 +12,9 @@ use types::{RegionDescriptor, Timestamp};
 
 use super::attempt::{Attempt, tell_end};
 use super::bodies::{TOTAL, plain_key, span};
-use super::mix::Job;
 use super::user::User;
 use crate::check::txn::{Level, Purpose, TxnEvent};
+use crate::node::txn::mix::Job;
 
 /// The longest pause before a required job is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

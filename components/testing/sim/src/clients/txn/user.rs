@@ -8,14 +8,14 @@ use layer::Host;
 use parking_lot::Mutex;
 use types::Instant;
 
-use super::mix::{Job, Mix};
-use super::port::Port;
 use crate::chance::Dice;
 use crate::check::txn::value_of;
+use crate::node::txn::mix::{Job, Mix};
+use crate::node::txn::port::Port;
 
 /// A client's connection and its chance.
 pub(super) struct User {
-    pub(super) port: Arc<Port>,
+    pub(crate) port: Arc<Port>,
     pub(super) client: txn::Client,
     dice: Mutex<Dice>,
 }
@@ -32,19 +32,19 @@ impl User {
     }
 
     /// The deadline of an operation that begins now.
-    pub(super) fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         self.client.host().now() + self.mix().timeout
     }
 
-    pub(super) fn one_in(&self, of: u64) -> bool {
+    pub(crate) fn one_in(&self, of: u64) -> bool {
         self.dice.lock().one_in(of)
     }
 
-    pub(super) fn within(&self, low: u64, high: u64) -> u64 {
+    pub(crate) fn within(&self, low: u64, high: u64) -> u64 {
         self.dice.lock().within(low, high)
     }
 
-    pub(super) fn pick<T: Copy>(&self, of: &[T]) -> T {
+    pub(crate) fn pick<T: Copy>(&self, of: &[T]) -> T {
         *self.dice.lock().pick(of)
     }
 
@@ -60,7 +60,7 @@ impl User {
     }
 
     /// A job's next number, from 1 on. It is unique among all clients.
-    pub(super) fn number(&self, job: Job) -> u64 {
+    pub(crate) fn number(&self, job: Job) -> u64 {
         let mut state = self.port.shared.state.lock();
         let number = state.numbers.entry(job).or_default();
         *number += 1;

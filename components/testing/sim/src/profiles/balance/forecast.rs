@@ -10,7 +10,7 @@ use types::{Instant, Peer, PeerId, PeerRole, RegionId, Term};
 
 use super::steady::Steady;
 use super::swings::Swings;
-use crate::simulation::Wrong;
+use crate::world::Wrong;
 
 /// The longest time between two heartbeats of a store. It must stay connected.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
@@ -20,10 +20,10 @@ const FIRST_PEER: u64 = 1 << 48;
 
 /// The copy and its cluster.
 pub(super) struct Forecast {
-    pub(super) placement: Placement,
+    pub(crate) placement: Placement,
     pub(super) cluster: Steady,
     /// By the coordinator's clock.
-    pub(super) now: Instant,
+    pub(crate) now: Instant,
     /// The system region is no part of the steady cluster, because no score sees it.
     system: Option<RegionReport>,
     swings: Swings,
@@ -49,7 +49,7 @@ impl Forecast {
     }
 
     /// Lets time pass, with the heartbeats of all stores.
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(crate) fn pass(&mut self, time: Duration) {
         let (end, loads) = (self.now + time, self.cluster.loads().collect::<Vec<_>>());
         while self.now < end {
             self.now = end.min(self.now + HEARTBEAT_INTERVAL);

@@ -10,50 +10,55 @@
 //! judges the outcome. `scene` has the changes that the profile `balance` makes.
 
 mod forecast;
-mod model;
+pub(crate) mod model;
 mod rest;
-mod scene;
+pub(crate) mod scene;
 mod scores;
-mod steady;
+pub(crate) mod steady;
 mod swings;
 
 use std::sync::Arc;
 
+use metadata::View;
 use node::agent::Call;
 use parking_lot::Mutex;
-pub(crate) use scene::prepare;
+use types::StoreId;
 
 use self::model::Model;
 use self::scene::Scene;
 use self::swings::Swings;
+use crate::node::Running;
 use crate::node::coordinator_node::ToCoordinator;
-use crate::simulation::Simulation;
+use crate::world::CoordinatorTap;
 
-/// The state of both checkers.
-#[derive(Default)]
+/// The state of both checkers. Clones share the model and the checker `swings`.
+#[derive(Clone, Default)]
 pub(crate) struct Balance {
     /// Only in the profile `balance`.
-    model: Option<Model>,
+    pub(crate) model: Arc<Mutex<Option<Model>>>,
     /// Only in the profile `balance`, until it has begun.
-    scene: Option<Scene>,
+    pub(crate) scene: Option<Scene>,
     /// Shared with the processes of hosted coordinators, which tick by themselves.
-    swings: Arc<Mutex<Swings>>,
+    pub(crate) swings: Arc<Mutex<Swings>>,
 }
 
-impl Simulation {
-    /// A store's message leaves for the coordinator. The model writes its figures into the heartbeats.
-    pub(crate) fn model_heartbeat(&mut self, at: usize, message: &mut ToCoordinator) {
-        let Balance { model, swings, .. } = &mut self.balance;
-        match (message, model) {
+impl CoordinatorTap for Balance {
+    /// The model writes its figures into the heartbeats.
+    fn pass(&self, store: Option<&Running>, message: &mut ToCoordinator) {
+        match (message, &*self.model.lock()) {
             (ToCoordinator::RegionHeartbeat { heartbeat, .. }, Some(model)) => model.write_region(heartbeat),
             (ToCoordinator::Call { call: Call::StoreHeartbeat { stats, .. }, .. }, model) => {
-                if let Some((model, running)) = model.as_ref().zip(self.nodes[at].running()) {
+                if let Some((model, running)) = model.as_ref().zip(store) {
                     let views = running.stepper.handle().regions();
                     model.write_store(stats, model.bytes(views.iter().map(|view| &*view.descriptor)));
                 }
-                swings.lock().hear(stats);
+                self.swings.lock().hear(stats);
             }
             _ => {}
         }
+    }
+
+    fn after_tick(&self, host: StoreId) -> Box<dyn Fn(View<'_>) + Send + Sync> {
+        Box::new(self.judge(Some(host)))
     }
 }

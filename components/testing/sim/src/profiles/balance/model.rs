@@ -10,6 +10,7 @@ use types::{RegionDescriptor, StoreId};
 use crate::chance::Dice;
 
 const MIB: u64 = 1 << 20;
+
 const GIB: u64 = 1 << 30;
 
 /// The time about which each report tells.
@@ -49,19 +50,19 @@ struct Disk {
 
 /// The figures of all regions and disks. They are steady, and the regions neither split nor merge.
 #[derive(Clone, Debug)]
-pub(super) struct Model {
+pub(crate) struct Model {
     /// By the first key.
     regions: BTreeMap<Bytes, Figures>,
     disks: BTreeMap<StoreId, Disk>,
     /// The stores that say that they are slow.
-    pub(super) slow: BTreeSet<StoreId>,
+    pub(crate) slow: BTreeSet<StoreId>,
     /// For the jitter of sizes.
     pub(super) dice: Dice,
 }
 
 impl Model {
     /// The machines behind the first `stores` join later, and may have larger disks.
-    pub(super) fn draw(split_keys: &[Bytes], stores: usize, machines: usize, mut dice: Dice) -> Self {
+    pub(crate) fn draw(split_keys: &[Bytes], stores: usize, machines: usize, mut dice: Dice) -> Self {
         let traffic = *dice.pick(&[Traffic::Cold, Traffic::Lukewarm, Traffic::Hot]);
         let first_hot = dice.place(split_keys.len() / 2 + 1);
         let hot = first_hot..first_hot + dice.within(2, 8) as usize;
@@ -94,7 +95,7 @@ impl Model {
     }
 
     /// The size of these regions together.
-    pub(super) fn bytes<'a>(&self, regions: impl Iterator<Item = &'a RegionDescriptor>) -> u64 {
+    pub(crate) fn bytes<'a>(&self, regions: impl Iterator<Item = &'a RegionDescriptor>) -> u64 {
         regions.map(|region| self.figures(&region.range.start).bytes).sum()
     }
 
@@ -106,7 +107,7 @@ impl Model {
     }
 
     /// Other programs fill a disk up to a percentage. At 100 they also take each byte that becomes free.
-    pub(super) fn crowd(&mut self, store: StoreId, held_bytes: u64, percent: u64) {
+    pub(crate) fn crowd(&mut self, store: StoreId, held_bytes: u64, percent: u64) {
         let disk = self.disks.get_mut(&store).expect("each machine has a disk");
         let kept_bytes = if percent == 100 { 0 } else { held_bytes };
         disk.foreign_bytes = (disk.capacity_bytes * percent / 100).saturating_sub(kept_bytes);

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use placement::PlacementConfig;
 
+use super::Balance;
 use super::forecast::Forecast;
-use crate::simulation::{Simulation, Wrong};
+use crate::faults::directives::Directives;
+use crate::world::{World, Wrong};
 
 /// For so long operators may still come. Regions rest and cool down for minutes, a slow store is distrusted for up to an hour,
 /// and merges begin after an hour.
@@ -20,20 +22,21 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// The time between two ticks: after a tick without an operator, and after one with an operator.
 const IDLE_TICK: Duration = Duration::from_secs(60);
+
 const BUSY_TICK: Duration = Duration::from_secs(2);
 
 /// A reported size differs from the model's by so many percent at most.
 const JITTER_PERCENT: u64 = 25;
 
-impl Simulation {
+impl Balance {
     /// Runs on a settled cluster, and changes nothing in it. A static cluster has no placement.
-    pub(crate) fn check_rest(&self) -> Result<(), Wrong> {
-        if self.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {
+    pub(crate) fn check_rest(&self, world: &World, directives: &Directives) -> Result<(), Wrong> {
+        if world.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {
             return Ok(());
         }
-        let copy = self.ask_coordinator(|view| (view.placement().clone(), view.now()));
+        let copy = world.ask_coordinator(|view| (view.placement().clone(), view.now()));
         let (mut placement, now) = copy.ok_or("rest: the coordinator of a settled cluster does not serve")?;
-        let (cluster, mut config) = (self.steady()?, placement.config().clone());
+        let (cluster, mut config) = (self.steady(world, directives)?, placement.config().clone());
         // The settings of the heal phase may still be on their way to the coordinator's disk.
         config.halt_scheduling = false;
         config.replica_schedule_limit = PlacementConfig::default().replica_schedule_limit;
@@ -42,7 +45,7 @@ impl Simulation {
             config.merge_schedule_limit = 0;
         }
         placement.set_config(config);
-        let mut forecast = Forecast::new(placement, cluster, now, self.balance.swings.lock().clone());
+        let mut forecast = Forecast::new(placement, cluster, now, self.swings.lock().clone());
         catch_up(&mut forecast)?;
         stay_at_rest(&mut forecast)
     }

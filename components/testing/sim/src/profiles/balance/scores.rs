@@ -12,10 +12,13 @@ use crate::setup::rules::fits;
 
 /// The bytes that a replica counts beside its data.
 const REPLICA_BYTES: u64 = 16 << 20;
+
 /// The weight of a disk whose size is unknown.
 const UNKNOWN_DISK_BYTES: u64 = 1 << 40;
+
 /// A store with fewer regions is not low on space while it has more free bytes.
 const YOUNG_STORE: (u64, u64) = (100, 8 << 30);
+
 /// Rounding decides a tie. So each band is tried a little narrower and a little wider.
 const ROUNDINGS: [f64; 2] = [1.0 - 1e-6, 1.0 + 1e-6];
 
@@ -59,8 +62,8 @@ pub(super) enum Band {
 
 /// A region with its rates; zeros for a cold region.
 #[derive(Clone, Debug)]
-pub(super) struct Region {
-    pub(super) report: RegionReport,
+pub(crate) struct Region {
+    pub(crate) report: RegionReport,
     pub(super) rates: Rates,
 }
 
@@ -88,7 +91,7 @@ pub(super) enum Standing {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Move<'a> {
     pub(super) measure: Measure,
-    pub(super) region: &'a Region,
+    pub(crate) region: &'a Region,
     /// Whether a replica moves. Otherwise only the leadership does.
     pub(super) is_copy: bool,
     pub(super) from: StoreId,

@@ -6,18 +6,20 @@ use std::sync::Arc;
 use placement::{PlacementConfig, RegionReport, Rule, Sample, StoreLoad};
 use types::{RegionId, StoreId};
 
+use super::Balance;
 use super::model::{Figures, Model, SAMPLE_SECONDS};
 use super::scores::{Band, Region, Scores, Standing};
+use crate::faults::directives::Directives;
 use crate::setup::rules::Wanted;
-use crate::simulation::{Simulation, Wrong};
+use crate::world::{World, Wrong};
 
 /// A cluster whose stores all run, and whose peers all keep up.
 #[derive(Clone, Debug)]
-pub(super) struct Steady {
-    pub(super) regions: BTreeMap<RegionId, Region>,
+pub(crate) struct Steady {
+    pub(crate) regions: BTreeMap<RegionId, Region>,
     stores: Vec<StoreId>,
     /// Without a model, all regions are tiny and cold, and the size of each disk is unknown.
-    pub(super) model: Option<Model>,
+    pub(crate) model: Option<Model>,
     rules: Vec<Rule>,
     evicted: BTreeSet<StoreId>,
 }
@@ -34,12 +36,12 @@ impl Steady {
     }
 
     /// Each replica, by its region and its store.
-    pub(super) fn replicas(&self) -> BTreeSet<(RegionId, StoreId)> {
+    pub(crate) fn replicas(&self) -> BTreeSet<(RegionId, StoreId)> {
         self.regions.iter().flat_map(|(id, region)| region.report.stores().map(|store| (*id, store))).collect()
     }
 
     /// A move that is allowed and passes its wide band, in words.
-    pub(super) fn open_move(&self, config: &PlacementConfig) -> Option<String> {
+    pub(crate) fn open_move(&self, config: &PlacementConfig) -> Option<String> {
         let scores = self.scores(config);
         let mut moves = self.regions.values().flat_map(|region| scores.moves(region));
         moves.find(|step| scores.allows(*step, Band::Wide)).map(|step| step.to_string())
@@ -71,12 +73,12 @@ impl Steady {
     }
 }
 
-impl Simulation {
+impl Balance {
     /// The cluster as it is. It must be settled.
-    pub(super) fn steady(&self) -> Result<Steady, Wrong> {
-        let (model, led) = (self.balance.model.clone(), self.led());
+    pub(crate) fn steady(&self, world: &World, directives: &Directives) -> Result<Steady, Wrong> {
+        let (model, led) = (self.model.lock().clone(), world.led());
         let mut regions = BTreeMap::new();
-        for descriptor in self.living_regions()? {
+        for descriptor in world.living_regions()? {
             let id = descriptor.id;
             let views = led.iter().map(|(_, view)| view).filter(|view| view.descriptor.id == id);
             let view = views.max_by_key(|view| view.term).ok_or_else(|| format!("rest: region {id} has no leader"))?;
@@ -92,13 +94,13 @@ impl Simulation {
             };
             regions.insert(id, Region { report, rates });
         }
-        let nodes = self.nodes[..self.home()].iter().filter(|node| node.is_expected() && !node.has_left);
+        let nodes = world.nodes[..world.home()].iter().filter(|node| node.is_expected() && !node.has_left);
         Ok(Steady {
             regions,
             stores: nodes.map(|node| node.store).collect(),
             model,
-            rules: self.directives.rules.values().cloned().collect(),
-            evicted: self.directives.evicted.clone(),
+            rules: directives.rules.values().cloned().collect(),
+            evicted: directives.evicted.clone(),
         })
     }
 }

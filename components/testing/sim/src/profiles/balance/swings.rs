@@ -12,16 +12,16 @@ use types::{Instant, RegionId, StoreId, Term};
 
 use super::Balance;
 use super::scores::{Band, Measure, Move, Region, Scores, Standing};
-use crate::simulation::Wrong;
+use crate::world::Wrong;
 
 /// What the checker remembers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Swings {
+pub(crate) struct Swings {
     /// The last look at each store's coordinator, or at the single one: its term, and the newest operator that was judged.
     /// Operators are numbered anew in each term. A deposed coordinator may tick after its successor.
     looks: BTreeMap<Option<StoreId>, (Term, OperatorId)>,
     /// The newest operator that was judged.
-    pub(super) judged: OperatorId,
+    pub(crate) judged: OperatorId,
     /// The setting at the last look. An operator may have begun under it.
     low_space_percent: u64,
     /// The stores that have ever said that they are slow.
@@ -29,7 +29,7 @@ pub(super) struct Swings {
     /// The largest share of its disk that each store has ever reported as used.
     most_used: BTreeMap<StoreId, f64>,
     /// How many replicas all operators were to copy.
-    pub(super) copies: u64,
+    pub(crate) copies: u64,
     /// The first objection to a move.
     wrong: Option<Wrong>,
 }

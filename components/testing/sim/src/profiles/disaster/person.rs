@@ -2,6 +2,7 @@
 //!
 //! During the faults a driver may die at any request, and a second one may run beside it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::discovery::Destination;
@@ -11,25 +12,33 @@ use futures::future::{AbortHandle, abortable};
 use layer::Executor;
 use types::Instant;
 
-use super::wire::{Carrier, Post, Spy};
+use super::Disaster;
+use super::wire::{Carrier, Letter, Post, Spy};
 use crate::chance::Dice;
+use crate::clients::Clients;
 use crate::node::clock::NodeClock;
 use crate::node::executor::Runner;
-use crate::process::hosting::WayIn;
-use crate::simulation::{Happening, Simulation, Wrong};
+use crate::process::members;
+use crate::profiles::disaster;
+use crate::setup::way_in::WayIn;
+use crate::world::happening::Happening;
+use crate::world::{World, Wrong};
 
 /// In one step of so many, a second driver starts.
 const SECOND_ONE_IN: u64 = 40;
 
 /// The person, and the machine on which `raftyard ctl` runs.
 pub(crate) struct Person {
-    pub(super) dice: Dice,
+    pub(crate) dice: Dice,
     pub(crate) timing: Timing,
     /// The worst loss that the person accepts; `None` before the first dry run.
     pub(crate) accept: Option<Loss>,
     pub(crate) post: Post,
     /// Whether a run has succeeded, and nothing has happened since that calls for another one.
-    pub(super) is_done: bool,
+    pub(crate) is_done: bool,
+    /// The letters that have left and not arrived, by their numbers.
+    pub(super) in_flight: BTreeMap<u64, Letter>,
+    pub(super) last_letter: u64,
     runs: Vec<Run>,
     last_error: Option<RecoverError>,
     runner: Runner,
@@ -63,6 +72,8 @@ impl Person {
             accept: None,
             post: Post::default(),
             is_done: false,
+            in_flight: BTreeMap::new(),
+            last_letter: 0,
             runs: Vec::new(),
             last_error: None,
             runner: Runner::new(clock.clone(), Dice::fork(dice.number(), "tasks", 0)),
@@ -88,44 +99,46 @@ impl Person {
     }
 }
 
-impl Simulation {
-    pub(crate) fn person(&mut self) -> &mut Person {
-        &mut self.disaster().person
-    }
-
+impl Disaster {
     /// What keeps the recovery from its end, in words.
-    pub(crate) fn open_recovery(&self) -> Option<String> {
-        let Person { is_done, last_error, post, .. } = &self.disaster.as_ref()?.person;
+    pub(crate) fn open_recovery(&self, world: &World) -> Option<String> {
+        let Person { is_done, last_error, post, .. } = &self.person;
         let step = &post.lock().last_step;
-        (!is_done)
+        (world.shape.has_disaster && !is_done)
             .then(|| format!("the recovery has not ended: its last step is {step:?}, its last error {last_error:?}"))
     }
 
     /// The person reads what the drivers have printed, looks at the cluster's health, and starts a driver if one is needed.
-    pub(super) fn attend_recovery(&mut self) -> Result<(), Wrong> {
-        for mut run in std::mem::take(&mut self.person().runs) {
+    pub(super) fn attend_recovery(&mut self, world: &mut World) -> Result<(), Wrong> {
+        for mut run in std::mem::take(&mut self.person.runs) {
             match run.outcome.try_recv() {
-                Ok(None) => self.person().runs.push(run),
-                Ok(Some(outcome)) => self.take_outcome(&run, outcome)?,
+                Ok(None) => self.person.runs.push(run),
+                Ok(Some(outcome)) => self.take_outcome(world, &run, outcome)?,
                 // The member in which the driver ran has ended.
                 Err(oneshot::Canceled) => {}
             }
         }
         // A request of another driver may have set a new cordon.
-        let is_cordoned = |at: usize| self.nodes[at].running().is_some_and(|up| up.stepper.handle().cordoned() > 0);
-        let (is_unfinished, is_disturbed) = (self.survivors().into_iter().any(is_cordoned), !self.faults.are_over);
-        let person = self.person();
-        person.is_done &= !is_unfinished && person.runs.is_empty() && person.post.lock().in_flight == 0;
+        let is_cordoned = |at: usize| world.nodes[at].running().is_some_and(|up| up.stepper.handle().cordoned() > 0);
+        let (is_unfinished, is_disturbed) =
+            (disaster::survivors(world).into_iter().any(is_cordoned), !world.faults_are_over);
+        let person = &mut self.person;
+        person.is_done &= !is_unfinished && person.runs.is_empty() && person.in_flight.is_empty();
         if !is_disturbed {
             person.runs.truncate(1);
         }
         let is_second = is_disturbed && person.runs.len() == 1 && person.dice.one_in(SECOND_ONE_IN);
-        if is_second || person.runs.is_empty() && !person.is_done { self.start_driver() } else { Ok(()) }
+        if is_second || person.runs.is_empty() && !person.is_done { self.start_driver(world) } else { Ok(()) }
     }
 
-    fn take_outcome(&mut self, run: &Run, outcome: Result<Recovery, RecoverError>) -> Result<(), Wrong> {
-        self.recorder.tell(0, "driver ends", format!("{outcome:?}"));
-        let person = self.person();
+    fn take_outcome(
+        &mut self,
+        world: &mut World,
+        run: &Run,
+        outcome: Result<Recovery, RecoverError>,
+    ) -> Result<(), Wrong> {
+        world.recorder.tell(0, "driver ends", format!("{outcome:?}"));
+        let person = &mut self.person;
         match outcome {
             Ok(plan) if run.is_dry => person.accept = person.accept.max(plan.loss().or(Some(Loss::Newest))),
             Ok(_) => person.is_done = run.counts,
@@ -135,10 +148,10 @@ impl Simulation {
                 let is_alive = matches!(error, RecoverError::Alive(_));
                 person.last_error = Some(error.clone());
                 if let RecoverError::Survivor { store, .. } = error {
-                    self.disaster().name(store);
+                    self.name(store);
                 }
                 if is_alive {
-                    self.switch_failed_off();
+                    self.switch_failed_off(world);
                 }
             }
         }
@@ -146,24 +159,25 @@ impl Simulation {
     }
 
     /// Starts `raftyard ctl recover`, or calls `Store::recover` at a member.
-    fn start_driver(&mut self) -> Result<(), Wrong> {
-        let (mut survivors, failed) = (self.survivors(), self.disaster().failed.clone());
-        survivors.retain(|at| *at < self.shape.stores);
-        let counts = self.failed_nodes().into_iter().all(|at| self.nodes[at].is_away);
-        let at = *self.person().dice.pick(&survivors);
-        let seed = self.person().dice.number();
-        let Some(around) = (match self.static_cluster {
-            Some(_) => self.recovery_env(at, seed),
-            None => Some(self.surroundings_of_ctl(at)),
+    fn start_driver(&mut self, world: &mut World) -> Result<(), Wrong> {
+        let (mut survivors, failed) = (disaster::survivors(world), self.failed.clone());
+        survivors.retain(|at| *at < world.shape.stores);
+        let counts = self.failed_nodes().into_iter().all(|at| world.nodes[at].is_away);
+        let at = *self.person.dice.pick(&survivors);
+        let seed = self.person.dice.number();
+        let Some(around) = (match world.static_cluster {
+            Some(_) => members::env_of_recovery(world, at, seed),
+            None => Some(self.env_of_ctl(world, at)),
         }) else {
             return Ok(());
         };
-        self.recorder.tell(0, "driver starts", format!("without {failed:?}, at node {at}"));
-        let (recorder, person) = (self.recorder.clone(), self.person());
+        world.recorder.tell(0, "driver starts", format!("without {failed:?}, at node {at}"));
+        let (recorder, person) = (world.recorder.clone(), &mut self.person);
         let (post, accept) = (person.post.clone(), person.accept);
         let wire = Arc::new(Spy { wire: around.wire.clone(), post: post.clone(), is_dry: accept.is_none() });
         let tell = Arc::new(move |step: &str| {
-            if std::mem::replace(&mut post.lock().last_step, step.to_owned()) != step {
+            let before = std::mem::replace(&mut post.lock().last_step, step.to_owned());
+            if before != step {
                 recorder.tell(0, "driver", step.to_owned());
             }
         });
@@ -176,18 +190,18 @@ impl Simulation {
                 _ = sender.send(outcome);
             }
         };
-        if self.static_cluster.is_some() {
-            return self.spawn_at_member(at, task);
+        if world.static_cluster.is_some() {
+            return members::spawn_at_member(world, at, task);
         }
-        self.person().runner.executor.spawn(Box::pin(task));
+        self.person.runner.executor.spawn(Box::pin(task));
         Ok(())
     }
 
     /// The person gives the address of one survivor, or those of all first stores.
-    fn surroundings_of_ctl(&mut self, at: usize) -> RecoveryEnv {
-        let seeds = if self.person().dice.one_in(2) { at..at + 1 } else { 0..self.shape.stores };
-        let seeds = seeds.map(|at| Destination::at(&self.nodes[at].address)).collect();
-        let (is_single, person) = (self.hosting.way == WayIn::Single, self.person());
+    fn env_of_ctl(&mut self, world: &mut World, at: usize) -> RecoveryEnv {
+        let seeds = if self.person.dice.one_in(2) { at..at + 1 } else { 0..world.shape.stores };
+        let seeds = seeds.map(|at| Destination::at(&world.nodes[at].address)).collect();
+        let (is_single, person) = (world.hosting.way == WayIn::Single, &mut self.person);
         let carrier = Arc::new(Carrier { post: person.post.clone(), executor: person.runner.executor.clone() });
         RecoveryEnv {
             executor: person.runner.executor.clone(),
@@ -200,15 +214,18 @@ impl Simulation {
     }
 
     /// Lets the drivers go on, and takes up what they have sent and heard.
-    pub(crate) fn run_drivers(&mut self) -> Result<(), Wrong> {
-        let (now, Some(disaster)) = (self.now, &mut self.disaster) else { return Ok(()) };
-        let person = &mut disaster.person;
+    pub(crate) fn run_drivers(&mut self, world: &mut World, clients: &mut Clients) -> Result<(), Wrong> {
+        if !world.shape.has_disaster {
+            return Ok(());
+        }
+        let now = world.now;
+        let person = &mut self.person;
         person.clock.show(now);
         person.wakes_at.take_if(|planned| *planned <= now);
         if let Some(next) = person.runner.run().filter(|next| person.wakes_at.is_none_or(|planned| *next < planned)) {
             person.wakes_at = Some(next);
-            self.schedule.plan(next, Happening::WakeClients);
+            world.schedule.plan(next, Happening::WakeClients);
         }
-        self.empty_post()
+        self.empty_post(world, clients)
     }
 }

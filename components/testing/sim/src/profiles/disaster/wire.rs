@@ -16,19 +16,26 @@ use proto::recovery::request::Kind;
 use proto::recovery::{Request, Response};
 use types::{KeyRange, KeySet, RegionDescriptor, RequestError, Responder, StoreId};
 
-use crate::faults::{Fault, KILL_POINTS};
+use super::Disaster;
+use crate::clients::Clients;
+use crate::faults::{self, Fault, KILL_POINTS};
 use crate::node::cell::Life;
 use crate::node::coordinator_node::note_batch;
 use crate::observation::{Event, RecoveryEvent};
-use crate::simulation::{Happening, Simulation, Wrong};
+use crate::process::hosted_tasks;
+use crate::world::happening::Happening;
+use crate::world::{World, Wrong};
 
 /// During the faults, one request of so many is late or lost. Of the requests that change a store, one of so many meets a crash of
 /// the store, and one the end of the drivers.
 const LATE_ONE_IN: u64 = 25;
+
 const CRASHES_ONE_IN: u64 = 6;
 
 /// How long `raftyard ctl` waits for a coordinator.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+const BROKEN: RequestError = RequestError::Undetermined { reason: "the connection broke" };
 
 /// What the drivers share with the simulation.
 pub(crate) type Post = Arc<Mutex<Mail>>;
@@ -36,8 +43,7 @@ pub(crate) type Post = Arc<Mutex<Mail>>;
 #[derive(Default)]
 pub(crate) struct Mail {
     outbox: Vec<Letter>,
-    /// The letters that have left and not arrived.
-    pub(super) in_flight: usize,
+
     /// The requests that were sent in this event, each with whether a dry run has sent it.
     sent: Vec<(Request, bool)>,
     answered: Vec<(Request, Response)>,
@@ -87,8 +93,6 @@ pub(super) struct Carrier {
     pub(super) post: Post,
     pub(super) executor: Arc<dyn Executor>,
 }
-
-const BROKEN: RequestError = RequestError::Undetermined { reason: "the connection broke" };
 
 impl Wire for Carrier {
     fn ask(&self, to: &Destination, question: Question) -> layer::Reply<Answer> {
@@ -160,54 +164,55 @@ impl Directory for Carrier {
     }
 }
 
-impl Simulation {
+impl Disaster {
     /// Takes up what the drivers have sent and heard in this event.
-    pub(super) fn empty_post(&mut self) -> Result<(), Wrong> {
-        let post = self.person().post.clone();
+    pub(super) fn empty_post(&mut self, world: &mut World, clients: &mut Clients) -> Result<(), Wrong> {
+        let post = self.person.post.clone();
         let (answered, sent, outbox) = {
             let Mail { answered, sent, outbox, .. } = &mut *post.lock();
             (std::mem::take(answered), std::mem::take(sent), std::mem::take(outbox))
         };
-        answered.into_iter().try_for_each(|(request, response)| self.take_response(request, response))?;
-        sent.into_iter().try_for_each(|(request, is_dry)| self.meet_request(&request, is_dry))?;
+        answered.into_iter().try_for_each(|(request, response)| take_response(world, clients, request, response))?;
+        sent.into_iter().try_for_each(|(request, is_dry)| self.meet_request(world, &request, is_dry))?;
         for letter in outbox {
             let kind = if let Letter::Store { question, .. } = &letter { request_of(question) } else { None };
             let holds = post.lock().holds;
             if holds.zip(kind.and_then(|request| request.kind)).is_some_and(|(holds, kind)| holds(&kind)) {
                 post.lock().held.push(letter);
             } else {
-                self.send_letter(letter);
+                self.send_letter(world, letter);
             }
         }
         Ok(())
     }
 
-    pub(crate) fn send_letter(&mut self, letter: Letter) {
-        let (is_disturbed, person) = (!self.faults.are_over, self.person());
+    pub(crate) fn send_letter(&mut self, world: &mut World, letter: Letter) {
+        let (is_disturbed, person) = (!world.faults_are_over, &mut self.person);
         let is_late = is_disturbed && person.dice.one_in(LATE_ONE_IN);
         if is_late && person.dice.one_in(2) {
             return;
         }
         let after = if is_late { person.dice.millis(50, 10_000) } else { person.dice.micros(100, 5000) };
-        person.post.lock().in_flight += 1;
-        self.plan(after, Happening::Deliver(Box::new(letter)));
+        person.last_letter += 1;
+        person.in_flight.insert(person.last_letter, letter);
+        world.plan(after, Happening::Deliver(person.last_letter));
     }
 
     /// A request leaves a driver. During the faults it may meet a crash.
-    fn meet_request(&mut self, request: &Request, is_dry: bool) -> Result<(), Wrong> {
+    fn meet_request(&mut self, world: &mut World, request: &Request, is_dry: bool) -> Result<(), Wrong> {
         let Some(kind) = request.kind.as_ref().filter(|kind| !matches!(kind, Kind::Survey(_))) else { return Ok(()) };
-        self.recorder.tell(request.store_id, "is asked", format!("{kind:?}"));
+        world.recorder.tell(request.store_id, "is asked", format!("{kind:?}"));
         if is_dry {
             let only_reads = matches!(kind, Kind::ReadRecords(_));
             return if only_reads { Ok(()) } else { Err(format!("recovery: a dry run sends {kind:?}")) };
         }
-        let (is_disturbed, person) = (!self.faults.are_over, self.person());
+        let (is_disturbed, person) = (!world.faults_are_over, &mut self.person);
         person.post.lock().has_sent_ban |= matches!(kind, Kind::Ban(_));
         let (node, dice) = (request.store_id as usize - 1, &mut person.dice);
         match dice.below(CRASHES_ONE_IN) {
             0 if is_disturbed => {
                 let (point, nth, machine) = (*dice.pick(&KILL_POINTS), dice.within(1, 4), dice.one_in(2));
-                self.carry_out(Fault::KillInCall { node, point, nth, machine })?;
+                faults::carry_out(world, Fault::KillInCall { node, point, nth, machine })?;
             }
             1 if is_disturbed && dice.one_in(2) => person.interrupt(),
             _ => {}
@@ -215,46 +220,21 @@ impl Simulation {
         Ok(())
     }
 
-    /// A driver has heard a store's answer.
-    fn take_response(&mut self, request: Request, response: Response) -> Result<(), Wrong> {
-        let store = StoreId(request.store_id);
-        let event = match (request.kind, response.report) {
-            (Some(Kind::Ban(_)), _) if !self.nodes[store.0 as usize - 1].disk.is_format_raised() => {
-                return Err(format!(
-                    "upgrade: store {store} has a ban, and an earlier release could start on its disk"
-                ));
-            }
-            (Some(Kind::Ban(ban)), _) => RecoveryEvent::Banned(ban.stores.into_iter().map(StoreId).collect()),
-            (Some(Kind::Cordon(cordon)), _) => {
-                let keys = KeySet::from_iter(cordon.keys);
-                self.ask_clients(|workload, _, _| workload.excuse(&keys));
-                return Ok(());
-            }
-            (_, Some(report)) if report.unsettled == 0 && store.0 > 0 => match report.cordons.last() {
-                Some(cordon) => RecoveryEvent::Reported { cordon: cordon.version },
-                None => return Ok(()),
-            },
-            _ => return Ok(()),
-        };
-        self.recorder.observe(store, Event::Recovery(event));
-        Ok(())
-    }
-
     /// A letter arrives. Without a process that listens, its connection breaks.
-    pub(crate) fn deliver(&mut self, letter: Letter) -> Result<(), Wrong> {
-        let at = match &letter {
-            Letter::Store { address, .. } => self.listener(address),
-            Letter::Coordinator(_) => Some(self.home()),
+    pub(crate) fn deliver(&mut self, world: &mut World, number: u64) -> Result<(), Wrong> {
+        let at = match &self.person.in_flight[&number] {
+            Letter::Store { address, .. } => world.listener(address),
+            Letter::Coordinator(_) => Some(world.home()),
         };
-        if let Some(node) = at.map(|at| &self.nodes[at]).filter(|node| node.is_paused(self.now)) {
-            self.schedule.plan(node.paused_until, Happening::Deliver(Box::new(letter)));
+        if let Some(node) = at.map(|at| &world.nodes[at]).filter(|node| node.is_paused(world.now)) {
+            world.schedule.plan(node.paused_until, Happening::Deliver(number));
             return Ok(());
         }
-        self.person().post.lock().in_flight -= 1;
-        let Some((at, life)) = at.and_then(|at| Some((at, self.nodes[at].life()?.clone()))) else { return Ok(()) };
+        let letter = self.person.in_flight.remove(&number).expect("it was just seen");
+        let Some((at, life)) = at.and_then(|at| Some((at, world.nodes[at].life()?.clone()))) else { return Ok(()) };
         match letter {
             Letter::Coordinator(work) => {
-                self.run(at, true, |running, _| _ = running.coordinator().map(|one| work(&one, life)))
+                world.run(at, true, |running, _| _ = running.coordinator().map(|one| work(&one, life)))
             }
             Letter::Store { question, caller, .. } => {
                 // A process that has crashed within a call goes on to the end of the event, and must not be heard.
@@ -263,16 +243,39 @@ impl Simulation {
                         _ = caller.send(answer);
                     }
                 };
-                if self.nodes[at].hosted().is_some() {
-                    return self.with_hosted(at, |hosted, tasks| {
+                if world.nodes[at].hosted().is_some() {
+                    return hosted_tasks::with_hosted(world, at, |hosted, tasks| {
                         let reply = hosted.answer(question);
                         tasks.spawn(async move { _ = reply.await.map(give) });
                     });
                 }
                 let Some(request) = request_of(&question) else { return Ok(()) };
                 let responder = Responder::new(move |result: Result<Response, _>| give(Answer::from(result)));
-                self.run(at, true, |running, _| running.stepper.handle().answer_recovery(request, responder))
+                world.run(at, true, |running, _| running.stepper.handle().answer_recovery(request, responder))
             }
         }
     }
+}
+
+/// A driver has heard a store's answer.
+fn take_response(world: &mut World, clients: &mut Clients, request: Request, response: Response) -> Result<(), Wrong> {
+    let store = StoreId(request.store_id);
+    let event = match (request.kind, response.report) {
+        (Some(Kind::Ban(_)), _) if !world.nodes[store.0 as usize - 1].disk.is_format_raised() => {
+            return Err(format!("upgrade: store {store} has a ban, and an earlier release could start on its disk"));
+        }
+        (Some(Kind::Ban(ban)), _) => RecoveryEvent::Banned(ban.stores.into_iter().map(StoreId).collect()),
+        (Some(Kind::Cordon(cordon)), _) => {
+            let keys = KeySet::from_iter(cordon.keys);
+            clients.ask(world, |workload, _, _| workload.excuse(&keys));
+            return Ok(());
+        }
+        (_, Some(report)) if report.unsettled == 0 && store.0 > 0 => match report.cordons.last() {
+            Some(cordon) => RecoveryEvent::Reported { cordon: cordon.version },
+            None => return Ok(()),
+        },
+        _ => return Ok(()),
+    };
+    world.recorder.observe(store, Event::Recovery(event));
+    Ok(())
 }

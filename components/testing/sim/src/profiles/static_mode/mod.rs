@@ -3,135 +3,64 @@
 //! Each process opens a [`node::StaticNode`], as `raftyard::Store::open` does. So production's code decides about first starts
 //! and introductions (D14), takes ids from the counter in the first region, and retries and forwards the clients' requests.
 //!
-//! Reading order: `process` (a member starts and ends), `network` (how members meet and call each other), `clients` (the
-//! workload as programs at the members), `admin` (the person who splits regions and replaces members), `growth` (his work with
-//! `replicas`), `programs` (users' code in place of the workload).
+//! Reading order: `admin` (the person who splits regions and replaces members), `growth` (his work with `replicas`). The members
+//! themselves are in `node::member`, `world::static_cluster` and `process::members`.
 
-mod admin;
-mod clients;
-mod growth;
-mod network;
-mod process;
-mod programs;
+pub(crate) mod admin;
+pub(crate) mod growth;
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
-use store::SplitConfig;
-use types::StoreId;
-
 use crate::chance::Dice;
-use crate::faults::moves::Moves;
-use crate::setup::shape::Shape;
-use crate::simulation::{Happening, Simulation};
-use admin::Replacement;
-pub(crate) use growth::Growth;
-use process::{Executors, Processes};
-pub use programs::{Members, OpenMember, Programs};
+use crate::node::member::programs::Members;
+use crate::node::member::{Executors, Processes};
+use crate::world::growth::Growth;
+use crate::world::happening::Happening;
+use crate::world::static_cluster::StaticCluster;
+use crate::world::{World, static_cluster};
 
-/// Machines that may take the place of a member.
-const SPARES: usize = 2;
-
-/// What the simulation knows of a static cluster.
-pub(crate) struct StaticCluster {
-    processes: Processes,
-    dice: Dice,
-    /// The timeout of the members' operations.
-    timeout: Duration,
-    /// The administrator's list of members.
-    members: BTreeSet<StoreId>,
-    /// The stores that were seen to take part in the cluster.
-    begun: BTreeSet<StoreId>,
-    replacement: Option<Replacement>,
-    /// Whether the administrator splits regions too.
-    splits_by_hand: bool,
-    /// Only if the members ask for `replicas`, at once or later.
-    growth: Option<Growth>,
-    programs: Option<Rc<dyn Programs>>,
+/// Makes the stores members of a static cluster, before anything has happened. The coordinator's machine stays off.
+pub(crate) fn make_static(world: &mut World, mut dice: Dice, growth: Option<Growth>, members: Option<Members>) {
+    let (home, processes) = (world.home(), Processes::default());
+    world.nodes[home].is_in_service = false;
+    world.moves_are_over = false;
+    let (timeout, programs) = members.map(|members| (members.timeout, members.programs)).unzip();
+    world.guests = Box::new(Executors::new(processes.clone(), programs.clone()));
+    world.admit_guests();
+    world.static_cluster = Some(StaticCluster {
+        processes,
+        timeout: timeout.unwrap_or_else(|| dice.millis(300, 1900)),
+        members: static_cluster::first_members(world).collect(),
+        begun: BTreeSet::new(),
+        replacement: None,
+        splits_by_hand: dice.one_in(2) && programs.is_none(),
+        growth,
+        programs,
+        dice,
+    });
 }
 
-impl StaticCluster {
-    /// Whether no member asks for `replicas` yet.
-    fn is_static(&self) -> bool {
-        self.growth.as_ref().is_none_or(Growth::is_static)
+/// Starts the first members, in any order.
+pub(crate) fn found_static(world: &mut World) {
+    for at in 0..world.shape.stores {
+        let after = world.dice.millis(0, 500);
+        world.plan_start(after, at);
     }
-
-    /// Whether the members have a coordinator.
-    pub(crate) fn is_hosted(&self) -> bool {
-        self.growth.as_ref().is_some_and(Growth::is_hosted)
-    }
-}
-
-impl Shape {
-    /// The same cluster in static mode: every member has every region. Regions split at a small size, and merge after a short time.
-    pub(crate) fn with_static_members(mut self, dice: &mut Dice) -> Self {
-        (self.replicas, self.machines) = (self.stores, self.stores + SPARES);
-        let sized = SplitConfig::default().never().with_region_bytes(256 << dice.below(7));
-        self.store.split = SplitConfig {
-            check_interval: dice.millis(100, 1000),
-            check_diff_bytes: 1,
-            keys_per_split: dice.within(1, 4) as usize,
-            merge_quiet_after: dice.millis(100, 1500),
-            ..sized
-        };
-        self
-    }
-}
-
-impl Simulation {
-    /// Makes the stores members of a static cluster, before anything has happened. The coordinator's machine stays off.
-    pub(crate) fn make_static(&mut self, mut dice: Dice, growth: Option<Growth>, members: Option<Members>) {
-        let (home, processes) = (self.home(), Processes::default());
-        self.nodes[home].is_in_service = false;
-        self.moves = Moves::automatic();
-        let (timeout, programs) = members.map(|members| (members.timeout, members.programs)).unzip();
-        self.guests = Box::new(Executors::new(processes.clone(), programs.clone()));
-        self.admit_guests();
-        self.static_cluster = Some(StaticCluster {
-            processes,
-            timeout: timeout.unwrap_or_else(|| dice.millis(300, 1900)),
-            members: self.first_members().collect(),
-            begun: BTreeSet::new(),
-            replacement: None,
-            splits_by_hand: dice.one_in(2) && programs.is_none(),
-            growth,
-            programs,
-            dice,
-        });
-    }
-
-    /// Starts the first members, in any order.
-    pub(crate) fn found_static(&mut self) {
-        for at in 0..self.shape.stores {
-            let after = self.dice.millis(0, 500);
-            self.plan_start(after, at);
-        }
-        self.plan(Duration::ZERO, Happening::Administer);
-        if self.cluster().growth.is_some() {
-            self.plan(Duration::ZERO, Happening::Oversee);
-        }
-    }
-
-    fn first_members(&self) -> impl Iterator<Item = StoreId> {
-        self.nodes[..self.shape.stores].iter().map(|node| node.store)
-    }
-
-    fn cluster(&mut self) -> &mut StaticCluster {
-        self.static_cluster.as_mut().expect("the profile is `static`")
-    }
-
-    /// The stores that run when all faults are healed.
-    fn sound_members(&self) -> Vec<StoreId> {
-        self.nodes.iter().filter(|node| node.is_expected()).map(|node| node.store).collect()
+    world.plan(Duration::ZERO, Happening::Administer);
+    if world.cluster().growth.is_some() {
+        world.plan(Duration::ZERO, Happening::Oversee);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{Settings, prepare};
+    use crate::phases;
+    use crate::run::prepare;
+    use crate::setup::Settings;
     use crate::setup::profile::Profile;
+    use types::StoreId;
 
     #[test]
     fn members_split_merge_restart_and_are_replaced() {
@@ -141,16 +70,21 @@ mod tests {
             let settings = Settings { regions: 6, steps: 40_000, ..Settings::new(seed, Profile::Static) };
             let mut simulation = prepare(&settings);
             // Then each split is one by size.
-            simulation.cluster().splits_by_hand = false;
-            simulation.run_phases(&settings).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
+            simulation.world.cluster().splits_by_hand = false;
+            phases::run_all(&mut simulation, &settings).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
 
-            assert_eq!(simulation.nodes[simulation.home()].cell.begin_life().number, 1, "a coordinator has run");
-            let ledger = simulation.stores_watch.ledger();
+            assert_eq!(
+                simulation.world.nodes[simulation.world.home()].cell.begin_life().number,
+                1,
+                "a coordinator has run"
+            );
+            let ledger = simulation.world.stores_watch.ledger();
             let has_split = ledger.regions().count() > settings.regions;
             let has_merged = ledger.regions().any(|(_, region)| region.has_ended);
-            let has_restarted = simulation.nodes.iter().filter_map(|node| node.life()).any(|life| life.number > 1);
-            let first: Vec<StoreId> = simulation.first_members().collect();
-            let regions = simulation.led_regions();
+            let has_restarted =
+                simulation.world.nodes.iter().filter_map(|node| node.life()).any(|life| life.number > 1);
+            let first: Vec<StoreId> = static_cluster::first_members(&simulation.world).collect();
+            let regions = simulation.world.led_regions();
             let has_replaced =
                 regions.iter().all(|region| region.peers.iter().any(|peer| !first.contains(&peer.store_id)));
             let now = [has_split, has_merged, has_restarted, has_replaced];

@@ -14,12 +14,12 @@ use mvcc::{Answer, Request, key};
 use proto::kvrpcpb::{CommitRequest, PrewriteRequest};
 use types::{ColumnFamily, Instant, KeyRange, RegionId, SafePoints, Timestamp};
 
-use super::events::{Digests, add_to_row, range_of_row};
 use super::tenures::first_key;
 use super::{Evaluation, Transactions, TxnEvent};
 use crate::check::Violation;
 use crate::check::testing::Verdict;
-use crate::ledger::digest::pair_hash;
+use crate::observation::digest::pair_hash;
+use crate::observation::txn::{Digests, add_to_row, range_of_row};
 
 type Checked = Result<(), Violation>;
 

@@ -15,7 +15,7 @@ use txn::Error;
 use types::{RequestError, Timestamp, planted};
 
 use super::{Foreign, gave_up};
-use crate::clients::txn::mix::Style;
+use crate::node::txn::mix::Style;
 
 /// Whether a request without a clear answer may have decided the transaction.
 type Doubt = AtomicBool;

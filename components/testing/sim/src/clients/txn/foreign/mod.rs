@@ -21,8 +21,8 @@ use proto::kvrpcpb::{
 use txn::Error;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, Timestamp, successor};
 
-use super::mix::Style;
 use super::user::User;
+use crate::node::txn::mix::Style;
 
 /// One transaction of a foreign client.
 pub(super) struct Foreign {
@@ -41,7 +41,7 @@ pub(super) struct Foreign {
 }
 
 impl Foreign {
-    pub(super) async fn begin(user: Arc<User>, style: Style) -> Result<Self, Error> {
+    pub(crate) async fn begin(user: Arc<User>, style: Style) -> Result<Self, Error> {
         let (start_ts, deadline) = (user.client.timestamp().await?, user.deadline());
         let (writes, locks, for_update_ts, context) = Default::default();
         Ok(Self { style, user, start_ts, deadline, writes, locks, for_update_ts, context })
@@ -62,7 +62,7 @@ impl Foreign {
     }
 
     /// No read sees the transaction's own writes.
-    pub(super) async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>, Error> {
+    pub(crate) async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>, Error> {
         self.deadline = self.user.deadline();
         loop {
             let (context, version) = (Some(self.context.clone()), self.start_ts.0);

@@ -9,7 +9,7 @@ use txn::Error;
 use types::Timestamp;
 
 use super::{Foreign, gave_up};
-use crate::clients::txn::mix::Style;
+use crate::node::txn::mix::Style;
 
 /// What the primary key says of a transaction.
 enum Status {

@@ -1,0 +1,12 @@
+//! The parts of a process in a transactional cluster.
+//!
+//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server` with `spy` (stores),
+//! `oracle`.
+
+pub(crate) mod message;
+pub(crate) mod mix;
+pub(crate) mod oracle;
+pub(crate) mod port;
+pub(crate) mod server;
+pub(crate) mod shared;
+mod spy;

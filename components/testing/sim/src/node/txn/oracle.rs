@@ -1,0 +1,105 @@
+//! The answers to questions for routes, timestamps and safe points: the coordinator's, and the simulator's own in a static cluster.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use coordinator::Coordinator;
+use metadata::{Change, CoordinatorError, Reply, Request, View};
+use routes::Seek;
+use types::{Instant, RequestError, SafePoints, Timestamp};
+
+use super::message::{Question, Told, WayBack};
+use crate::node::coordinator_node::route;
+use crate::observation::Given;
+
+pub(crate) const NO_REGION: RequestError = RequestError::ServerIsBusy { reason: "no region is known to hold the key" };
+
+pub(crate) const NO_COORDINATOR: RequestError = RequestError::ServerIsBusy { reason: "the coordinator does not serve" };
+
+pub(crate) fn seek(key: &Bytes, is_end: bool) -> Seek<'_> {
+    if is_end { Seek::Before(key) } else { Seek::At(key) }
+}
+
+/// Hands a question to the coordinator, as its gRPC service does.
+pub(crate) fn ask_coordinator(coordinator: &Coordinator, question: Question, back: WayBack) {
+    match question {
+        Question::Locate { key, is_end } => coordinator.query(move |view| {
+            back.answer(view.ok().and_then(|view| locate(view, &key, is_end)).ok_or(NO_REGION));
+        }),
+        Question::Timestamps(count) => {
+            let witness = back.life.witness();
+            let told = move |last| {
+                witness(Given::Timestamps { last, count });
+                Told::Timestamp(last)
+            };
+            coordinator.request(Request::Timestamps { count, reply: reply(back, told) });
+        }
+        Question::SafePoints => {
+            let witness = back.life.witness();
+            let told = move |points| {
+                witness(Given::SafePoints(points));
+                Told::SafePoints(points)
+            };
+            coordinator.request(Request::SafePoints { reply: reply(back, told) });
+        }
+        Question::Advance(SafePoints { gc: Timestamp::ZERO, txn: target }) => {
+            coordinator.request(Change::AdvanceTxnSafePoint { target, reply: reply(back, |_| Told::Done) });
+        }
+        Question::Advance(SafePoints { gc: target, .. }) => {
+            coordinator.request(Change::AdvanceGcSafePoint { target, reply: reply(back, |_| Told::Done) });
+        }
+        Question::Barrier { name, at, ttl } => {
+            coordinator.request(Change::SetBarrier { name, at, ttl, reply: reply(back, |_| Told::Done) });
+        }
+    }
+}
+
+fn locate(view: View<'_>, key: &Bytes, is_end: bool) -> Option<Told> {
+    let fits = |info: &&placement::RegionInfo| seek(key, is_end).fits(&info.descriptor().range);
+    if !is_end {
+        return route(view, key).map(|route| Told::Located(route.region, route.leader));
+    }
+    let info = view.regions().find(fits).filter(|_| !view.is_hosted() || view.is_ready())?;
+    Some(Told::Located(info.descriptor().clone(), info.leader()))
+}
+
+fn reply<T: Send + 'static>(back: WayBack, told: impl FnOnce(T) -> Told + Send + 'static) -> Reply<T> {
+    Reply::new(move |result: Result<T, CoordinatorError>| back.answer(result.map(told).or(Err(NO_COORDINATOR))))
+}
+
+/// The oracle of a static cluster. It never fails, and its time is the simulation's.
+#[derive(Default)]
+pub(crate) struct OwnOracle {
+    last: Timestamp,
+    points: SafePoints,
+    /// The timestamp of each barrier, and its end.
+    barriers: BTreeMap<Bytes, (Timestamp, Instant)>,
+}
+
+impl OwnOracle {
+    /// The physical part at the start of a run. Far from zero, which stands for "none".
+    const FIRST_MS: u64 = 1 << 40;
+
+    /// `None` for a question about regions.
+    pub(crate) fn answer(&mut self, question: &Question, now: Instant) -> Option<Told> {
+        Some(match question {
+            Question::Locate { .. } => return None,
+            Question::Timestamps(count) => {
+                let present = Timestamp::from_parts(Self::FIRST_MS, 0).plus(now.since(Instant::ORIGIN));
+                self.last = Timestamp(self.last.max(present).0 + u64::from(*count));
+                Told::Timestamp(self.last)
+            }
+            Question::SafePoints => Told::SafePoints(self.points),
+            Question::Advance(to) => {
+                let barriers = self.barriers.values().filter(|(_, ends)| *ends > now);
+                self.points.txn = self.points.txn.max(barriers.map(|(at, _)| *at).fold(to.txn, Timestamp::min));
+                self.points.gc = self.points.gc.max(to.gc.min(self.points.txn));
+                Told::Done
+            }
+            Question::Barrier { name, at, ttl } => {
+                self.barriers.insert(name.clone(), (*at, now + *ttl));
+                Told::Done
+            }
+        })
+    }
+}

@@ -1,0 +1,207 @@
+//! The transactional part of a store's process: its layer, its tasks, and the entrance that stands for the gRPC service.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use layer::{Call, Host, Wire};
+use mvcc::{Answer, Chores, Mvcc};
+use node::agent::{Kinds, Purpose, Verdict};
+use node::serve::request::{RegionRequest, RegionResponse, execute};
+use observe::{Registry, TxnMetrics};
+use store::{LayerHandle, StoreHandle, WeakStoreHandle};
+use txn::{Refusal, Tasks};
+use types::{ClusterKind, ColumnFamily, Instant, RequestError, RequestHeader, Responder};
+
+use super::message::{LayerCall, Told, WayBack};
+use super::oracle::NO_COORDINATOR;
+use super::port::Port;
+use super::shared::TxnRun;
+use super::spy::Spy;
+use crate::chance::Dice;
+use crate::check::txn::TxnEvent;
+use crate::node::cell::Life;
+use crate::node::executor::Runner;
+use crate::observation::Event;
+use crate::observation::trace::Kind;
+
+const CALLED: Kind = Kind { name: "layer call", numbers: "call region" };
+
+const SERVED: Kind = Kind { name: "layer answer", numbers: "call served" };
+
+/// A store's layer, before the store is open.
+pub(crate) struct Unattached {
+    pub(super) spy: Spy,
+    chores: Chores,
+    shared: Arc<TxnRun>,
+    dice: Dice,
+}
+
+/// Lives and ends with the store's process.
+pub(crate) struct Server {
+    runner: Runner,
+    entrance: Arc<Entrance>,
+    /// What the tasks need. Taken when the store knows its kind.
+    waiting: Option<(Mvcc, Chores)>,
+    /// The planned run for a timer, by the process's own clock.
+    pub(crate) wakes_at: Option<Instant>,
+}
+
+struct Entrance {
+    life: Life,
+    store: WeakStoreHandle,
+    port: Arc<Port>,
+    /// `None` in a static member, which has attached the layer itself. Calls then come encoded, as from another member.
+    layer: Option<LayerHandle<Spy>>,
+    /// `None` in a static member, which is never open.
+    kinds: Option<Kinds>,
+    tasks: OnceLock<Tasks>,
+}
+
+impl Unattached {
+    pub(crate) fn new(shared: &Arc<TxnRun>, life: &Life, mut dice: Dice) -> Self {
+        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), life.cell.store));
+        let spy = Spy::new(mvcc, life.clone(), Arc::clone(shared), Dice::fork(dice.number(), "spy", 0));
+        Self { spy, chores, shared: Arc::clone(shared), dice }
+    }
+
+    /// For a static member's configuration.
+    pub(crate) fn layer(&self) -> node::layers::AnyLayer {
+        let spy = self.spy.clone();
+        node::layers::AnyLayer::new(move || spy.clone())
+    }
+
+    /// The store is open. `kinds` is that of its agent; a store without one has the layer already.
+    pub(crate) fn serve(self, store: &StoreHandle, life: &Life, kinds: Option<Kinds>) -> Server {
+        let Self { spy, chores, shared, mut dice } = self;
+        let runner = Runner::new(life.cell.clock.clone(), Dice::fork(dice.number(), "tasks", 0));
+        let port = Port::new(shared, runner.executor.clone(), Some((life.clone(), store.downgrade())), dice);
+        let waiting = Some((spy.mvcc.clone(), chores));
+        let layer = kinds.is_some().then(|| store.attach_layer(spy));
+        let entrance =
+            Entrance { life: life.clone(), store: store.downgrade(), port, layer, kinds, tasks: OnceLock::new() };
+        Server { runner, entrance: Arc::new(entrance), waiting, wakes_at: None }
+    }
+}
+
+impl Server {
+    /// Lets the tasks go on. Returns the moment of their next timer.
+    pub(crate) fn run(&mut self) -> Option<Instant> {
+        if self.waiting.is_some() {
+            self.follow_kind();
+        }
+        self.runner.run()
+    }
+
+    /// Starts the tasks of `txn` as soon as the store knows that they are needed.
+    fn follow_kind(&mut self) {
+        let Entrance { life, store, port, tasks, .. } = &*self.entrance;
+        let Some(kind) = store.upgrade().map(|store| store.kind()).filter(|kind| *kind != ClusterKind::Open) else {
+            return;
+        };
+        port.shared.state.lock().see_kind(kind, || format!("store {} has the kind {kind}", life.cell.store));
+        if let Some((mvcc, chores)) = self.waiting.take().filter(|_| kind == ClusterKind::TXN) {
+            let client = txn::Client::new(Host::new(Arc::clone(&port.executor), port.clone()), port.clone());
+            let (config, logger) = (port.shared.mix.gc.clone(), observe::discard_logger());
+            tasks.get_or_init(|| txn::start(&client, life.cell.store, mvcc, chores, config, &logger));
+        }
+    }
+
+    /// A call has arrived.
+    pub(crate) fn call(&self, call: LayerCall, back: WayBack) {
+        let LayerCall { header, timeout, is_background, request } = call;
+        let deadline = timeout.map(|timeout| self.entrance.life.cell.now() + timeout);
+        let (entrance, call) = (Arc::clone(&self.entrance), Call { header, deadline, is_background, request });
+        self.entrance.port.executor.spawn(Box::pin(async move {
+            match entrance.admit(&call).await {
+                Ok(()) => entrance.serve(call, back),
+                Err(error) => back.answer(Err(error)),
+            }
+        }));
+    }
+
+    /// The put of a raw client has arrived.
+    pub(crate) fn put_raw(&self, header: RequestHeader, key: Bytes, back: WayBack) {
+        let entrance = Arc::clone(&self.entrance);
+        self.entrance.port.executor.spawn(Box::pin(async move {
+            if let Err(error) = entrance.check_kind(Purpose::RawWrite).await {
+                return back.answer(Err(error));
+            }
+            let (Some(store), shared) = (entrance.store.upgrade(), Arc::clone(&entrance.port.shared)) else { return };
+            let put = apply::build::batch(vec![apply::build::put(ColumnFamily::Lock, key, Bytes::from_static(b"raw"))]);
+            let call = node::serve::Call::new(header, node::serve::Request::Write(put));
+            node::serve::serve(&store, call, move |result| {
+                if result.is_ok() {
+                    shared.state.lock().see_kind(ClusterKind::Raw, || "a raw put is served".to_owned());
+                }
+                back.answer(result.map(|_| Told::Done));
+            });
+        }));
+    }
+}
+
+impl Entrance {
+    /// A store that believes the cluster open asks the coordinator first (T21).
+    async fn check_kind(&self, purpose: Purpose) -> Result<(), RequestError> {
+        let mut kind = self.store.upgrade().ok_or(NO_COORDINATOR)?.kind();
+        if let (ClusterKind::Open, Some(kinds)) = (kind, &self.kinds) {
+            let (sender, receiver) = oneshot::channel();
+            kinds.ask(purpose, Responder::new(move |kind| _ = sender.send(kind)));
+            kind = receiver.await.ok().flatten().ok_or(NO_COORDINATOR)?;
+        }
+        if let Verdict::Refuse(reason) = purpose.verdict(kind) { Err(RequestError::Invalid { reason }) } else { Ok(()) }
+    }
+
+    async fn admit(&self, call: &Call<mvcc::Request>) -> Result<(), RequestError> {
+        self.check_kind(Purpose::Transaction).await?;
+        let gate = self.tasks.get().ok_or(NO_COORDINATOR)?.gate();
+        if gate.admits(&call.request) {
+            return Ok(());
+        }
+        gate.admit(&call.request, self.deadline(call)).await.map_err(|refusal| match refusal {
+            Refusal::Oracle(error) => error,
+            future => RequestError::Invalid { reason: future.to_string() },
+        })
+    }
+
+    fn deadline(&self, call: &Call<mvcc::Request>) -> Instant {
+        call.deadline.unwrap_or_else(|| self.life.cell.now() + self.port.shared.mix.timeout)
+    }
+
+    fn serve(&self, call: Call<mvcc::Request>, back: WayBack) {
+        let (Some(store), Some(tasks)) = (self.store.upgrade(), self.tasks.get()) else { return };
+        let life = back.life.clone();
+        let tell = Responder::new(move |result: Result<Answer, RequestError>| back.answer(result.map(Told::Served)));
+        let held = tasks.gate().hold(&call.request, self.deadline(&call), tell);
+        let (shared, number) = (Arc::clone(&self.port.shared), self.port.shared.recorder.number_request());
+        let (region, version) = (call.header.region_id, call.header.epoch.version);
+        self.life.note(CALLED, &[number, region.0]);
+        self.life.explain(|| format!("{:?}", call.request));
+        self.life.observe(|| Event::Txn(TxnEvent::Called { call: number, request: Arc::new(call.request.clone()) }));
+        let respond = move |result: Result<Answer, RequestError>| {
+            let range = {
+                let mut state = shared.state.lock();
+                if result.is_ok() {
+                    state.see_kind(ClusterKind::TXN, || "a call of the layer is served".to_owned());
+                }
+                state.ranges.get(&(region, version)).cloned().unwrap_or_default()
+            };
+            life.note(SERVED, &[number, result.is_ok().into()]);
+            life.explain(|| format!("{result:?}"));
+            let shown = result.clone().map(Arc::new);
+            life.observe(|| Event::Txn(TxnEvent::Served { call: number, range, region, result: shown }));
+            held.respond(result);
+        };
+        if let Some(layer) = &self.layer {
+            return layer.call(call, Responder::new(respond));
+        }
+        let Call { header, deadline, is_background, request } = call;
+        let timeout = deadline.map(|deadline| deadline.since(self.life.cell.now()));
+        let decode = |response| match response {
+            RegionResponse::Layer(answer) => Answer::decode(answer).expect("the layer has encoded the answer"),
+            _ => unreachable!("the answer fits the request"),
+        };
+        let responder = Responder::new(move |result: Result<RegionResponse, RequestError>| respond(result.map(decode)));
+        execute(&store, header, RegionRequest::Layer { request: request.encode(), timeout, is_background }, responder);
+    }
+}

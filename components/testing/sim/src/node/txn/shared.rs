@@ -1,0 +1,69 @@
+//! What all processes of a transactional run have in common.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use futures::channel::oneshot;
+use parking_lot::Mutex;
+use types::{ClusterKind, KeyRange, RegionId, RequestError};
+
+use super::message::{Envelope, Told};
+use super::mix::{Job, Mix};
+use crate::node::clock::NodeClock;
+use crate::observation::recorder::Recorder;
+
+/// One thread runs everything, so the locks are never contended.
+pub(crate) struct TxnRun {
+    pub(crate) mix: Mix,
+    pub(crate) recorder: Recorder,
+    /// The simulation's own clock, by which clients go.
+    pub(crate) clock: NodeClock,
+    /// The callers that wait for an answer, by the numbers of their questions.
+    pub(crate) callers: Mutex<BTreeMap<u64, oneshot::Sender<Result<Told, RequestError>>>>,
+    /// What clients have sent in this event.
+    pub(crate) outbox: Mutex<Vec<Envelope>>,
+    pub(crate) state: Mutex<State>,
+}
+
+/// What the clients are to do, and how far they have come.
+#[derive(Default)]
+pub(crate) struct State {
+    /// Whether messages have mishaps, and clients die and stall.
+    pub(crate) is_disturbed: bool,
+    /// Whether clients draw jobs.
+    pub(crate) is_working: bool,
+    /// Jobs that are repeated until they succeed.
+    pub(crate) required: VecDeque<Job>,
+    /// The required jobs that have not succeeded yet, each with its last error.
+    pub(crate) failing: BTreeMap<Job, String>,
+    /// Transactions with writes that were acknowledged.
+    pub(crate) commits: u64,
+    /// Whether a client knows that the accounts exist.
+    pub(crate) has_bank: bool,
+    /// Whether a recovery may have lost some accounts.
+    pub(crate) is_bank_broken: bool,
+    /// The first kind, other than open, that a store has had or a served client has shown.
+    pub(crate) decided: Option<ClusterKind>,
+    /// How another kind was seen afterwards.
+    pub(crate) other_kind: Option<String>,
+    /// Numbers for values and keys, by the jobs that take them.
+    pub(crate) numbers: BTreeMap<Job, u64>,
+    /// The range of each region that has had a tenure, by its id and version.
+    pub(super) ranges: BTreeMap<(RegionId, u64), KeyRange>,
+}
+
+impl TxnRun {
+    pub(crate) fn new(mix: Mix, recorder: Recorder) -> Self {
+        let (clock, callers, outbox, state) = Default::default();
+        Self { mix, recorder, clock, callers, outbox, state }
+    }
+}
+
+impl State {
+    /// Takes down a sign of the cluster's kind. All signs must agree (T21).
+    pub(super) fn see_kind(&mut self, kind: ClusterKind, sign: impl FnOnce() -> String) {
+        let first = *self.decided.get_or_insert(kind);
+        if first != kind {
+            self.other_kind.get_or_insert_with(|| format!("kinds: {} in a cluster of the kind {first}", sign()));
+        }
+    }
+}

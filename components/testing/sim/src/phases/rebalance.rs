@@ -1,0 +1,174 @@
+//! The profile `balance`: stores join a balanced cluster, and the real processes must balance it again.
+//!
+//! Meanwhile a store may be dead, a disk may be nearly full or full, and all first stores may be slow.
+
+use std::time::Duration;
+
+use metadata::{Change, Reply};
+
+use super::settle;
+use super::settle::SETTLE_BOUND;
+use crate::chance::Dice;
+use crate::clients::draw_workload;
+use crate::clients::workload::Workload;
+use crate::faults::{self, Faults, losses};
+use crate::node::guests::NoGuests;
+use crate::phases;
+use crate::profiles::balance::model::Model;
+use crate::profiles::balance::scene::Scene;
+use crate::profiles::balance::steady::Steady;
+use crate::setup::Settings;
+use crate::setup::shape::{Shape, split_keys};
+use crate::simulation::Simulation;
+use crate::world::Wrong;
+
+/// In this time the coordinator hears of a change: of a disk, a new store, or a peer that is down.
+const NEWS: Duration = Duration::from_secs(5);
+
+/// For so long a move may pass a wide band while no operator begins. A new coordinator waits 15 s for the regions' loads, and a
+/// store that has returned waits for its leaders (B10).
+const PATIENCE: Duration = Duration::from_secs(25).saturating_add(placement::RETURN_DELAY);
+
+/// The time between two looks at the bands.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Copies that may be in vain beside a half of the useful ones. With few replicas, each detour counts too much.
+const SPARE_COPIES: u64 = 8;
+
+/// The cluster of a seed, in which nothing runs yet. It has at least the stores and regions that are asked for.
+pub(crate) fn prepare(settings: &Settings) -> Simulation {
+    let (seed, dice) = (settings.seed, &mut Dice::fork(settings.seed, "shape", 0));
+    let stores = settings.stores.max(dice.within(4, 5) as usize);
+    let regions = settings.regions.max(dice.within(24, 48) as usize);
+    let mut shape =
+        Shape::with_split_keys(stores, split_keys(regions), false, dice).with_kind(settings.api.kind(settings.profile));
+    (shape.machines, shape.replicas) = (stores + dice.within(1, 3) as usize, 3);
+    // Few ticks and sleeping regions make a simulated minute cheap.
+    (shape.store.tick, shape.store.region.sleep, shape.old_store) = (Duration::from_millis(100), true, None);
+    shape.store.split = shape.store.split.never();
+    (shape.store_interval, shape.max_peer_down) = (dice.millis(500, 2000), dice.millis(1500, 2500));
+    shape.placement.leader_rest_time = dice.millis(200, 2000);
+    shape.placement.replica_rest_time = dice.millis(500, 4000);
+    (shape.placement.halt_scheduling, shape.placement.replica_schedule_limit) = (false, 64);
+
+    let mut clients = draw_workload(&shape, dice);
+    (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(100));
+    let workload = Workload::new(clients, dice.number());
+    let model = Model::draw(&shape.split_keys, stores, shape.machines, Dice::fork(seed, "model", 0));
+    let scene = Scene::draw(stores, &mut Dice::fork(seed, "scene", 0));
+    let faults = Faults::new(settings.profile, Dice::fork(seed, "faults", 0));
+    let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
+    *simulation.balance.model.lock() = Some(model);
+    simulation.balance.scene = Some(scene);
+    simulation
+}
+
+/// Runs on a settled cluster, and leaves the cluster settled. Only the profile `balance` has a scene.
+pub(super) fn play_scene(simulation: &mut Simulation) -> Result<(), Wrong> {
+    let Some(scene) = simulation.balance.scene.take() else { return Ok(()) };
+    let (before, copies) = (await_balance(simulation)?, simulation.balance.swings.lock().copies);
+    simulation.world.recorder.tell(0, "scene", format!("{scene:?}"));
+    let settings = [("schedule.low-space-ratio", scene.low_space_ratio()), ("schedule.max-store-down-time", "30m")];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+    simulation
+        .world
+        .tell_operator(|coordinator| coordinator.request(Change::Configure { settings, reply: Reply::new(drop) }))?;
+    // The settings must be in force before a disk fills or a store dies.
+    simulation.pass(LOOK_INTERVAL)?;
+
+    begin_scene(simulation, scene, &before)?;
+    while simulation.world.spares().next().is_some() {
+        losses::buy(&mut simulation.world, Duration::ZERO);
+    }
+    simulation.pass(NEWS)?;
+    if let Some(at) = scene.dead {
+        simulation.world.nodes[at].is_away = false;
+        simulation.world.plan_start(Duration::ZERO, at);
+    }
+    phases::start_again(simulation)?;
+
+    let moved = await_balance(simulation)?.replicas().difference(&before.replicas()).count() as u64;
+    check_copies(simulation.balance.swings.lock().copies - copies, moved)?;
+    simulation.balance.check_rest(&simulation.world, &simulation.directives)?;
+    settle::settle(simulation)
+}
+
+fn begin_scene(simulation: &mut Simulation, scene: Scene, cluster: &Steady) -> Result<(), Wrong> {
+    let mut guard = simulation.balance.model.lock();
+    let model = guard.as_mut().expect("a run with a scene has a model");
+    if scene.is_overloaded {
+        model.slow = simulation.world.nodes[..simulation.world.shape.stores].iter().map(|node| node.store).collect();
+    }
+    if let Some((at, percent)) = scene.crowded {
+        let (store, reports) =
+            (simulation.world.nodes[at].store, cluster.regions.values().map(|region| &region.report));
+        let held = reports.filter(|report| report.peer_on(store).is_some()).map(|report| &*report.descriptor);
+        model.crowd(store, model.bytes(held), percent);
+    }
+    // Heartbeats lock the model too.
+    drop(guard);
+    if let Some(at) = scene.dead {
+        simulation.world.nodes[at].is_away = true;
+        simulation.world.kill(at, true);
+    }
+    simulation.pass(NEWS)?;
+    match scene.crowded {
+        // A store with a really full disk gives its leaders away by itself (D18).
+        Some((at, 100)) => faults::hand_over(&mut simulation.world, at, |others| others.first().copied()),
+        _ => Ok(()),
+    }
+}
+
+/// Steps until the cluster is settled, and no allowed move passes a wide band.
+fn await_balance(simulation: &mut Simulation) -> Result<Steady, Wrong> {
+    let (deadline, mut busy_at, mut judged) =
+        (simulation.world.now + SETTLE_BOUND, simulation.world.now, simulation.balance.swings.lock().judged);
+    loop {
+        let config = simulation.world.ask_coordinator(|view| view.placement().config().clone());
+        let open = match (settle::what_is_open(simulation)?, config) {
+            (None, Some(config)) => {
+                let cluster = simulation.balance.steady(&simulation.world, &simulation.directives)?;
+                let Some(step) = cluster.open_move(&config) else { return Ok(cluster) };
+                let newest = simulation.balance.swings.lock().judged;
+                if judged != newest {
+                    judged = newest;
+                    busy_at = simulation.world.now;
+                }
+                format!("{step} is allowed, and passes the wide band")
+            }
+            (open, _) => {
+                busy_at = simulation.world.now;
+                open.unwrap_or_else(|| "the coordinator does not serve".to_owned())
+            }
+        };
+        if simulation.world.now > busy_at + PATIENCE {
+            return Err(format!(
+                "rest: no operator has begun for {} simulated seconds, but {open}",
+                PATIENCE.as_secs()
+            ));
+        }
+        if simulation.world.now > deadline {
+            return Err(format!("rest: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
+        }
+        simulation.pass(LOOK_INTERVAL)?;
+    }
+}
+
+/// The copies stay below 1.5 times the replicas that end on another store.
+fn check_copies(copies: u64, moved: u64) -> Result<(), Wrong> {
+    if copies <= moved + moved / 2 + SPARE_COPIES {
+        return Ok(());
+    }
+    Err(format!("swings: {copies} replicas were copied, and only {moved} have ended on another store"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_copies_in_vain_are_seen() {
+        assert_eq!(check_copies(60, 40), Ok(()));
+        assert!(check_copies(80, 40).is_err_and(|wrong| wrong.starts_with("swings: 80 replicas")));
+    }
+}
