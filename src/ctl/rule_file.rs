@@ -156,7 +156,8 @@ fn read(source: impl Read, keys: Notation) -> Result<Vec<Rule>, Fault> {
     let mut ids = BTreeSet::new();
     let rule = |(number, written): (usize, Written)| {
         let id = written.id.clone();
-        let rule = if ids.insert(id.clone()) { written.into_rule(keys) } else { Err(Flaw::SameId) };
+        let is_new = ids.insert(id.clone());
+        let rule = if is_new { written.into_rule(keys) } else { Err(Flaw::SameId) };
         rule.map_err(|flaw| Fault::Rule { number, id, flaw })
     };
     (1..).zip(written).map(rule).collect()
@@ -167,7 +168,7 @@ fn text(bytes: &[u8]) -> Result<&str, Fault> {
     if bytes.len() > MAX_BYTES {
         return Err(Fault::TooLarge);
     }
-    if matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [0, ..] | [_, 0, ..]) {
+    if types::utf16::byte_order(bytes).is_some() || bytes.starts_with(&[0]) {
         return Err(Fault::Wide);
     }
     let line = |offset: usize| bytes[..offset].split(|byte| *byte == b'\n').count();

@@ -38,6 +38,7 @@ pub mod system;
 pub mod time;
 pub mod timestamp;
 pub mod units;
+pub mod utf16;
 
 pub use bounds::Bounds;
 pub use capacities::Capacities;

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, Read};
 
 use types::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use types::utf16::{self, Utf16Unit};
 
 use crate::error::{BackupError, Result};
 
@@ -22,10 +23,10 @@ impl Line {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Encoding {
     Utf8,
-    Utf16 { is_big_endian: bool },
+    Utf16(Utf16Unit),
 }
 
 pub(super) struct Lines<'a> {
@@ -68,7 +69,7 @@ impl<'a> Lines<'a> {
         };
         let text = match encoding {
             Encoding::Utf8 => String::from_utf8(self.read_utf8()?).ok(),
-            Encoding::Utf16 { is_big_endian } => String::from_utf16(&self.read_utf16(is_big_endian)?).ok(),
+            Encoding::Utf16(order) => String::from_utf16(&self.read_utf16(order)?).ok(),
         };
         let no_text =
             "it is no text in UTF-8: save the file as UTF-8, unpack it if it is packed, and give other bytes in hex";
@@ -78,11 +79,7 @@ impl<'a> Lines<'a> {
     fn find_encoding(&mut self) -> io::Result<Encoding> {
         let mut start = Vec::new();
         (&mut self.input).take(2).read_to_end(&mut start)?;
-        let encoding = match start[..] {
-            [0xFF, 0xFE] | [1..0x80, 0] => Encoding::Utf16 { is_big_endian: false },
-            [0xFE, 0xFF] | [0, 1..0x80] => Encoding::Utf16 { is_big_endian: true },
-            _ => Encoding::Utf8,
-        };
+        let encoding = utf16::byte_order(&start).map_or(Encoding::Utf8, Encoding::Utf16);
         let rest = std::mem::replace(&mut self.input, Box::new(io::empty()));
         self.input = Box::new(io::Cursor::new(start).chain(rest));
         Ok(*self.encoding.insert(encoding))
@@ -108,11 +105,11 @@ impl<'a> Lines<'a> {
         Ok(line)
     }
 
-    fn read_utf16(&mut self, is_big_endian: bool) -> io::Result<Vec<u16>> {
+    fn read_utf16(&mut self, order: Utf16Unit) -> io::Result<Vec<u16>> {
         let [carriage_return, line_feed] = [b'\r', b'\n'].map(u16::from);
         let mut line = Vec::new();
         while line.last() != Some(&line_feed)
-            && let Some(unit) = self.unit(is_big_endian)?
+            && let Some(unit) = self.unit(order)?
         {
             if line.last() == Some(&carriage_return) && unit != line_feed {
                 self.ahead = Some(unit);
@@ -124,7 +121,7 @@ impl<'a> Lines<'a> {
         Ok(line)
     }
 
-    fn unit(&mut self, is_big_endian: bool) -> io::Result<Option<u16>> {
+    fn unit(&mut self, order: Utf16Unit) -> io::Result<Option<u16>> {
         if self.ahead.is_some() || self.input.fill_buf()?.is_empty() {
             return Ok(self.ahead.take());
         }
@@ -133,7 +130,7 @@ impl<'a> Lines<'a> {
             io::ErrorKind::UnexpectedEof => invalid("the file is in UTF-16, and ends in the middle of a character"),
             _ => error,
         })?;
-        Ok(Some(if is_big_endian { u16::from_be_bytes(unit) } else { u16::from_le_bytes(unit) }))
+        Ok(Some(order(unit)))
     }
 }
 

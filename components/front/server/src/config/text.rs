@@ -3,24 +3,18 @@
 /// The text of a file: UTF-8 or UTF-16, with or without a byte-order mark. What is neither becomes [`UNREADABLE`], so that a comment
 /// in another encoding does no harm.
 pub(super) fn decode(bytes: &[u8]) -> String {
-    match bytes {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => String::from_utf8_lossy(rest).into_owned(),
-        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        // TOML holds no zeros: here each is half of a character.
-        [_, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
-        [0, _, ..] => decode_utf16(bytes, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    }
+    let text: String = match types::utf16::byte_order(bytes) {
+        Some(unit) => {
+            let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+            char::decode_utf16(units).map(|character| character.unwrap_or(UNREADABLE)).collect()
+        }
+        None => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    text.strip_prefix('\u{feff}').unwrap_or(&text).to_owned()
 }
 
 /// Stands for what is no character in the file's encoding.
 pub(super) const UNREADABLE: char = char::REPLACEMENT_CHARACTER;
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-    char::decode_utf16(units).map(|character| character.unwrap_or(UNREADABLE)).collect()
-}
 
 /// What may come next at a place outside of strings and comments.
 #[derive(Clone, Copy, PartialEq)]
