@@ -1,7 +1,6 @@
 //! The flag `--api`: the kind of a new cluster (T21).
 
 use clap::ValueEnum;
-use types::ClusterKind;
 
 /// The kinds that a person can choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -10,16 +9,6 @@ pub(crate) enum Api {
     Raw,
     /// Transactions: TiKV's transactional API.
     Txn,
-}
-
-impl Api {
-    /// The kind of a cluster that serves this API.
-    pub const fn kind(self) -> ClusterKind {
-        match self {
-            Self::Raw => ClusterKind::Raw,
-            Self::Txn => ClusterKind::TXN,
-        }
-    }
 }
 
 impl From<Api> for server::config::Api {

@@ -61,10 +61,7 @@ async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Resul
     let stored =
         |rule: &Rule| Rule { start_key: border(&rule.start_key), end_key: border(&rule.end_key), ..rule.clone() };
     let answer = cluster.set_rules(&new.iter().map(stored).collect::<Vec<_>>()).await?;
-    let line = |rule: &Rule| {
-        let (from, to) = (output.keys.start(&rule.start_key.0), output.keys.end(&rule.end_key.0));
-        format!("rule {} is set for the keys from {from} to {to}", rule.id)
-    };
+    let line = |rule: &Rule| format!("rule {} is set for the keys from {}", rule.id, output.keys.range(&rule.range()));
     output.show(&answer, || new.iter().map(line).collect::<Vec<_>>().join("\n"))
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use client::admin::Borders;
 use observe::Registry;
 use runtime::spawn::{Spawner, ThreadSpawner};
-use server::config::{Config, Machine};
+use server::config::{Api, Config, Machine};
 use server::data_dir::intent;
 use server::{CoordinatorNode, NodeError, StoreNode};
 use slog::info;
@@ -23,7 +23,6 @@ use super::error::PlaygroundError;
 use super::network::Network;
 use super::status::{self, RegionRow, StoreRow};
 use super::{MAX_STORES, keys, ports};
-use crate::commands::api::Api;
 
 /// Replicas of each region where there are as many stores.
 const REPLICAS: usize = 3;
@@ -40,8 +39,8 @@ const STORE_DIR: &str = "store-";
 /// What the cluster shall be.
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
-    /// The kind; without one, a fresh cluster is open, and any other keeps its kind.
-    pub(crate) api: Option<Api>,
+    /// The kind; with `Auto`, a fresh cluster is open, and any other keeps its kind.
+    pub api: Api,
     /// Stores, unless the data directory holds more of them.
     pub stores: usize,
     /// Regions that a fresh cluster begins with.
@@ -113,7 +112,7 @@ impl LocalCluster {
         cluster.wait_serving()?;
         cluster.hurry()?;
         let kind = cluster.kind()?;
-        match plan.api.map(Api::kind).filter(|wanted| *wanted != kind) {
+        match plan.api.kind().filter(|wanted| *wanted != kind) {
             Some(wanted) => Err(PlaygroundError::OtherKind { kind, wanted }),
             None => Ok(cluster),
         }
@@ -316,7 +315,7 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     ports::COORDINATOR.clone_into(&mut coordinator.addr);
     ports::COORDINATOR_STATUS.clone_into(&mut coordinator.status_addr);
     coordinator.data_dir = plan.data_dir.join(COORDINATOR_DIR);
-    coordinator.api = plan.api.map(Into::into).unwrap_or_default();
+    coordinator.api = plan.api;
     coordinator.replicas = stores.min(REPLICAS) as u32;
     coordinator.initial_stores = stores as u32;
     coordinator.split_keys = keys::split_keys(plan.regions);
@@ -369,7 +368,7 @@ mod tests {
     use super::*;
 
     fn plan(stores: usize, regions: usize) -> ClusterPlan {
-        ClusterPlan { api: None, stores, regions, data_dir: PathBuf::from("/d") }
+        ClusterPlan { api: Api::Auto, stores, regions, data_dir: PathBuf::from("/d") }
     }
 
     #[test]

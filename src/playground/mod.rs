@@ -121,7 +121,7 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
 
 fn play(args: &PlaygroundArgs, data_dir: &DataDir, env: PlaygroundEnv) -> Result<(), PlaygroundError> {
     let plan = ClusterPlan {
-        api: args.api,
+        api: args.api.map(Into::into).unwrap_or_default(),
         stores: args.stores.into(),
         regions: args.regions as usize,
         data_dir: data_dir.path().to_owned(),

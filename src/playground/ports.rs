@@ -39,19 +39,17 @@ pub fn start_at_free_ports<T>(
     mut start: impl FnMut(&Config) -> Result<T, NodeError>,
 ) -> Result<T, NodeError> {
     loop {
-        match start(config) {
-            Err(NodeError::Listen { address, .. }) if replace(config, &address) => {}
-            result => return result,
-        }
+        let result = start(config);
+        let Err(NodeError::Listen { address: taken, .. }) = &result else { return result };
+        let Config { server, coordinator, .. } = config;
+        let addresses =
+            [&mut server.addr, &mut server.status_addr, &mut coordinator.addr, &mut coordinator.status_addr];
+        // The error stays when the address is at any port already.
+        let Some(address) = addresses.into_iter().find(|address| **address == *taken && *address != ANY) else {
+            return result;
+        };
+        ANY.clone_into(address);
     }
-}
-
-/// False when no address of the configuration is the one that is taken, or it is at any port already.
-fn replace(config: &mut Config, taken: &str) -> bool {
-    let (server, coordinator) = (&mut config.server, &mut config.coordinator);
-    let addresses = [&mut server.addr, &mut server.status_addr, &mut coordinator.addr, &mut coordinator.status_addr];
-    let found = addresses.into_iter().find(|address| *address == taken && *address != ANY);
-    found.map(|address| ANY.clone_into(address)).is_some()
 }
 
 #[cfg(test)]
