@@ -227,9 +227,9 @@ fn lines_are_edited_on_a_terminal() {
     say("get fruit\r", "\napple");
     // Up, and five times back.
     say("\x1b[A\x7f\x7f\x7f\x7f\x7fcolour\r", "(there is no such key)");
-    let stores = say("stor\t\r", "leads it");
+    let stores = say("stor\t\r", "\nthe ");
     assert!(stores.contains("stores"), "Tab completes the word:\n{stores}");
-    let widths = stores.lines().filter(|line| line.contains("serving")).map(|line| line.trim_end().chars().count());
+    let widths = stores.lines().filter(|line| line.contains("127.0.0.1")).map(|line| line.trim_end().chars().count());
     assert!(widths.clone().count() >= 3 && widths.clone().all(|width| width <= 80), "{stores}");
     say("watch\r", "more: `regions` shows them all");
     terminal.press("\r");
