@@ -39,10 +39,7 @@ pub(crate) fn check(section: &str, addresses: [&str; 4]) -> Result<(), ConfigErr
 /// Checks addresses of others.
 pub(crate) fn check_endpoints(key: &str, endpoints: &[String]) -> Result<(), ConfigError> {
     if endpoints.is_empty() {
-        return Err(ConfigError::Value {
-            key: key.to_owned(),
-            problem: "is empty, must have one host:port at least".to_owned(),
-        });
+        return Err(ConfigError::value(key, "is empty, must have one host:port at least"));
     }
     let wrong = endpoints.iter().find(|endpoint| parts(endpoint).is_none());
     wrong.map_or(Ok(()), |wrong| Err(malformed(key, wrong)))
@@ -100,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_nobody_reaches_are_refused() {
+    fn unreachable_addresses_are_refused() {
         let everywhere = checked("a:1", "", "a:2", "0.0.0.0:2").unwrap_err();
         assert!(everywhere.contains("server.advertise-status-addr"), "{everywhere}");
         for (own, advertise, status, named) in [

@@ -3,60 +3,42 @@
 use std::path::PathBuf;
 
 use metadata::CoordinatorError;
-use serde::{Deserialize, Serialize};
 use types::ClusterKind;
 
-use super::address;
+use super::error::between;
+use super::section::section;
 use super::storage::Api;
-use super::{ConfigError, paths};
+use super::{ConfigError, address, paths};
 
-/// The coordinator's own settings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
-pub struct CoordinatorConfig {
-    /// Where to listen for clients and stores: `host:port`.
-    pub addr: String,
-    /// Where others reach the coordinator, when that is not `addr`: `host:port`; empty for `addr`.
-    pub advertise_addr: String,
-    /// Where to listen for status requests over HTTP: `host:port`.
-    pub status_addr: String,
-    /// Where others reach the status, when that is not `status_addr`: `host:port`. Empty for `status_addr`, or, when that is every
-    /// address of the machine, for its port at the host of `advertise_addr`.
-    pub advertise_status_addr: String,
-    /// The data directory.
-    pub data_dir: PathBuf,
-    /// The kind of a fresh or open cluster. `auto` lets the first client decide, but means raw with `split-keys`.
-    pub api: Api,
-    /// Replicas of each region.
-    pub replicas: u32,
-    /// Stores that must have joined before a fresh cluster's regions are laid out; 0 for as many as there are replicas.
-    pub initial_stores: u32,
-    /// Regions that a fresh cluster begins with, cut evenly over the first two bytes of the keys. Not used when
-    /// `split-keys` is given.
-    pub initial_regions: u32,
-    /// Where a fresh cluster's regions are cut: ascending keys as text.
-    pub split_keys: Vec<String>,
-    /// Whether the borders are the [encoded](metadata::contract::kind) forms of `split_keys` in every kind. For programs that choose the keys
-    /// by themselves; no setting.
-    #[serde(skip)]
-    pub encodes_split_keys: bool,
-}
-
-impl Default for CoordinatorConfig {
-    fn default() -> Self {
-        Self {
-            addr: "127.0.0.1:2379".to_owned(),
-            advertise_addr: String::new(),
-            status_addr: "127.0.0.1:2381".to_owned(),
-            advertise_status_addr: String::new(),
-            data_dir: PathBuf::from("data/coordinator"),
-            api: Api::Auto,
-            replicas: 3,
-            initial_stores: 0,
-            initial_regions: 16,
-            split_keys: Vec::new(),
-            encodes_split_keys: false,
-        }
+section! {
+    /// The coordinator's own settings.
+    CoordinatorConfig {
+        /// Where to listen for clients and stores: `host:port`.
+        addr: String = "127.0.0.1:2379".to_owned();
+        /// Where others reach the coordinator, when that is not `addr`: `host:port`; empty for `addr`.
+        advertise_addr: String = String::new();
+        /// Where to listen for status requests over HTTP: `host:port`.
+        status_addr: String = "127.0.0.1:2381".to_owned();
+        /// Where others reach the status, when that is not `status_addr`: `host:port`. Empty for `status_addr`, or, when that is every
+        /// address of the machine, for its port at the host of `advertise_addr`.
+        advertise_status_addr: String = String::new();
+        /// The data directory.
+        data_dir: PathBuf = PathBuf::from("data/coordinator");
+        /// The kind of a fresh or open cluster. `auto` lets the first client decide, but means raw with `split-keys`.
+        api: Api = Api::Auto;
+        /// Replicas of each region.
+        replicas: u32 = 3;
+        /// Stores that must have joined before a fresh cluster's regions are laid out; 0 for as many as there are replicas.
+        initial_stores: u32 = 0;
+        /// Regions that a fresh cluster begins with, cut evenly over the first two bytes of the keys. Not used when
+        /// `split-keys` is given.
+        initial_regions: u32 = 16;
+        /// Where a fresh cluster's regions are cut: ascending keys as text.
+        split_keys: Vec<String> = Vec::new();
+        /// Whether the borders are the [encoded](metadata::contract::kind) forms of `split_keys` in every kind. For programs that choose the keys
+        /// by themselves; no setting.
+        #[serde(skip)]
+        encodes_split_keys: bool = false;
     }
 }
 
@@ -102,10 +84,7 @@ impl CoordinatorConfig {
         address::check("coordinator", [&self.addr, self.advertised(), &self.status_addr, &self.advertised_status()])?;
         paths::check_required("coordinator.data-dir", &self.data_dir)?;
         let most = metadata::MAX_INITIAL_REGIONS as u32;
-        if !(1..=most).contains(&self.initial_regions) {
-            let problem = format!("is {}, must be 1 to {most}", self.initial_regions);
-            return Err(ConfigError::Value { key: "coordinator.initial-regions".to_owned(), problem });
-        }
+        between("coordinator.initial-regions", self.initial_regions, 1, most)?;
         let whole = self.coordinator_config(types::ClusterId(1));
         // One setting more at a time, so that the wrong one has a name.
         let uncut = metadata::CoordinatorConfig { split_keys: Vec::new(), ..whole.clone() };

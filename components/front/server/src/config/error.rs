@@ -93,7 +93,28 @@ impl From<engine_rocks::ConfigError> for ConfigError {
     }
 }
 
+/// Checks the lower bound of a setting.
+pub(super) fn at_least(key: &str, value: impl TryInto<u64>, least: u64) -> Result<(), ConfigError> {
+    let value = value.try_into().unwrap_or(u64::MAX);
+    if value >= least { Ok(()) } else { Err(ConfigError::value(key, format!("is {value}, must be at least {least}"))) }
+}
+
+/// Checks the upper bound of a setting.
+pub(super) fn at_most(key: &str, value: usize, most: usize) -> Result<(), ConfigError> {
+    if value <= most { Ok(()) } else { Err(ConfigError::value(key, format!("is {value}, must be at most {most}"))) }
+}
+
+/// Checks both bounds of a setting.
+pub(super) fn between<T: Ord + fmt::Display>(key: &str, value: T, least: T, most: T) -> Result<(), ConfigError> {
+    let is_fine = least <= value && value <= most;
+    if is_fine { Ok(()) } else { Err(ConfigError::value(key, format!("is {value}, must be {least} to {most}"))) }
+}
+
 impl ConfigError {
+    pub(super) fn value(key: impl Into<String>, problem: impl Into<String>) -> Self {
+        Self::Value { key: key.into(), problem: problem.into() }
+    }
+
     /// The errors of all these checks as one.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ pub struct Loaded {
     pub chosen: Chosen,
     read: Config,
     /// The lines of the file that are not TOML, as they were understood.
-    mended: Vec<(Origin, String)>,
+    repaired: Vec<(Origin, String)>,
     places: BTreeMap<String, Origin>,
     names: BTreeMap<String, Name>,
 }
@@ -50,7 +50,7 @@ impl Loaded {
         let Config { server, raftstore, security, .. } = &self.config;
         let mut warnings = Vec::from_iter(self.machine.and_then(|machine| self.config.memory_warning(machine)));
         warnings
-            .extend(self.mended.iter().map(|(place, line)| format!("{place} is not TOML, and was read as: {line}")));
+            .extend(self.repaired.iter().map(|(place, line)| format!("{place} is not TOML, and was read as: {line}")));
         if !self.ignored.is_empty() {
             let names: Vec<&str> = self.ignored.iter().copied().collect();
             warnings.push(format!("these keys of a TiKV configuration have no effect here: {}", names.join(", ")));
@@ -104,14 +104,14 @@ struct Setting {
 #[derive(Default)]
 struct Contents {
     settings: Vec<Setting>,
-    mended: Vec<(Origin, String)>,
+    repaired: Vec<(Origin, String)>,
 }
 
 pub(super) fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, ConfigError> {
-    let Contents { mut settings, mended } = file.map(read_file).transpose()?.unwrap_or_default();
+    let Contents { mut settings, repaired } = file.map(read_file).transpose()?.unwrap_or_default();
     let variables = environment.into_iter().filter_map(|(name, text)| {
         let key = name.strip_prefix(ENVIRONMENT_PREFIX)?.replace("__", ".");
         Some(Setting { key: normal(&key), value: Value::String(text), place: Origin::Variable(name) })
@@ -120,29 +120,26 @@ pub(super) fn load(
     // By lines, and variables last: they override the file. One for all labels comes before those for one label.
     settings.sort_by(|left, right| left.place.cmp(&right.place));
 
-    let mut loading = Loading {
-        defaults: defaults(),
-        table: Table::new(),
-        places: BTreeMap::new(),
-        names: BTreeMap::new(),
-        ignored: BTreeSet::new(),
-    };
+    let mut loading = Loading { defaults: defaults(), ..Loading::default() };
     let mut errors: Vec<ConfigError> = Vec::new();
     let mut unknown = BTreeSet::new();
     for setting in settings {
         let place = setting.place.clone();
-        match loading.take(setting) {
-            // A section that does not exist is named once.
-            Err(ConfigError::UnknownKey { key, .. }) if !unknown.insert(key.clone()) => {}
-            Err(error) => errors.push(ConfigError::At { place, error: Box::new(error) }),
-            Ok(()) => {}
+        let Err(error) = loading.take(setting) else { continue };
+        // A section that does not exist is named once.
+        let is_new = match &error {
+            ConfigError::UnknownKey { key, .. } => unknown.insert(key.clone()),
+            _ => true,
+        };
+        if is_new {
+            errors.push(ConfigError::At { place, error: Box::new(error) });
         }
     }
     ConfigError::all(errors.into_iter().map(Err))?;
     let Loading { table, places, names, ignored, .. } = loading;
     let mut config: Config = table.try_into().expect("each setting was checked by itself");
     derived::complete(&mut config.raftstore, |key| names.get(&format!("raftstore.{key}")).copied());
-    Ok(Loaded { read: config.clone(), config, ignored, mended, places, names, ..Loaded::default() })
+    Ok(Loaded { read: config.clone(), config, ignored, repaired, places, names, ..Loaded::default() })
 }
 
 /// Keys may be written in capitals, and with underscores for dashes.
@@ -163,7 +160,7 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
 fn read_file(path: &Path) -> Result<Contents, ConfigError> {
     let bytes = read_bytes(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     let written = text::decode(&bytes);
-    let toml = if DeTable::parse(&written).is_ok() { written.clone() } else { text::mend(&written) };
+    let toml = if DeTable::parse(&written).is_ok() { written.clone() } else { text::repair(&written) };
     let line_ends: Vec<usize> = toml.match_indices('\n').map(|(at, _)| at).collect();
     let line_of = |at: usize| line_ends.partition_point(|end| *end < at);
     let origin = |line| Origin::Line { path: path.to_owned(), line };
@@ -179,8 +176,8 @@ fn read_file(path: &Path) -> Result<Contents, ConfigError> {
     let table = toml.parse::<Table>().map_err(|error| refused(&error, "a number is too large"))?;
     let mut settings = Vec::new();
     flatten("", spans.get_ref(), &table, &|at| origin(line_of(at) + 1), &mut settings);
-    let mended = text::changed_lines(&written, &toml).into_iter().map(|(line, read)| (origin(line), read.to_owned()));
-    Ok(Contents { settings, mended: mended.collect() })
+    let repaired = text::changed_lines(&written, &toml).into_iter().map(|(line, read)| (origin(line), read.to_owned()));
+    Ok(Contents { settings, repaired: repaired.collect() })
 }
 
 const NOT_UTF8: &str = "has characters that are not UTF-8: save the file as UTF-8";
@@ -206,6 +203,7 @@ fn flatten(
 }
 
 /// The settings that were taken so far.
+#[derive(Default)]
 struct Loading {
     defaults: Table,
     table: Table,

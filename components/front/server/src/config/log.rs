@@ -3,25 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use observe::{LogFormat, parse_level};
-use serde::{Deserialize, Serialize};
 
+use super::section::section;
 use super::{ConfigError, paths};
 
-/// The log of what happens.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
-pub struct LogConfig {
-    /// The lowest level that is logged: `trace`, `debug`, `info`, `warn`, `error` or `critical`.
-    pub level: String,
-    /// `text` (the unified log format) or `json`.
-    pub format: String,
-    /// The file to append to; empty for standard error.
-    pub file: String,
-}
-
-impl Default for LogConfig {
-    fn default() -> Self {
-        Self { level: "info".to_owned(), format: "text".to_owned(), file: String::new() }
+section! {
+    /// The log of what happens.
+    LogConfig {
+        /// The lowest level that is logged: `trace`, `debug`, `info`, `warn`, `error` or `critical`.
+        level: String = "info".to_owned();
+        /// `text` (the unified log format) or `json`.
+        format: String = "text".to_owned();
+        /// The file to append to; empty for standard error.
+        file: String = String::new();
     }
 }
 

@@ -1,6 +1,6 @@
 //! The configuration of a store's process and of a coordinator's: one TOML file, overridden by the environment, then by flags.
 //!
-//! `etc/raftyard.toml` shows every key with its default; a test holds the two equal. A section has a file here. `load` takes settings
+//! `etc/raftyard.toml` shows every key with its default; a test holds the two equal. A `section` has a file here. `load` takes settings
 //! as people write them, with the help of `text` and `value`; `derived` fills in what follows from them; `tikv` knows the keys of
 //! a TiKV configuration. `budget` fits the settings that are not written to the `machine`.
 
@@ -17,6 +17,7 @@ mod log;
 mod machine;
 mod paths;
 mod raftstore;
+mod section;
 mod security;
 mod server;
 mod storage;
@@ -118,9 +119,7 @@ impl Config {
     /// # Errors
     /// When TOML cannot hold a value, such as a path that is not UTF-8.
     pub fn to_toml(&self) -> Result<String, ConfigError> {
-        let unfit =
-            |error| ConfigError::Value { key: "a setting".to_owned(), problem: format!("cannot be printed: {error}") };
-        toml::to_string(self).map_err(unfit)
+        toml::to_string(self).map_err(|error| ConfigError::value("a setting", format!("cannot be printed: {error}")))
     }
 
     /// Checks every value.
@@ -146,7 +145,7 @@ fn defaults() -> toml::Table {
     toml::Table::try_from(Config::default()).expect("the defaults are plain tables and values")
 }
 
-/// The text of `etc/raftyard.toml`: every key with its default and what it means.
+/// The text of `etc/raftyard.toml`: every key with its default and its meaning.
 pub const SAMPLE: &str = include_str!("../../raftyard.toml");
 
 #[cfg(test)]

@@ -27,27 +27,27 @@ enum Next {
 
 /// Makes TOML of what people write instead: line ends of all systems, spaces that do not break, curly quotes, `key: value`, and values without
 /// quotes. Lines keep their numbers. For texts that are not TOML: those that are must be taken as they are.
-pub(super) fn mend(text: &str) -> String {
+pub(super) fn repair(text: &str) -> String {
     let text = with_line_feeds(text);
-    let mut mended = String::with_capacity(text.len());
+    let mut repaired = String::with_capacity(text.len());
     let (mut rest, mut next, mut open) = (text.as_str(), Next::Key, Vec::new());
     while let Some(first) = rest.chars().next() {
         let mut taken = first.len_utf8();
         match (first, next) {
             ('\n', _) => {
-                mended.push('\n');
+                repaired.push('\n');
                 if open.is_empty() {
                     next = Next::Key;
                 }
             }
-            (space, _) if space.is_whitespace() || space == '\u{FEFF}' => mended.push(' '),
+            (space, _) if space.is_whitespace() || space == '\u{FEFF}' => repaired.push(' '),
             ('#', _) => {
                 taken = rest.find('\n').unwrap_or(rest.len());
-                mended.push_str(&rest[..taken]);
+                repaired.push_str(&rest[..taken]);
             }
             ('"' | '\'', _) => {
                 taken = string_length(rest);
-                mended.push_str(&rest[..taken]);
+                repaired.push_str(&rest[..taken]);
                 next = if next == Next::Key { next } else { Next::End };
             }
             (quote, _) if is_curly(quote) => {
@@ -56,30 +56,34 @@ pub(super) fn mend(text: &str) -> String {
                 let closing = inside[length..].chars().next().filter(|c| *c != '\n');
                 taken += length + closing.map_or(0, char::len_utf8);
                 // Without its closing quote, a string would take a comment along. So it stays an error.
-                mended.push_str(&if closing.is_some() { quoted(&inside[..length]) } else { rest[..taken].to_owned() });
+                repaired.push_str(&if closing.is_some() {
+                    quoted(&inside[..length])
+                } else {
+                    rest[..taken].to_owned()
+                });
                 next = if next == Next::Key { next } else { Next::End };
             }
             ('=' | ':', Next::Key) => {
-                mended.push('=');
+                repaired.push('=');
                 next = Next::Value;
             }
             // A section.
             ('[', Next::Key) if open.is_empty() => {
                 taken = rest.find(['\n', '#']).unwrap_or(rest.len());
-                mended.push_str(rest[..taken].trim_end());
+                repaired.push_str(rest[..taken].trim_end());
             }
             ('[' | '{', Next::Value) => {
                 open.push(first);
-                mended.push(first);
+                repaired.push(first);
                 next = if first == '{' { Next::Key } else { Next::Value };
             }
             (']' | '}', _) => {
                 open.pop();
-                mended.push(first);
+                repaired.push(first);
                 next = Next::End;
             }
             (',', _) => {
-                mended.push(',');
+                repaired.push(',');
                 next = if open.last() == Some(&'{') { Next::Key } else { Next::Value };
             }
             (_, Next::Value) => {
@@ -89,14 +93,14 @@ pub(super) fn mend(text: &str) -> String {
                 // A path may have a # inside. Only behind a space does # surely begin a comment, so anything else stays an error.
                 let has_clear_end = found.ends_with(char::is_whitespace) || !rest[taken..].starts_with('#');
                 let is_clear = has_clear_end && !is_slip(found.trim_end());
-                mended.push_str(&if is_clear { value(found.trim_end()) } else { found.to_owned() });
+                repaired.push_str(&if is_clear { value(found.trim_end()) } else { found.to_owned() });
                 next = Next::End;
             }
-            _ => mended.push(first),
+            _ => repaired.push(first),
         }
         rest = &rest[taken..];
     }
-    mended
+    repaired
 }
 
 /// How long the string is that a text begins with, its quotes included.
@@ -135,11 +139,11 @@ fn is_slip(text: &str) -> bool {
     has_stray_sign || has_comment || has_stray_comma || text.starts_with(['=', '>'])
 }
 
-/// The lines that [`mend`] has changed in more than their spaces: their numbers from 1, and their new text.
-pub(super) fn changed_lines<'a>(text: &str, mended: &'a str) -> Vec<(usize, &'a str)> {
+/// The lines that [`repair`] has changed in more than their spaces: their numbers from 1, and their new text.
+pub(super) fn changed_lines<'a>(text: &str, repaired: &'a str) -> Vec<(usize, &'a str)> {
     let signs = |line: &str| line.replace(|c: char| c.is_whitespace() || c == '\u{FEFF}', "");
     let text = with_line_feeds(text);
-    let lines = (1..).zip(text.lines().zip(mended.lines()));
+    let lines = (1..).zip(text.lines().zip(repaired.lines()));
     lines.filter(|(_, (old, new))| signs(old) != signs(new)).map(|(number, (_, new))| (number, new.trim())).collect()
 }
 
@@ -196,14 +200,14 @@ mod tests {
             ("a = \"b\\\"#:c\"\nd: 1", "a = \"b\\\"#:c\"\nd= 1"),
             ("a = '''b\nc: d'''\ne: 1", "a = '''b\nc: d'''\ne= 1"),
         ] {
-            assert_eq!(mend(text), expected);
+            assert_eq!(repair(text), expected);
         }
     }
 
     #[test]
     fn lines_keep_their_numbers_whatever_they_hold() {
         for text in ["“a\n\"b\n'c\n[d\n{e\n]f", "a = '''\n\n", "= = =\n:::\n,,,", "a = \"\\", "«", "\"\\\n\"\n"] {
-            assert_eq!(mend(text).matches('\n').count(), text.matches('\n').count(), "{text:?}");
+            assert_eq!(repair(text).matches('\n').count(), text.matches('\n').count(), "{text:?}");
         }
     }
 }
