@@ -27,26 +27,16 @@ pub struct HealthService {
 
 /// The health of a store: it serves when its state is [`StoreState::Serving`].
 pub fn service(store: StoreHandle) -> HealthServer<HealthService> {
-    HealthService::new(&["tikvpb.Tikv"], move || store.state() == StoreState::Serving).into_server()
+    HealthService::server(&["tikvpb.Tikv"], move || future::ready(store.state() == StoreState::Serving).boxed())
 }
 
 impl HealthService {
     /// The health of these services, and of the process as a whole (the empty name), as `serves` finds it.
-    pub fn new(services: &'static [&'static str], serves: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self::asking(services, move || future::ready(serves()).boxed())
-    }
-
-    /// The same for what has to be asked before it is known.
-    pub fn asking(
+    pub(crate) fn server(
         services: &'static [&'static str],
         serves: impl Fn() -> BoxFuture<'static, bool> + Send + Sync + 'static,
-    ) -> Self {
-        Self { services, serves: Arc::new(serves) }
-    }
-
-    /// The service as a gRPC server takes it.
-    pub fn into_server(self) -> HealthServer<Self> {
-        HealthServer::new(self)
+    ) -> HealthServer<Self> {
+        HealthServer::new(Self { services, serves: Arc::new(serves) })
     }
 
     fn knows(&self, service: &str) -> bool {

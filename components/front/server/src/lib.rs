@@ -19,7 +19,7 @@
 //! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
 //! | [`pd`] | the coordinator's gRPC services |
 //! | [`http`] | the coordinator's HTTP paths, and the status port |
-//! | [`data_dir`] | the engines, and the small files beside them |
+//! | [`data_dir`] | the small files beside the engines |
 //! | `error` | [`NodeError`]: why a process cannot start or go on |
 //! | [`cluster`] | how a process founds, joins and finds its cluster |
 //! | [`process`] | puts the parts together: [`StoreNode`] and [`CoordinatorNode`] |

@@ -50,7 +50,8 @@ impl AddressCache {
     /// Remembers a store.
     pub(crate) fn insert(&self, store: &metapb::Store) {
         let store = lasting(store);
-        if self.stores.lock().insert(store.id, store.clone()).as_ref() != Some(&store) {
+        let known = self.stores.lock().insert(store.id, store.clone());
+        if known != Some(store) {
             self.changed.notify_one();
         }
     }

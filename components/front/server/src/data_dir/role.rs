@@ -35,9 +35,9 @@ pub enum RoleError {
     Other {
         /// The data directory.
         data_dir: String,
-        /// What it is for.
+        /// Its role.
         found: String,
-        /// What it was to be used for.
+        /// The role of the process.
         wanted: &'static str,
     },
     /// Data is there, and nothing says whose.
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn data_of_nobody_is_left_alone() {
+    fn unclaimed_data_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let refused = claim(dir.path(), NodeRole::Coordinator, true).unwrap_err();
         assert!(matches!(refused, RoleError::Unclaimed { .. }), "{refused}");

@@ -70,7 +70,8 @@ impl Inbox {
             answers.len() == 1
         };
         // The first one woke the stream already, which has not come yet to take them all.
-        if first && let Some(waker) = self.waker.take() {
+        let waker = if first { self.waker.take() } else { None };
+        if let Some(waker) = waker {
             runtime::wakes::wake(&waker);
         }
     }
@@ -261,7 +262,7 @@ where
         let mut begun = 0;
         while self.unsent() < self.evaluator.config.max_unsent_answers.max(1) {
             if begun == MAX_BEGUN_AT_ONCE {
-                // Nothing else would bring the stream back to what it leaves now.
+                // Nothing else would bring the stream back to the remaining requests.
                 cx.waker().wake_by_ref();
                 break;
             }

@@ -6,9 +6,6 @@ use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, FutureExt};
 use net::ReadOnly;
-use proto::backup::exports_server::ExportsServer;
-use proto::tikvpb::tikv_server::TikvServer;
-use proto::txn::layers_server::LayersServer;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -19,37 +16,15 @@ use super::limits::answers::Answers;
 use super::limits::deadline;
 use super::limits::intake::Intake;
 use super::limits::outgoing::Outgoing;
-use super::raw::export::ExportsService;
-use super::service::TikvService;
-use super::txn::LayersService;
-
-/// `tikvpb.Tikv`, ready to be added to a gRPC server.
-pub type TikvGrpc = Guarded<TikvServer<TikvService>>;
-
-/// `raftyard.txn.Layers`, ready to be added to a gRPC server.
-pub type LayersGrpc = Guarded<LayersServer<LayersService>>;
-
-/// `raftyard.backup.Exports`, ready to be added to a gRPC server.
-pub type ExportsGrpc = Guarded<ExportsServer<ExportsService>>;
 
 /// A service whose messages count against the store's bounds on memory.
 #[derive(Clone)]
-pub struct Guarded<S> {
-    service: S,
-    intake: Arc<Intake>,
-    answers: Arc<Answers>,
-    forwarder: Option<Arc<Forwarder>>,
-}
-
-impl<S> Guarded<S> {
-    pub(super) fn new(service: S, intake: Arc<Intake>, answers: Arc<Answers>) -> Self {
-        Self { service, intake, answers, forwarder: None }
-    }
-
+pub(super) struct Guarded<S> {
+    pub(super) service: S,
+    pub(super) intake: Arc<Intake>,
+    pub(super) answers: Arc<Answers>,
     /// Hands requests for other stores on.
-    pub fn forwarding(self, forwarder: Forwarder) -> Self {
-        Self { forwarder: Some(Arc::new(forwarder)), ..self }
-    }
+    pub(super) forwarder: Option<Arc<Forwarder>>,
 }
 
 impl<S: NamedService> NamedService for Guarded<S> {

@@ -30,7 +30,5 @@ mod txn;
 mod unserved;
 
 pub use self::forward::Forwarder;
-pub use self::grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
-pub use self::raw::export::ExportsService;
 pub use self::service::TikvService;
-pub use self::txn::{LayersService, Surroundings, Transactions};
+pub use self::txn::{Transactions, TxnDependencies};

@@ -17,17 +17,18 @@ use proto::tikvpb::{
 };
 use proto::txn::layers_server::LayersServer;
 use store::StoreHandle;
-use tokio::sync::oneshot;
 use tonic::codegen::BoxStream;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::batch::BatchStream;
 use super::evaluate::Evaluator;
-use super::grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
+use super::forward::Forwarder;
+use super::grpc::Guarded;
 use super::header::WrongCluster;
 use super::limits::deadline;
 use super::limits::intake::Intake;
-use super::limits::outgoing::{Reservations, with_reservations};
+use super::limits::outgoing::{Reservations, delivery, with_reservations};
 use super::moves::Splits;
 use super::raw::export::ExportsService;
 use super::raw::plan::RawRequest;
@@ -40,7 +41,6 @@ pub struct TikvService {
     evaluator: Arc<Evaluator>,
     splits: Splits,
     health: HealthFeedbacks,
-    intake: Arc<Intake>,
 }
 
 impl TikvService {
@@ -54,28 +54,28 @@ impl TikvService {
     ) -> Self {
         let evaluator = Arc::new(Evaluator::new(store, splits.kind_check().clone(), transactions, config, metrics));
         let health = HealthFeedbacks { evaluator: Arc::clone(&evaluator), last: Arc::default() };
-        Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
+        Self { evaluator, splits, health }
     }
 
-    /// The service as a gRPC server takes it. Messages up to [`KvConfig::max_message_bytes`] are taken; the requests in
-    /// them are checked against smaller bounds.
-    pub fn into_server(self) -> TikvGrpc {
-        let (limit, answers) = (self.evaluator.config.max_message_bytes, Arc::clone(&self.evaluator.answers));
-        let intake = Arc::clone(&self.intake);
-        Guarded::new(TikvServer::new(self).max_decoding_message_size(limit), intake, answers)
-    }
-
-    /// The service for other stores and for our tools. Both services share all bounds.
-    pub fn layers_server(&self) -> LayersGrpc {
-        let service = LayersServer::new(LayersService::new(Arc::clone(&self.evaluator)));
-        let service = service.max_decoding_message_size(self.evaluator.config.max_message_bytes);
-        Guarded::new(service, Arc::clone(&self.intake), Arc::clone(&self.evaluator.answers))
-    }
-
-    /// The service for backups, with the same bounds.
-    pub fn exports_server(&self) -> ExportsGrpc {
-        let service = ExportsServer::new(ExportsService(Arc::clone(&self.evaluator)));
-        Guarded::new(service, Arc::clone(&self.intake), Arc::clone(&self.evaluator.answers))
+    /// Adds this service to `routes`, with those for other stores, tools and backups. All three share the store's bounds. Messages up
+    /// to [`KvConfig::max_message_bytes`] are taken; the requests in them are checked against smaller bounds.
+    pub fn add_to(self, routes: Routes, forwarder: Option<Forwarder>) -> Routes {
+        let evaluator = Arc::clone(&self.evaluator);
+        let limit = evaluator.config.max_message_bytes;
+        let intake = Intake::new(limit);
+        let answers = Arc::clone(&evaluator.answers);
+        let layers = LayersServer::new(LayersService(Arc::clone(&evaluator))).max_decoding_message_size(limit);
+        let exports = ExportsServer::new(ExportsService(evaluator));
+        let tikv = TikvServer::new(self).max_decoding_message_size(limit);
+        routes
+            .add_service(Guarded { service: layers, intake: intake.clone(), answers: answers.clone(), forwarder: None })
+            .add_service(Guarded {
+                service: exports,
+                intake: intake.clone(),
+                answers: answers.clone(),
+                forwarder: None,
+            })
+            .add_service(Guarded { service: tikv, intake, answers, forwarder: forwarder.map(Arc::new) })
     }
 
     /// A stream of answers to the requests of `inbound`.
@@ -90,15 +90,10 @@ impl TikvService {
         left: Option<Duration>,
         read_only: Option<ReadOnly>,
     ) -> Result<(mvcc::Answer, Reservations), Status> {
-        let (sender, receiver) = oneshot::channel();
-        self.evaluator.transact(request, left, read_only, move |answer, reservation| {
-            // The call may have been cancelled: then the answer is dropped.
-            let _ = sender.send((answer, reservation));
-        })?;
-        let answered = receiver.await;
-        let (answer, reservation) = answered.expect("the store answers every request, with `undetermined` if need be");
-        let answer = answer.map_err(|unknown| Status::unavailable(unknown.to_string()))?;
-        Ok((answer, Reservations::of(reservation)))
+        let (deliver, delivered) = delivery();
+        self.evaluator.transact(request, left, read_only, deliver)?;
+        let (answer, reservations) = delivered.await;
+        Ok((answer.map_err(|unknown| Status::unavailable(unknown.to_string()))?, reservations))
     }
 }
 
@@ -109,15 +104,10 @@ impl Evaluator {
         request: Request<C>,
     ) -> Result<Response<C::Response>, Status> {
         let left = deadline::left(request.extensions())?;
-        let (sender, receiver) = oneshot::channel();
-        self.evaluate(request.into_inner(), left, identity, move |response, reservation| {
-            // The call may have been cancelled: then the answer is dropped.
-            let _ = sender.send((response, reservation));
-        })?;
-        let answered = receiver.await;
-        let (response, reservation) =
-            answered.expect("the store answers every request, with `undetermined` if need be");
-        Ok(with_reservations(response, Reservations::of(reservation)))
+        let (deliver, delivered) = delivery();
+        self.evaluate(request.into_inner(), left, identity, deliver)?;
+        let (response, reservations) = delivered.await;
+        Ok(with_reservations(response, reservations))
     }
 }
 

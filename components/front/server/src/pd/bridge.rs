@@ -12,7 +12,7 @@ use observe::CoordinatorMetrics;
 use observe::metrics::coordinator::CoordinatorRequest;
 use parking_lot::Mutex;
 use slog::Logger;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use types::{ClusterId, ClusterKind, Instant, SafePoints};
 
 use super::commands::CommandStreams;
@@ -24,7 +24,7 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(1200);
 
 /// What all services share; cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Bridge(Arc<Shared>);
+pub(crate) struct Bridge(Arc<BridgeState>);
 
 /// The process that serves.
 pub(crate) enum Home {
@@ -32,7 +32,7 @@ pub(crate) enum Home {
     Store(Relay),
 }
 
-struct Shared {
+struct BridgeState {
     home: Home,
     /// A store gets its coordinator with its roster.
     coordinator: OnceLock<Coordinator>,
@@ -40,21 +40,12 @@ struct Shared {
     around: CoordinatorEnv,
     /// When a client may last have chosen this process as the leader.
     named_at: Mutex<Option<Instant>>,
-    /// Becomes true when the streams must end.
-    closing: watch::Sender<bool>,
 }
 
 impl Bridge {
     pub(crate) fn new(home: Home, around: CoordinatorEnv) -> Self {
         let (coordinator, commands, named_at) = Default::default();
-        let bridge = Self(Arc::new(Shared {
-            home,
-            coordinator,
-            commands,
-            around,
-            named_at,
-            closing: watch::Sender::new(false),
-        }));
+        let bridge = Self(Arc::new(BridgeState { home, coordinator, commands, around, named_at }));
         // The single coordinator gives commands before the first call.
         drop(bridge.coordinator());
         bridge
@@ -130,7 +121,7 @@ impl Bridge {
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::Undetermined))).await
     }
 
-    /// Looks at the coordinator's state. `look` runs while the coordinator stands still: it takes what it needs, and
+    /// Looks at the coordinator's state. `query` runs while the coordinator stands still: it copies its data, and
     /// leaves conversions to afterwards.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
@@ -189,18 +180,6 @@ impl Bridge {
     /// The safe points, as sure as a timestamp (T17).
     pub(crate) async fn safe_points(&self) -> Result<SafePoints, CoordinatorError> {
         self.ask(|reply| Request::SafePoints { reply }).await
-    }
-
-    /// Ends all streams, those to come included.
-    pub(crate) fn close(&self) {
-        self.0.closing.send_replace(true);
-    }
-
-    /// Waits until the streams must end.
-    pub(crate) async fn closed(self) {
-        let mut closing = self.0.closing.subscribe();
-        // An error would mean that the sender is gone, which `self` holds.
-        drop(closing.wait_for(|closing| *closing).await);
     }
 
     /// Counts a request until the measure is dropped.

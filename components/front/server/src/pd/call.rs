@@ -1,7 +1,5 @@
 //! What every unary call has in common: whose cluster it is meant for, the header of its answer, and its metrics.
 
-use std::future::Future;
-
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb::*;
 use proto::{keyspacepb, pdpb};

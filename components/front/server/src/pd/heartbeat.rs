@@ -21,7 +21,7 @@ use types::{ClusterId, RegionId};
 
 use super::bridge::Bridge;
 use super::call::{answer, check_cluster, header};
-use super::commands::{Binding, CommandStreams};
+use super::commands::Binding;
 use super::exchange::Exchange;
 use super::refusal::{Refusal, status};
 
@@ -43,10 +43,9 @@ impl HeartbeatExchange {
         bridge: Bridge,
         cluster: ClusterId,
         reports: Streaming<pdpb::RegionHeartbeatRequest>,
-        streams: &CommandStreams,
         keepalive_interval: Duration,
     ) -> Self {
-        let (binding, commands) = streams.open();
+        let (binding, commands) = bridge.commands().open();
         let mut keepalive = interval_at(Instant::now() + keepalive_interval, keepalive_interval);
         keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self { bridge, cluster, reports, binding, commands, keepalive }
@@ -56,7 +55,7 @@ impl HeartbeatExchange {
         pdpb::RegionHeartbeatResponse { header: Some(header(self.cluster, None)), ..command }
     }
 
-    /// Takes a report; what it gives back is a command or an objection.
+    /// Takes a report, and may return a command or an error for the store.
     async fn take(
         &mut self,
         report: pdpb::RegionHeartbeatRequest,

@@ -126,7 +126,7 @@ impl SplitDone {
     }
 }
 
-/// Splits at keys, and waits until leaders report the new regions, or for as long as it is patient.
+/// Splits at keys, and waits until leaders report the new regions, or until [`SPLIT_TIMEOUT`].
 async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusal> {
     check_bootstrapped(bridge).await?;
     let is_fine = |key: &Bytes| (1..=limits::MAX_KEY_BYTES).contains(&key.len());
@@ -158,7 +158,7 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
 
 /// [`submit`] for a person's command, which may follow a transfer at once. A new leader reports before its followers have answered, so
 /// they count as pending until its next report. A refusal for their health is final only after that report.
-pub(crate) async fn submit_patiently(
+pub(crate) async fn submit_with_retry(
     bridge: &Bridge,
     region: RegionId,
     admin_request: AdminRequest,

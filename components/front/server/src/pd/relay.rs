@@ -20,7 +20,7 @@ use types::ClusterId;
 pub(crate) const FORWARDED: &str = "raftyard-forwarded";
 
 /// How long a request waits for a leader that serves.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -59,7 +59,7 @@ impl Relay {
 
     /// Makes attempts until one has an answer. `is_read` allows another attempt after a lost one.
     pub(crate) async fn pass<T>(&self, is_read: bool, attempt: &Attempt<'_, T>) -> Result<T, Status> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         while let Ok(leader) = timeout_at(deadline, self.hosted.next_leader(None)).await {
             let outcome =
                 if self.is_own(&leader) { attempt(None).await } else { self.forward(&leader, is_read, attempt).await };
@@ -79,7 +79,7 @@ impl Relay {
 
     /// Waits while this server leads and its coordinator does not serve yet.
     pub(crate) async fn wait_for_own<'a>(&self, serves: &(dyn Fn() -> BoxFuture<'a, bool> + Sync)) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         while self.hosted.leader().is_some_and(|leader| self.is_own(&leader))
             && !serves().await
             && Instant::now() < deadline
@@ -100,7 +100,7 @@ impl Relay {
                 sleep(PAUSE).await;
             }
             // A change cannot be repeated, so its answer is worth a wait.
-            sleep(if is_read { Duration::ZERO } else { PATIENCE }).await;
+            sleep(if is_read { Duration::ZERO } else { LEADER_TIMEOUT }).await;
         };
         tokio::select! {
             outcome = attempt(Some(channel)) => outcome.inspect_err(|miss| {

@@ -26,7 +26,6 @@ use super::forward;
 use super::heartbeat::KEEPALIVE_INTERVAL;
 use super::layout::LayoutService;
 use super::member::Member;
-use super::pd_service::{PdService, Successor};
 use super::relay::Relay;
 use super::wrong_kind::{self, Misled};
 use crate::health::HealthService;
@@ -35,14 +34,16 @@ use crate::health::HealthService;
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 
 /// The services of the coordinator's port.
+#[derive(Clone)]
 pub struct PdServices {
     pub(crate) bridge: Bridge,
-    keepalive_interval: Duration,
-    successor: Successor,
+    pub(super) keepalive_interval: Duration,
+    /// Gives a client of the hosted coordinator, once the single coordinator has moved into the stores.
+    pub(super) successor: Arc<dyn Fn() -> Option<PdClient> + Send + Sync>,
 }
 
 impl PdServices {
-    /// Services over a coordinator, which may not lead yet, with the same surroundings. Its commands go out here.
+    /// Services over a coordinator, which may not lead yet, with the same dependencies. Its commands go out here.
     ///
     /// # Panics
     /// When there are services over it already.
@@ -80,8 +81,7 @@ impl PdServices {
     /// The gRPC services.
     pub(crate) fn grpc_routes(&self) -> Router {
         let bridge = || self.bridge.clone();
-        let pd = PdService::new(bridge(), self.keepalive_interval, Arc::clone(&self.successor));
-        let routes = Routes::new(PdServer::new(pd).max_decoding_message_size(MAX_REQUEST_BYTES))
+        let routes = Routes::new(PdServer::new(self.clone()).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(CoordinatorServer::new(LayoutService(bridge())))
             .add_service(KeyspaceServer::new(KeyspaceService(bridge())))
             .add_service(MetaStorageServer::new(MetaStorageService(bridge())))
@@ -89,18 +89,17 @@ impl PdServices {
             .add_service(ClusterServer::new(EtcdService(bridge())));
         let routes = match self.bridge.relay() {
             Some(_) => routes.into_axum_router().route_layer(from_fn_with_state(bridge(), forward::request)),
-            None => routes.add_service(self.health().into_server()).into_axum_router(),
+            None => {
+                // Healthy is a coordinator that leads.
+                let bridge = bridge();
+                let serves = move || {
+                    let bridge = bridge.clone();
+                    async move { bridge.serves().await }.boxed()
+                };
+                routes.add_service(HealthService::server(&["pdpb.PD"], serves)).into_axum_router()
+            }
         };
         routes.route_layer(from_fn_with_state(Misled::default(), wrong_kind::watch))
-    }
-
-    /// Healthy is a coordinator that leads.
-    fn health(&self) -> HealthService {
-        let bridge = self.bridge.clone();
-        HealthService::asking(&["pdpb.PD"], move || {
-            let bridge = bridge.clone();
-            async move { bridge.serves().await }.boxed()
-        })
     }
 
     /// The way to give commands to stores.
@@ -111,11 +110,6 @@ impl PdServices {
     /// Waits until every client of this process is willing to look for another leader; at most 1.2 s.
     pub async fn let_clients_search(&self) {
         self.bridge.let_clients_search().await;
-    }
-
-    /// Ends all streams, now and in future: a server that stops gently waits for them. Other calls are still answered.
-    pub fn close(&self) {
-        self.bridge.close();
     }
 
     /// Whether the coordinator serves, and why not.

@@ -12,29 +12,52 @@ use crate::config::Config;
 use crate::data_dir::role::{NodeRole, is_claimed};
 use crate::error::NodeError;
 
+/// The directory and the addresses of a role, from its section of the configuration.
+pub(super) struct Place<'a> {
+    pub(super) data_dir: &'a Path,
+    pub(super) addr: &'a str,
+    pub(super) advertised: &'a str,
+    pub(super) status_addr: &'a str,
+    pub(super) advertised_status: String,
+}
+
+impl<'a> Place<'a> {
+    pub(super) fn of(config: &'a Config, role: NodeRole) -> Self {
+        macro_rules! of {
+            ($section:expr) => {
+                Self {
+                    data_dir: &$section.data_dir,
+                    addr: &$section.addr,
+                    advertised: $section.advertised(),
+                    status_addr: &$section.status_addr,
+                    advertised_status: $section.advertised_status(),
+                }
+            };
+        }
+        match role {
+            NodeRole::Store => of!(config.server),
+            NodeRole::Coordinator => of!(config.coordinator),
+        }
+    }
+}
+
 /// Everything that a start with this configuration would fail at here and now. The start itself uses the same functions.
 ///
 /// When a process has the data directory open, the configuration is probably that process's own, and checked before a restart. Its ports are
 /// then in use by right, and are not looked at.
 pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
-    let (server, coordinator) = (&config.server, &config.coordinator);
-    let (data_dir, advertised, addresses) = match role {
-        NodeRole::Store => (&server.data_dir, server.advertised(), [&server.addr, &server.status_addr]),
-        NodeRole::Coordinator => {
-            (&coordinator.data_dir, coordinator.advertised(), [&coordinator.addr, &coordinator.status_addr])
-        }
-    };
+    let Place { data_dir, addr, advertised, status_addr, .. } = Place::of(config, role);
     let security = config.security.open(advertised, &discard_logger()).map(drop).map_err(Into::into);
     let mut problems: Vec<NodeError> =
         [security, self::data_dir(data_dir, role)].into_iter().filter_map(Result::err).collect();
     if !is_running(data_dir) {
-        problems.extend(ports(addresses));
+        problems.extend(ports([addr, status_addr]));
     }
     problems
 }
 
 /// Listens on both at a time, for they may be one port under two names.
-fn ports(addresses: [&String; 2]) -> Vec<NodeError> {
+fn ports(addresses: [&str; 2]) -> Vec<NodeError> {
     let runtime = match NodeRuntime::new("check", 1) {
         Ok(runtime) => runtime,
         Err(error) => return vec![error],

@@ -18,40 +18,35 @@ use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
-use slog::{Logger, info, o, warn};
-use store::{
-    Engines, Outbox, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState, Surroundings,
-};
-use tokio::sync::watch;
+use slog::{Logger, info, warn};
+use store::{Engines, Outbox, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState, Surroundings};
 use types::{ClusterId, ClusterKind, StoreId};
 
-use super::listen::listen;
+use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
-use super::serving::{Serving, Started};
+use super::serving::{Opening, ServingNode, Started, claim_engines};
 use super::ticker::tick_until_panic;
-use super::{check, unix_seconds};
 use crate::cluster::move_in::{MoveIn, voter_addresses};
 use crate::cluster::new_cluster_id;
 use crate::cluster::recovery::{RecoverFrom, survey_stores};
 use crate::config::Config;
-use crate::data_dir::open_engines;
-use crate::data_dir::role::{NodeRole, claim};
+use crate::data_dir::role::NodeRole;
 use crate::error::NodeError;
+use crate::http;
 use crate::http::status::coordinator::refresh_gauges;
 use crate::http::status::health::HealthMetrics;
-use crate::http::status::{Starting, StatusPort, StatusSource, page, process, with_certificate};
-use crate::http::{self, Guard};
+use crate::http::status::{StatusSource, page, process, with_certificate};
 use crate::pd::{Member, PdServices};
 use crate::read_only;
 
 /// The store that holds the coordinator's region is the only one of its kind.
 const STORE: StoreId = StoreId(1);
 
-/// A coordinator at work. Dropping it ends it as [`kill`](Self::kill) does.
-pub struct CoordinatorNode {
-    serving: Serving,
-    cluster: ClusterId,
-}
+/// A single coordinator at work.
+pub type CoordinatorNode = ServingNode<CoordinatorRole>;
+
+/// Marks the node of a single coordinator.
+pub struct CoordinatorRole;
 
 impl CoordinatorNode {
     /// Starts a coordinator: makes the cluster at its first start, and goes on from its data directory later. Returns
@@ -87,48 +82,17 @@ impl CoordinatorNode {
         config.validate()?;
         let runtime = NodeRuntime::new("coordinator", config.server.grpc_threads)?;
         let started = runtime.block_on(start(config, from, registry, logger, &runtime))?;
-        let cluster = started.running.handle().ident().cluster;
-        Ok(Self { serving: Serving::new(runtime, started), cluster })
+        Ok(Self { runtime, started })
     }
 
-    /// The cluster.
-    pub fn cluster_id(&self) -> ClusterId {
-        self.cluster
-    }
-
-    /// Where clients and stores reach it.
-    pub fn address(&self) -> &str {
-        self.serving.address()
-    }
-
-    /// Where its status is told.
-    pub fn status_address(&self) -> &str {
-        self.serving.status_address()
-    }
-
-    /// Lets operators change the level of this log at the status port.
-    pub fn offer_log_level(&self, control: &observe::LevelControl) {
-        self.serving.status.offer_log_level(control);
-    }
-
-    /// Why it cannot go on, if it cannot.
-    pub fn failure(&self) -> Option<String> {
-        self.serving.failure()
-    }
-
-    /// Stops the coordinator and makes what it holds durable.
+    /// Stops the coordinator and makes its records durable.
     ///
     /// # Errors
     /// When the last flush fails; nothing that was answered is lost by that.
     pub fn stop(mut self) -> Result<(), NodeError> {
         // It leads alone: no peer can take over, and it has no reason to answer meanwhile.
-        self.serving.disconnect();
-        self.serving.stop(&mut |_| {})
-    }
-
-    /// Ends the coordinator as a crash would.
-    pub fn kill(self) {
-        self.serving.kill();
+        self.runtime.end();
+        self.stop_store(&mut |_| {})
     }
 }
 
@@ -138,33 +102,22 @@ async fn start(
     registry: &Registry,
     logger: &Logger,
     runtime: &NodeRuntime,
-) -> Result<Started, NodeError> {
+) -> Result<Started<CoordinatorRole>, NodeError> {
     let settings = &config.coordinator;
-    let started = unix_seconds();
-    let security = config.security.open(settings.advertised(), logger)?;
-    security.show_in(registry, None);
-    check::data_dir(&settings.data_dir, NodeRole::Coordinator)?;
-    let main = listen(&settings.addr, settings.advertised()).await?;
-    let side = listen(&settings.status_addr, &settings.advertised_status()).await?;
-    let logger = logger.new(o!("component" => "coordinator"));
-    let shown = serde_json::to_value(config).expect("a configuration is plain data");
-    let starting = Starting::new(registry.clone(), shown.clone(), started);
-    let guard = Guard::new([&*settings.addr, &*settings.status_addr, &*main.advertised, &*side.advertised]);
-    let own = Cluster::new(vec![main.advertised.clone()], STATUS_TIMEOUT).secured(security.clone());
+    let Opening { ports, listener, security, guard, starting, shown, started, logger } =
+        Opening::new(NodeRole::Coordinator, config, registry, logger, runtime).await?;
+    let own = Cluster::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
     let page = page::routes(&own, Arc::clone(&cluster_watch));
-    let status = StatusPort::new(starting.clone(), page.clone()).guarded(guard.clone());
-    runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), &logger);
+    ports.status.show(starting.clone(), page.clone());
     starting.wait_for("the coordinator opens its data");
-    let engines = open_engines(types::ClusterKind::Raw, &settings.data_dir, config, &logger)?;
-    claim(&settings.data_dir, NodeRole::Coordinator, store::bootstrapped(&engines)?.is_some())?;
-    fail_point!("role-claimed");
+    let engines = claim_engines(NodeRole::Coordinator, ClusterKind::Raw, config, &logger)?;
     if from.is_some() {
         starting.wait_for("the coordinator asks the stores what they know");
     }
     let ident = match from {
         None => bring_up(&engines, &logger)?,
-        Some(from) => make_anew(&settings.data_dir, &engines, from, &main.advertised, &security, &logger).await?,
+        Some(from) => make_anew(&settings.data_dir, &engines, from, &ports.address, &security, &logger).await?,
     };
 
     process::register(registry);
@@ -175,8 +128,8 @@ async fn start(
         metrics: Arc::clone(&metrics),
         logger: logger.clone(),
     };
-    let (failure, failed) = watch::channel(None);
-    let observer = Arc::new(Observer { leadership: Leadership::new(), failure });
+    let leadership = Arc::new(Leadership::new());
+    let (observer, failed) = NodeObserver::new(vec![leadership.clone()], logger.clone());
     let around = Surroundings {
         outbox: Arc::new(Alone),
         carrier: Arc::new(store::NoCarrier),
@@ -193,7 +146,7 @@ async fn start(
     let handle = store.handle();
     let journal = StoreJournal::new(handle.clone(), home_region(STORE).id);
     let coordinator = Coordinator::new(settings.coordinator_config(ident.cluster), journal, inside.clone())?;
-    observer.leadership.attach(&coordinator);
+    leadership.attach(&coordinator);
     let running = store.start(&ThreadSpawner)?;
     let ticks = tick_until_panic(coordinator.clone());
     runtime.spawn(async move {
@@ -204,7 +157,7 @@ async fn start(
 
     let id = NonZeroU64::new(STORE.0).expect("the store's id is above zero");
     let scheme = if security.is_encrypted() { "https" } else { "http" };
-    let member = Member::new(id, "coordinator-1", &format!("{scheme}://{}", main.advertised))
+    let member = Member::new(id, "coordinator-1", &format!("{scheme}://{}", ports.address))
         .expect("the name is not empty and the address was checked");
     let source: Arc<dyn StatusSource> = Arc::new(CoordinatorStatus {
         store: handle,
@@ -225,13 +178,12 @@ async fn start(
     let routes = http::pd::routes(&services, Some(Arc::clone(&source)), guard).into_axum_router().merge(move_in_routes);
     let router = grpc::server().accept_http1(true).add_routes(read_only::guard(routes.into(), &security));
     let metrics = ConnectionMetrics::new(registry, None);
-    let port = Port::new(main.listener, Bounds::clients(), security, metrics, logger.clone());
+    let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
-    status.show(source, page);
+    ports.status.show(source, page);
     info!(logger, "coordinator serves";
-        "cluster_id" => ident.cluster.0, "address" => &main.advertised, "status_address" => &side.advertised);
-    let (address, status_address) = (main.advertised, side.advertised);
-    Ok(Started { running, address, status_address, status, failed, logger })
+        "cluster_id" => ident.cluster.0, "address" => &ports.address, "status_address" => &ports.status_address);
+    Ok(Started { ports, running, failed, logger, role: CoordinatorRole })
 }
 
 /// Makes the cluster where there is none: draws its id, and gives the coordinator a region of its own.
@@ -274,23 +226,6 @@ async fn make_anew(
         );
     }
     Ok(ident)
-}
-
-/// Tells the coordinator whether it leads, and the node whether it can go on.
-struct Observer {
-    leadership: Leadership,
-    failure: watch::Sender<Option<String>>,
-}
-
-impl StoreObserver for Observer {
-    fn region_changed(&self, view: &RegionView) {
-        self.leadership.region_changed(view);
-    }
-
-    fn store_failed(&self, error: &StoreError) {
-        self.leadership.store_failed(error);
-        self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
-    }
 }
 
 /// The region has no other member to send to.
@@ -347,7 +282,7 @@ impl StatusSource for CoordinatorStatus {
         let mut status = json!({
             "version": env!("CARGO_PKG_VERSION"),
             "cluster_id": self.cluster.0,
-            "leader": self.is_ready() && sealed.is_none(),
+            "leader": self.obstacle().is_none() && sealed.is_none(),
             "start_timestamp": self.started,
             "disk_full": self.store.disk().is_full,
         });
@@ -358,14 +293,14 @@ impl StatusSource for CoordinatorStatus {
         with_certificate(status, &self.security)
     }
 
-    fn is_ready(&self) -> bool {
-        self.store.state() == StoreState::Serving && self.store.counts().leaders > 0 && !self.has_failed()
-    }
-
-    fn waits_for(&self) -> String {
-        // Not the error's own text: a record that cannot be read may hold keys.
-        let failed = "the coordinator has failed, and refuses all requests: `raftyard ctl health` and the log say why (RY-COORDINATOR-005)";
-        if self.has_failed() { failed } else { "the coordinator loads its records" }.to_owned()
+    fn obstacle(&self) -> Option<String> {
+        if self.has_failed() {
+            // Not the error's own text: a record that cannot be read may hold keys.
+            let failed = "the coordinator has failed, and refuses all requests: `raftyard ctl health` and the log say why (RY-COORDINATOR-005)";
+            return Some(failed.to_owned());
+        }
+        let leads = self.store.state() == StoreState::Serving && self.store.counts().leaders > 0;
+        (!leads).then(|| "the coordinator loads its records".to_owned())
     }
 
     fn is_disk_full(&self) -> bool {

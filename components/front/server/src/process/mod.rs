@@ -3,7 +3,7 @@
 //! A node owns its tokio runtime, so that ending it ends every connection and task at once: a killed node must
 //! not answer. Starting and stopping block; call them on a thread of your own, not inside a runtime.
 //!
-//! Reading order: [`check`], `store` with `early_port` and `transactions`, `coordinator`, `serving`, then the helpers.
+//! Reading order: [`check`], `serving`, `store` with `early_port` and `transactions`, `coordinator`, then the helpers.
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
@@ -19,12 +19,6 @@ mod store;
 mod ticker;
 mod transactions;
 
-use ::runtime::clock::{SystemWallClock, WallClock};
-
-pub use self::coordinator::CoordinatorNode;
-pub use self::store::StoreNode;
-
-/// Seconds since the Unix epoch.
-fn unix_seconds() -> u64 {
-    SystemWallClock.unix_ms() / 1000
-}
+pub use self::coordinator::{CoordinatorNode, CoordinatorRole};
+pub use self::serving::ServingNode;
+pub use self::store::{StoreNode, StoreRole};

@@ -1,10 +1,9 @@
-//! From the store's threads to the agent, the hosted coordinator, the log and the process.
+//! From the store's threads to the agent, the coordinator, the log and the process.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use node::agent::Inbox;
 use region::Inconsistency;
 use slog::{Logger, error};
 use store::{RegionView, StoreError, StoreObserver};
@@ -15,21 +14,19 @@ use crate::error::NodeError;
 
 /// Passes the events of a store on.
 pub(super) struct NodeObserver {
-    inbox: Inbox,
-    hosted: Arc<dyn StoreObserver>,
+    observers: Vec<Arc<dyn StoreObserver>>,
     failure: watch::Sender<Option<String>>,
     logger: Logger,
 }
 
 impl NodeObserver {
-    /// An observer, and the failure of the store that it sees.
+    /// An observer that tells `observers` in their order, and the failure of the store.
     pub(super) fn new(
-        inbox: Inbox,
-        hosted: Arc<dyn StoreObserver>,
+        observers: Vec<Arc<dyn StoreObserver>>,
         logger: Logger,
-    ) -> (Self, watch::Receiver<Option<String>>) {
+    ) -> (Arc<Self>, watch::Receiver<Option<String>>) {
         let (failure, failed) = watch::channel(None);
-        (Self { inbox, hosted, failure, logger }, failed)
+        (Arc::new(Self { observers, failure, logger }), failed)
     }
 
     /// Waits for an error, and has the process end with it.
@@ -49,17 +46,15 @@ impl NodeObserver {
 
 impl StoreObserver for NodeObserver {
     fn region_changed(&self, view: &RegionView) {
-        self.hosted.region_changed(view);
-        self.inbox.region_changed(view);
+        self.observers.iter().for_each(|observer| observer.region_changed(view));
     }
 
     fn region_gone(&self, region: RegionId) {
-        self.hosted.region_gone(region);
-        self.inbox.region_gone(region);
+        self.observers.iter().for_each(|observer| observer.region_gone(region));
     }
 
     fn leader_missing(&self, region: RegionId) {
-        self.inbox.leader_missing(region);
+        self.observers.iter().for_each(|observer| observer.leader_missing(region));
     }
 
     fn replicas_differ(&self, found: &Inconsistency) {
@@ -68,11 +63,11 @@ impl StoreObserver for NodeObserver {
             "region_id" => region.id.0, "range" => %region.range, "peer_id" => found.peer.0, "index" => found.index.0,
             "hash" => format!("{:016x}", found.ours), "leaders_hash" => format!("{:016x}", found.leaders),
             "stores" => ?region.peers.iter().map(|peer| peer.store_id.0).collect::<Vec<_>>());
-        self.inbox.replicas_differ(found);
+        self.observers.iter().for_each(|observer| observer.replicas_differ(found));
     }
 
     fn store_failed(&self, error: &StoreError) {
-        self.hosted.store_failed(error);
+        self.observers.iter().for_each(|observer| observer.store_failed(error));
         self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
     }
 }
@@ -83,9 +78,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_of_the_agent_fails_the_store() {
-        let inbox = Inbox::new(|| {});
-        let (observer, failed) = NodeObserver::new(inbox.clone(), Arc::new(inbox), observe::discard_logger());
-        Arc::new(observer).supervise("the agent", async { panic!("a bug") }).await;
+        let (observer, failed) = NodeObserver::new(Vec::new(), observe::discard_logger());
+        observer.supervise("the agent", async { panic!("a bug") }).await;
         assert!(failed.borrow().as_ref().is_some_and(|failure| failure.contains("RY-STORE-005")));
     }
 }

@@ -1,77 +1,160 @@
-//! What every node is: a store that runs, in a runtime that serves it.
+//! What stores and coordinators have in common: the first steps of a start, and the node at work.
 
-use slog::{Logger, info, warn};
-use store::{RunningStore, StopProgress};
+use std::sync::Arc;
+
+use axum::Router;
+use net::Security;
+use observe::{LevelControl, Registry};
+use runtime::clock::{SystemWallClock, WallClock};
+use serde_json::Value;
+use slog::{Logger, info, o, warn};
+use store::{Engines, RunningStore, StopProgress};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
+use types::{ClusterId, ClusterKind};
 
+use super::check::{self, Place};
+use super::listen::listen;
 use super::runtime::NodeRuntime;
+use crate::config::Config;
+use crate::data_dir::role::{NodeRole, claim};
 use crate::error::NodeError;
-use crate::http::status::StatusPort;
+use crate::http::Guard;
+use crate::http::status::{self, Starting, StatusPort};
 
-/// What a start brings about.
-pub(super) struct Started {
-    pub(super) running: RunningStore,
-    /// Where clients and stores reach the node.
-    pub(super) address: String,
-    /// Where its status is told.
-    pub(super) status_address: String,
-    pub(super) status: StatusPort,
-    /// Why it cannot go on, once it cannot.
-    pub(super) failed: watch::Receiver<Option<String>>,
+/// A node that listens, and shows at its status port how far its start is.
+pub(super) struct Opening {
+    pub(super) ports: Ports,
+    /// The main port, which does not serve yet.
+    pub(super) listener: TcpListener,
+    pub(super) security: Security,
+    pub(super) guard: Guard,
+    pub(super) starting: Arc<Starting>,
+    /// The configuration as the status port shows it.
+    pub(super) shown: Value,
+    /// In seconds since the Unix epoch.
+    pub(super) started: u64,
     pub(super) logger: Logger,
 }
 
-/// A node at work. Dropping it ends it as [`kill`](Self::kill) does.
-pub(super) struct Serving {
-    /// Declared first, so that it ends first: no task outlives the store that it serves.
-    runtime: NodeRuntime,
+/// Where others reach a node.
+pub(super) struct Ports {
+    pub(super) address: String,
+    pub(super) status_address: String,
     pub(super) status: StatusPort,
-    running: RunningStore,
-    address: String,
-    status_address: String,
-    failed: watch::Receiver<Option<String>>,
-    logger: Logger,
 }
 
-impl Serving {
-    pub(super) fn new(runtime: NodeRuntime, started: Started) -> Self {
-        let Started { running, address, status_address, status, failed, logger } = started;
-        Self { runtime, status, running, address, status_address, failed, logger }
+impl Opening {
+    /// Reads the certificates, checks the data directory, and listens.
+    pub(super) async fn new(
+        role: NodeRole,
+        config: &Config,
+        registry: &Registry,
+        logger: &Logger,
+        runtime: &NodeRuntime,
+    ) -> Result<Self, NodeError> {
+        let place = Place::of(config, role);
+        let started = SystemWallClock.unix_ms() / 1000;
+        let security = config.security.open(place.advertised, logger)?;
+        security.show_in(registry, None);
+        check::data_dir(place.data_dir, role)?;
+        let (listener, address) = listen(place.addr, place.advertised).await?;
+        let (status_listener, status_address) = listen(place.status_addr, &place.advertised_status).await?;
+        let logger = match role {
+            NodeRole::Store => logger.clone(),
+            NodeRole::Coordinator => logger.new(o!("component" => "coordinator")),
+        };
+        let shown = match role {
+            NodeRole::Store => status::shown(config),
+            NodeRole::Coordinator => serde_json::to_value(config).expect("a configuration is plain data"),
+        };
+        let starting = Starting::new(registry.clone(), shown.clone(), started);
+        let guard = Guard::new([place.addr, place.status_addr, &address, &status_address]);
+        let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard.clone());
+        runtime.serve("status", status.clone().serve(status_listener, security.clone(), logger.clone()), &logger);
+        Ok(Self {
+            ports: Ports { address, status_address, status },
+            listener,
+            security,
+            guard,
+            starting,
+            shown,
+            started,
+            logger,
+        })
+    }
+}
+
+/// Opens the engines, and takes their directory for the role. `kind_if_new` is the kind that a new store may get.
+pub(super) fn claim_engines(
+    role: NodeRole,
+    kind_if_new: ClusterKind,
+    config: &Config,
+    logger: &Logger,
+) -> Result<Engines, NodeError> {
+    let data_dir = Place::of(config, role).data_dir;
+    // First: the engines keep as many tables open as the limit allows.
+    engine_rocks::raise_open_files_limit();
+    let engines = embed::engines::open_for(kind_if_new, data_dir, &config.log_engine, &config.state_engine, logger)?;
+    claim(data_dir, role, store::bootstrapped(&engines)?.is_some())?;
+    fail_point!("role-claimed");
+    Ok(engines)
+}
+
+/// The result of a start. `R` holds the parts that only one role has.
+pub(super) struct Started<R> {
+    pub(super) ports: Ports,
+    pub(super) running: RunningStore,
+    /// Why the node cannot go on, once it cannot.
+    pub(super) failed: watch::Receiver<Option<String>>,
+    pub(super) logger: Logger,
+    pub(super) role: R,
+}
+
+/// A node at work: a store that runs, in a runtime that serves it. Dropping it ends it as [`kill`](Self::kill) does.
+pub struct ServingNode<R> {
+    /// Declared first, so that it ends first: no task outlives the store that it serves.
+    pub(super) runtime: NodeRuntime,
+    pub(super) started: Started<R>,
+}
+
+impl<R> ServingNode<R> {
+    /// Its cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.started.running.handle().ident().cluster
     }
 
-    pub(super) fn address(&self) -> &str {
-        &self.address
+    /// Where clients and stores reach it.
+    pub fn address(&self) -> &str {
+        &self.started.ports.address
     }
 
-    pub(super) fn status_address(&self) -> &str {
-        &self.status_address
+    /// Where its status is told.
+    pub fn status_address(&self) -> &str {
+        &self.started.ports.status_address
     }
 
-    pub(super) fn failure(&self) -> Option<String> {
-        self.failed.borrow().clone()
+    /// Lets operators change the level of this log at the status port.
+    pub fn offer_log_level(&self, control: &LevelControl) {
+        self.started.ports.status.offer_log_level(control);
     }
 
-    pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
-        self.runtime.block_on(future)
+    /// Why it cannot go on, if it cannot.
+    pub fn failure(&self) -> Option<String> {
+        self.started.failed.borrow().clone()
     }
 
-    /// Ends every connection, so that no more requests come.
-    pub(super) fn disconnect(&mut self) {
+    /// Ends the node as a crash would: connections break, leaders are not handed over, nothing is flushed.
+    pub fn kill(mut self) {
         self.runtime.end();
+        warn!(self.started.logger, "node killed");
     }
 
-    /// Stops the store while it is still connected, as far as it is, then ends every connection.
-    pub(super) fn stop(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
-        let Self { runtime, running, logger, .. } = self;
-        let result = running.stop(progress);
-        drop(runtime);
-        info!(logger, "node stopped");
+    /// Stops the store while the remaining connections are open, then ends them.
+    pub(super) fn stop_store(mut self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
+        let result = self.started.running.stop(progress);
+        self.runtime.end();
+        info!(self.started.logger, "node stopped");
         Ok(result?)
-    }
-
-    /// Ends the node as a crash would.
-    pub(super) fn kill(mut self) {
-        self.disconnect();
-        warn!(self.logger, "node killed");
     }
 }

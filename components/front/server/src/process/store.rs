@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use client::PdConfig;
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
 use coordinator::discovery::Hosted;
@@ -21,12 +20,11 @@ use transport::{
 };
 use types::{ClusterKind, StoreId};
 
-use super::listen::listen;
+use super::early_port;
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
-use super::serving::{Serving, Started};
+use super::serving::{Opening, ServingNode, Started, claim_engines};
 use super::transactions::Attachment;
-use super::{check, early_port, unix_seconds};
 use crate::cluster::PROTOCOL_VERSION;
 use crate::cluster::address_cache::{AddressCache, refresh_addresses};
 use crate::cluster::agent::drive;
@@ -36,14 +34,12 @@ use crate::cluster::peers::PdResolver;
 use crate::cluster::standing;
 use crate::cluster::survey::SurveyService;
 use crate::config::{Config, RaftstoreConfig};
-use crate::data_dir::open_engines;
-use crate::data_dir::role::{NodeRole, claim};
+use crate::data_dir::role::NodeRole;
 use crate::error::NodeError;
 use crate::health;
-use crate::http::Guard;
 use crate::http::status;
 use crate::http::status::{
-    CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, Succession, page, process,
+    CollectionStatus, Readiness, StoreOperations, StoreStatus, Succession, Watchers, page, process,
 };
 use crate::kv::moves::Splits;
 use crate::kv::{Forwarder, TikvService};
@@ -53,9 +49,11 @@ use crate::read_only;
 /// How long a region stays in a joint configuration under pd-server, which sends a step to leave it.
 const JOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A store at work. Dropping it ends it as [`kill`](Self::kill) does.
-pub struct StoreNode {
-    serving: Serving,
+/// A store at work.
+pub type StoreNode = ServingNode<StoreRole>;
+
+/// The parts that only a store has.
+pub struct StoreRole {
     store: StoreHandle,
     hosted: Hosted,
     services: PdServices,
@@ -87,44 +85,23 @@ impl StoreNode {
     ) -> Result<Self, NodeError> {
         config.validate()?;
         let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
-        let (started, hosted, services) = runtime.block_on(start(config, registry, logger, &runtime, through))?;
-        let store = started.running.handle();
-        Ok(Self { serving: Serving::new(runtime, started), store, hosted, services })
+        let started = runtime.block_on(start(config, registry, logger, &runtime, through))?;
+        Ok(Self { runtime, started })
     }
 
     /// The store.
     pub fn handle(&self) -> &StoreHandle {
-        &self.store
+        &self.started.role.store
     }
 
     /// Its part in a hosted coordinator.
     pub fn hosted(&self) -> &Hosted {
-        &self.hosted
+        &self.started.role.hosted
     }
 
     /// Its id.
     pub fn store_id(&self) -> StoreId {
-        self.store.ident().store
-    }
-
-    /// Where clients and other stores reach it.
-    pub fn address(&self) -> &str {
-        self.serving.address()
-    }
-
-    /// Where its status is told.
-    pub fn status_address(&self) -> &str {
-        self.serving.status_address()
-    }
-
-    /// Lets operators change the level of this log at the status port.
-    pub fn offer_log_level(&self, control: &observe::LevelControl) {
-        self.serving.status.offer_log_level(control);
-    }
-
-    /// Why it cannot go on, if it cannot.
-    pub fn failure(&self) -> Option<String> {
-        self.serving.failure()
+        self.handle().ident().store
     }
 
     /// Stops the store: hands the coordinator and its leaders over, executes what is committed, makes it durable, ends every
@@ -134,19 +111,14 @@ impl StoreNode {
     /// When the last flush fails; nothing that was acknowledged is lost by that.
     pub fn stop(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
         // First: clients find the next leaders of the other regions through the coordinator (C6).
-        self.serving.block_on(async {
-            self.hosted.hand_over().await;
+        self.runtime.block_on(async {
+            self.hosted().hand_over().await;
             // Before the port closes, because it forwards the requests of the clients that have just chosen this server.
-            if self.hosted.leader().is_none_or(|leader| leader.store != self.store_id()) {
-                self.services.let_clients_search().await;
+            if self.hosted().leader().is_none_or(|leader| leader.store != self.store_id()) {
+                self.started.role.services.let_clients_search().await;
             }
         });
-        self.serving.stop(progress)
-    }
-
-    /// Ends the store as a crash would: connections break, leaders are not handed over, nothing is flushed.
-    pub fn kill(self) {
-        self.serving.kill();
+        self.stop_store(progress)
     }
 }
 
@@ -156,28 +128,16 @@ async fn start(
     logger: &Logger,
     runtime: &NodeRuntime,
     through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
-) -> Result<(Started, Hosted, PdServices), NodeError> {
+) -> Result<Started<StoreRole>, NodeError> {
     let server = &config.server;
-    let started = unix_seconds();
-    let security = config.security.open(server.advertised(), logger)?;
-    security.show_in(registry, None);
-    check::data_dir(&server.data_dir, NodeRole::Store)?;
-    let main = listen(&server.addr, server.advertised()).await?;
-    let side = listen(&server.status_addr, &server.advertised_status()).await?;
-    let shown = status::shown(config);
-    let starting = Starting::new(registry.clone(), shown.clone(), started);
-    let guard = Guard::new([&*server.addr, &*server.status_addr, &*main.advertised, &*side.advertised]);
-    let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard.clone());
-    runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), logger);
+    let Opening { ports, listener, security, guard, starting, shown, started, .. } =
+        Opening::new(NodeRole::Store, config, registry, logger, runtime).await?;
     starting.wait_for("the store opens its data");
     let api = config.storage.api.kind();
-    let engines = open_engines(api.unwrap_or(ClusterKind::Open), &server.data_dir, config, logger)?;
-    let made = store::bootstrapped(&engines)?;
-    claim(&server.data_dir, NodeRole::Store, made.is_some())?;
-    fail_point!("role-claimed");
-    let description = describe(config, &main.advertised, &side.advertised, started);
+    let engines = claim_engines(NodeRole::Store, api.unwrap_or(ClusterKind::Open), config, logger)?;
+    let description = describe(config, &ports.address, &ports.status_address, started);
     let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
-    let own = vec![main.advertised.clone()];
+    let own = vec![ports.address.clone()];
     let endpoints = if server.single { own.clone() } else { server.endpoints() };
     let cluster = Cluster::new([own, endpoints.clone()].concat(), STATUS_TIMEOUT).secured(security.clone());
     let watch = Arc::new(Watch::new(&cluster, {
@@ -185,7 +145,7 @@ async fn start(
         move || addresses.to_ask()
     }));
     let page = page::routes(&cluster, Arc::clone(&watch));
-    status.show(starting.clone(), page.clone());
+    ports.status.show(starting.clone(), page.clone());
     let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
     let parts = Parts {
         config,
@@ -201,8 +161,8 @@ async fn start(
     let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
     let routes = routes.add_service(survey.into_server());
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
-    let early = early_port::serve(routes.clone(), &main.listener, security.clone(), runtime, logger);
-    let early = early.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
+    let early = early_port::serve(routes.clone(), &listener, security.clone(), runtime, logger);
+    let early = early.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
     let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(endpoints) };
     let data_dir = &server.data_dir;
     let joiner =
@@ -233,8 +193,7 @@ async fn start(
         let news = Arc::clone(&news);
         move || news.notify_one()
     });
-    let (observer, failed) = NodeObserver::new(inbox.clone(), hosted.observer(), logger.clone());
-    let observer = Arc::new(observer);
+    let (observer, failed) = NodeObserver::new(vec![hosted.observer(), Arc::new(inbox.clone())], logger.clone());
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
     let around = Surroundings {
         outbox: transport.clone(),
@@ -296,10 +255,8 @@ async fn start(
             None => addresses.is_store(address),
         }
     });
-    let routes = routes
-        .add_service(kv.layers_server())
-        .add_service(kv.exports_server())
-        .add_service(kv.into_server().forwarding(forwarder))
+    let routes = kv
+        .add_to(routes, Some(forwarder))
         .add_service(health::service(handle.clone()))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
@@ -309,14 +266,11 @@ async fn start(
         .accept_http1(true)
         .add_routes(read_only::guard(routes, &security));
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
-    let port = Port::new(main.listener, Bounds::clients(), security, connections, logger.clone());
+    let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port);
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
     process::register(registry);
-    let version = env!("CARGO_PKG_VERSION");
-    let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
-    let source = source.with_succession(succession);
-    let operations = StoreOperations::new(handle, splits, logger.clone()).with_transactions(transactions).routes();
+    let operations = StoreOperations::new(handle.clone(), splits, transactions, logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());
     if let Some(collection) = collection.clone() {
         runtime.spawn(collection.watch(logger.clone()));
@@ -328,20 +282,16 @@ async fn start(
             None => addresses.to_ask().into_iter().map(|known| known.store.status_address).collect(),
         }
     });
-    status.show(
-        Arc::new(source.with_readiness(readiness).with_collection(collection).with_hosted(hosted_metrics)),
-        operations.merge(page).merge(targets),
-    );
+    let source =
+        StoreStatus::new(handle.clone(), registry.clone(), differing, shown, env!("CARGO_PKG_VERSION"), started);
+    let source = source.with(Watchers { readiness, succession, collection, hosted: hosted_metrics });
+    ports.status.show(Arc::new(source), operations.merge(page).merge(targets));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
     runtime.spawn(Arc::clone(&observer).fail_with(objection));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
-    info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
-    Ok((
-        Started { running, address: main.advertised, status_address: side.advertised, status, failed, logger },
-        hosted,
-        services,
-    ))
+    info!(logger, "store serves"; "address" => &ports.address, "status_address" => &ports.status_address);
+    Ok(Started { ports, running, failed, logger, role: StoreRole { store: handle, hosted, services } })
 }
 
 fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u64) -> AgentConfig {

@@ -19,7 +19,7 @@ use types::{ClusterKind, Instant};
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
 use crate::config::{GcConfig, Walks};
-use crate::kv::{Surroundings, Transactions};
+use crate::kv::{Transactions, TxnDependencies};
 
 /// How often an open store looks at its kind. The cluster's first transaction may wait so long.
 const KIND_INTERVAL: Duration = Duration::from_millis(50);
@@ -41,13 +41,13 @@ impl Attachment<'_> {
     pub(super) fn attach(self, store: &StoreHandle, pd: &PdClient, config: GcConfig) -> Transactions {
         let tokio = TokioExecutor::new(self.runtime.handle().clone(), Arc::clone(&self.clock));
         let executor = Arc::new(Supervised { tokio, observer: self.observer });
-        let around = Surroundings {
+        let dependencies = TxnDependencies {
             executor: executor.clone(),
             links: Arc::new(GrpcLinks::new(pd.clone(), self.clock)),
             oracle: Arc::new(pd.clone()),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
         };
-        let transactions = Transactions::attach(store, around);
+        let transactions = Transactions::attach(store, dependencies);
         executor.spawn(Box::pin(start(transactions.clone(), store.clone(), pd.clone(), config, self.logger.clone())));
         transactions
     }

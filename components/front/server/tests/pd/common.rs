@@ -48,12 +48,8 @@ impl StatusSource for Metrics {
         Value::Null
     }
 
-    fn waits_for(&self) -> String {
-        String::new()
-    }
-
-    fn is_ready(&self) -> bool {
-        true
+    fn obstacle(&self) -> Option<String> {
+        None
     }
 
     fn config(&self) -> Value {

@@ -126,17 +126,3 @@ async fn members_can_be_dialled() {
     let info = soon(port.client().await.get_cluster_info(GetClusterInfoRequest::default())).await.unwrap();
     assert_eq!(info.into_inner().service_modes, [ServiceMode::PdSvcMode as i32]);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn streams_end_when_the_services_close() {
-    let port = Port::laid_out().await;
-    let mut client = port.client().await;
-    let mut timestamps = super::common::talk!(client, tso);
-    timestamps.ask(TsoRequest { header: header(), count: 1, ..Default::default() }).await;
-    port.services.close();
-    assert!(timestamps.end().await.is_ok());
-    let heartbeats = super::common::talk!(client, region_heartbeat);
-    assert!(heartbeats.end().await.is_ok());
-    let answer = soon(client.get_members(GetMembersRequest::default())).await;
-    assert!(answer.is_ok(), "other calls are still answered");
-}

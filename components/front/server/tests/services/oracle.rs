@@ -13,7 +13,7 @@ use observe::{Registry, TxnMetrics};
 use parking_lot::Mutex;
 use routes::Seek;
 use runtime::clock::MonotonicClock;
-use server::kv::{Surroundings, Transactions};
+use server::kv::{Transactions, TxnDependencies};
 use store::StoreHandle;
 use tokio::runtime::Handle;
 use txn::{GcConfig, Oracle};
@@ -80,13 +80,13 @@ impl Links<Mvcc> for NoOtherStore {
 
 /// Attaches the layer, and starts its tasks on the present runtime.
 pub fn attach(store: &StoreHandle, clock: MonotonicClock, oracle: &TestOracle, registry: &Registry) -> Transactions {
-    let around = Surroundings {
+    let dependencies = TxnDependencies {
         executor: Arc::new(TokioExecutor::new(Handle::current(), Arc::new(clock))),
         links: Arc::new(NoOtherStore),
         oracle: Arc::new(oracle.clone()),
         metrics: TxnMetrics::new(registry, store.ident().store),
     };
-    let transactions = Transactions::attach(store, around);
+    let transactions = Transactions::attach(store, dependencies);
     transactions.start(GcConfig { walks: false, ..GcConfig::default() }, &observe::discard_logger());
     transactions
 }

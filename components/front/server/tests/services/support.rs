@@ -31,6 +31,7 @@ use testkit::wait::eventually;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::service::Routes;
 use tonic::transport::{Channel, Server};
 use types::{
     ClusterId, ClusterKind, InstanceId, NewRegionIds, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId,
@@ -193,9 +194,9 @@ impl TestStore {
     pub async fn forwarding(&self, forwarder: Forwarder) -> SocketAddr {
         let splits = Splits::new(self.handle.clone(), SplitRequests::default(), observe::discard_logger());
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(STORE)));
-        let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics).into_server();
+        let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics);
         let (listener, address) = listen().await;
-        let server = Server::builder().add_service(service.forwarding(forwarder));
+        let server = Server::builder().add_routes(service.add_to(Routes::default(), Some(forwarder)));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         address
     }
@@ -275,13 +276,9 @@ async fn serve(
     let source =
         Arc::new(StoreStatus::new(handle.clone(), registry.clone(), differing, config, "8.5.6", 1_700_000_000));
     let health = health::service(handle.clone());
-    let operations = StoreOperations::new(handle.clone(), splits, observe::discard_logger()).routes();
+    let operations = StoreOperations::new(handle.clone(), splits, None, observe::discard_logger()).routes();
     tokio::spawn(async move {
-        let server = Server::builder()
-            .add_service(service.layers_server())
-            .add_service(service.exports_server())
-            .add_service(service.into_server())
-            .add_service(health);
+        let server = Server::builder().add_routes(service.add_to(Routes::default(), None)).add_service(health);
         let serving = server.serve_with_incoming(TcpListenerStream::new(grpc_listener));
         let status =
             StatusPort::new(source, operations).serve(http_listener, net::Security::plain(), observe::discard_logger());

@@ -16,7 +16,7 @@ use types::{ClusterKind, Peer, RegionId, StoreId};
 
 use super::{Answer, HttpError, bad, from_hex, refuse};
 use crate::pd::bridge::Bridge;
-use crate::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, scatter_all, submit_patiently};
+use crate::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, scatter_all, submit_with_retry};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Shape {
@@ -112,7 +112,7 @@ pub(super) async fn add(State(bridge): State<Bridge>, body: Result<Json<Operator
     }
     let (name, region) = (body.name.clone(), RegionId(body.source_region_id.unwrap_or(body.region_id)));
     let admin_request = admin_request(bridge.kind().await?, body)?;
-    submit_patiently(&bridge, region, admin_request).await?;
+    submit_with_retry(&bridge, region, admin_request).await?;
     info!(bridge.logger(), "operator asked for"; "name" => name, "region_id" => region.0);
     Ok(Json(json!("The operator is created.")))
 }

@@ -25,12 +25,12 @@ pub(super) struct Heat {
     cluster: Cluster,
     columns: History<Arc<Column>>,
     /// Why the last column is missing.
-    trouble: Mutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
 }
 
 impl Heat {
     pub(super) fn new(cluster: &Cluster) -> Self {
-        Self { cluster: cluster.with_timeout(TIMEOUT), columns: History::new(), trouble: Mutex::default() }
+        Self { cluster: cluster.with_timeout(TIMEOUT), columns: History::new(), last_error: Mutex::default() }
     }
 
     pub(super) async fn record(self: Arc<Self>) {
@@ -40,7 +40,7 @@ impl Heat {
     async fn ask(&self) -> Option<Arc<Column>> {
         let answer = self.cluster.pd(Method::Get, "/heat", None).await;
         let column = answer.and_then(|answer| read::<Column>(Whom::Pd, answer));
-        *self.trouble.lock() = column.as_ref().err().map(|error| match error {
+        *self.last_error.lock() = column.as_ref().err().map(|error| match error {
             AskError::Stranger { .. } | AskError::Refused { status: 404, .. } => {
                 "The heat map needs Raftyard's coordinator, of version 0.2.0 or later.".to_owned()
             }
@@ -63,7 +63,7 @@ pub(super) async fn show(State(heat): State<Arc<Heat>>, wanted: Result<Query<Wan
         let columns = heat.columns.values();
         let mut answer = json!(HeatMap::new(&columns.iter().map(Option::as_deref).collect::<Vec<_>>(), measure));
         answer["step_seconds"] = STEP.as_secs().into();
-        answer["trouble"] = heat.trouble.lock().clone().into();
+        answer["trouble"] = heat.last_error.lock().clone().into();
         Json(answer)
     });
     answer.await.map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))

@@ -16,7 +16,7 @@
 //! These are for GET, and so are `/`, a page for people, and the paths of its data (see `page`). A store takes commands too, for
 //! POST; users send them with `raftyard ctl`:
 //!
-//! | path | what it does | answer |
+//! | path | effect | answer |
 //! |---|---|---|
 //! | `/regions/{id}/split`, body `{"keys": ["6D", …]}` | splits a region that is led here | its parts, by key |
 //! | `/regions/{id}/transfer?to_store={id}` | makes another member lead | once that one does |
@@ -34,6 +34,7 @@ mod collection;
 mod config;
 pub(crate) mod coordinator;
 mod differing;
+mod engines;
 pub(crate) mod health;
 mod heat;
 mod history;
@@ -82,6 +83,7 @@ pub use readiness::Readiness;
 pub use source::{RegionAnswer, StatusSource};
 pub use starting::Starting;
 pub use store::StoreStatus;
+pub(crate) use store::Watchers;
 pub(crate) use succession::Succession;
 
 use access::Caller;
@@ -91,7 +93,7 @@ use super::Guard;
 use super::error::{HttpError, as_object, refuse};
 use super::guard::keep_out;
 
-/// What a status port tells. A process shows how its start goes on from the moment at which it listens, and later what it does: a
+/// A status port. A process shows the steps of its start from the moment at which it listens, and later its work: a
 /// probe that gets no answer would have it killed.
 #[derive(Clone)]
 pub struct StatusPort {
@@ -151,14 +153,14 @@ impl StatusPort {
         let port = Port::new(listener, Bounds::STATUS, security, ConnectionMetrics::default(), logger);
         let routes =
             Router::new().fallback(answer).layer(from_fn_with_state(guard, keep_out)).layer(map_response(as_object));
-        axum::serve(Doors(port), routes.into_make_service_with_connect_info::<Caller>()).await
+        axum::serve(StatusListener(port), routes.into_make_service_with_connect_info::<Caller>()).await
     }
 }
 
 /// A port as axum takes it.
-struct Doors(Port);
+struct StatusListener(Port);
 
-impl Listener for Doors {
+impl Listener for StatusListener {
     type Io = Connection;
     type Addr = SocketAddr;
 
@@ -171,8 +173,8 @@ impl Listener for Doors {
     }
 }
 
-impl Connected<IncomingStream<'_, Doors>> for Caller {
-    fn connect_info(stream: IncomingStream<'_, Doors>) -> Self {
+impl Connected<IncomingStream<'_, StatusListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, StatusListener>) -> Self {
         Self::of(stream.io())
     }
 }
@@ -248,11 +250,12 @@ pub(crate) async fn metrics(State(source): Source, headers: HeaderMap) -> Respon
 }
 
 async fn ready(State(source): Source) -> Response {
-    let ready = source.is_ready();
+    let obstacle = source.obstacle();
+    let ready = obstacle.is_none();
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut answer = json!({ "ready": ready });
-    if !ready {
-        answer["reason"] = source.waits_for().into();
+    if let Some(reason) = obstacle {
+        answer["reason"] = reason.into();
     }
     let leaderless = source.leaderless();
     if !leaderless.is_empty() {

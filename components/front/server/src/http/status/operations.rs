@@ -40,15 +40,9 @@ pub struct StoreOperations {
 }
 
 impl StoreOperations {
-    /// Does it with `store`.
-    pub fn new(store: StoreHandle, splits: Splits, logger: Logger) -> Self {
-        Self { store, splits, transactions: None, logger, compaction: Arc::new(Semaphore::new(1)) }
-    }
-
-    /// With transactions, a compaction sweeps first.
-    #[must_use]
-    pub fn with_transactions(self, transactions: Option<Transactions>) -> Self {
-        Self { transactions, ..self }
+    /// The commands of `store`. With `transactions`, a compaction deletes old versions first.
+    pub fn new(store: StoreHandle, splits: Splits, transactions: Option<Transactions>, logger: Logger) -> Self {
+        Self { store, splits, transactions, logger, compaction: Arc::new(Semaphore::new(1)) }
     }
 
     /// The paths of the status port.
@@ -150,7 +144,7 @@ async fn thaw(State(store): Store, Path(id): Path<String>) -> Answer {
     Ok(Json(json!({ "region_id": region.0, "target_region_id": freeze.target.0 })))
 }
 
-/// What it finds is told by `/status` of the store that is wrong.
+/// A store whose replica differs says so in its `/status`.
 async fn check_consistency(
     State(store): Store,
     Path(id): Path<String>,

@@ -3,18 +3,19 @@
 use std::fs;
 
 use observe::Registry;
-use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{Counter, Gauge, IntGauge, IntGaugeVec, Opts};
+use prometheus::{Counter, Gauge, IntGaugeVec, Opts};
+
+const ALLOWED: &str = "the name is one that Prometheus allows";
 
 /// Registers the metrics of the process, and the version that runs. Several nodes of one process tell the same.
 pub fn register(registry: &Registry) {
     let build = Opts::new("raftyard_build_info", "One; the label says which version runs.");
-    let build = IntGaugeVec::new(build, &["version"]).expect("the name is one that Prometheus allows");
+    let build = IntGaugeVec::new(build, &["version"]).expect(ALLOWED);
     build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
     let inner = prometheus::Registry::new();
-    for collector in [Box::new(build) as Box<dyn Collector>, Box::new(ProcessCollector::new())] {
+    for collector in [Box::new(build) as Box<dyn Collector>, Box::new(ProcessCollector)] {
         inner.register(collector).expect("no metric is there twice");
     }
     registry.adopt("process", inner);
@@ -22,67 +23,43 @@ pub fn register(registry: &Registry) {
 
 /// Asks the system each time when metrics are collected. The collector of the `prometheus` crate counts processor time in whole seconds,
 /// which is too coarse for the rate of a few seconds.
-struct ProcessCollector {
-    cpu: Counter,
-    start_time: Gauge,
-    resident: IntGauge,
-    virtual_memory: IntGauge,
-    threads: IntGauge,
-    open_files: IntGauge,
-    max_files: IntGauge,
-    /// Held by one collection at a time. Two would both add the processor time since the last one.
-    turn: Mutex<()>,
-}
-
-impl ProcessCollector {
-    fn new() -> Self {
-        let gauge = |name, help| IntGauge::new(name, help).expect("the name is one that Prometheus allows");
-        Self {
-            cpu: Counter::new("process_cpu_seconds_total", "Processor time that the process has used.")
-                .expect("the name is one that Prometheus allows"),
-            start_time: Gauge::new("process_start_time_seconds", "When the process began, since the Unix epoch.")
-                .expect("the name is one that Prometheus allows"),
-            resident: gauge("process_resident_memory_bytes", "Memory of the process that is in RAM."),
-            virtual_memory: gauge("process_virtual_memory_bytes", "Addresses that the process has reserved."),
-            threads: gauge("process_threads", "Threads of the process."),
-            open_files: gauge("process_open_fds", "Files and connections that the process has open."),
-            max_files: gauge("process_max_fds", "Files and connections that the process may have open."),
-            turn: Mutex::new(()),
-        }
-    }
-
-    fn all(&self) -> [&dyn Collector; 7] {
-        let Self { cpu, start_time, resident, virtual_memory, threads, open_files, max_files, .. } = self;
-        [cpu, start_time, resident, virtual_memory, threads, open_files, max_files]
-    }
-}
+struct ProcessCollector;
 
 impl Collector for ProcessCollector {
+    /// The registry needs descriptions only to find two metrics with one name.
     fn desc(&self) -> Vec<&Desc> {
-        self.all().into_iter().flat_map(Collector::desc).collect()
+        Vec::new()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         // A system without these files tells nothing.
         let stat = fs::read_to_string("/proc/self/stat").ok();
         let Some(stat) = stat.as_deref().and_then(Stat::parse) else { return Vec::new() };
-        let _turn = self.turn.lock();
         let ticks = rustix::param::clock_ticks_per_second() as f64;
-        self.cpu.inc_by((stat.cpu_ticks as f64 / ticks - self.cpu.get()).max(0.0));
-        self.start_time.set(booted().unwrap_or_default() as f64 + stat.start_ticks as f64 / ticks);
-        set(&self.resident, stat.resident_pages.saturating_mul(rustix::param::page_size() as u64));
-        set(&self.virtual_memory, stat.virtual_bytes);
-        set(&self.threads, stat.threads);
+        let cpu =
+            Counter::new("process_cpu_seconds_total", "Processor time that the process has used.").expect(ALLOWED);
+        cpu.inc_by(stat.cpu_ticks as f64 / ticks);
+        let start = booted().unwrap_or_default() as f64 + stat.start_ticks as f64 / ticks;
+        let resident = stat.resident_pages as f64 * rustix::param::page_size() as f64;
         // One of them is the directory itself, which is open only to be read here.
-        set(&self.open_files, fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64 - 1));
+        let open = fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() - 1);
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-        set(&self.max_files, limit.unwrap_or(u64::MAX));
-        self.all().into_iter().flat_map(Collector::collect).collect()
+        let limit = limit.map_or(i64::MAX as f64, |limit| limit as f64);
+        let gauges = [
+            ("process_start_time_seconds", "When the process began, since the Unix epoch.", start),
+            ("process_resident_memory_bytes", "Memory of the process that is in RAM.", resident),
+            ("process_virtual_memory_bytes", "Addresses that the process has reserved.", stat.virtual_bytes as f64),
+            ("process_threads", "Threads of the process.", stat.threads as f64),
+            ("process_open_fds", "Files and connections that the process has open.", open as f64),
+            ("process_max_fds", "Files and connections that the process may have open.", limit),
+        ];
+        let gauges = gauges.into_iter().flat_map(|(name, help, value)| {
+            let gauge = Gauge::new(name, help).expect(ALLOWED);
+            gauge.set(value);
+            gauge.collect()
+        });
+        gauges.chain(cpu.collect()).collect()
     }
-}
-
-fn set(gauge: &IntGauge, to: u64) {
-    gauge.set(i64::try_from(to).unwrap_or(i64::MAX));
 }
 
 /// When the system was started, in seconds since the Unix epoch.

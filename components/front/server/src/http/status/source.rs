@@ -23,14 +23,11 @@ pub trait StatusSource: Send + Sync + 'static {
         None
     }
 
-    /// Who the process is and what it does.
+    /// The identity and the state of the process.
     fn status(&self) -> Value;
 
-    /// Whether it serves.
-    fn is_ready(&self) -> bool;
-
-    /// What it waits for while it does not serve, in words.
-    fn waits_for(&self) -> String;
+    /// Why it is not ready, in words; `None` while it serves.
+    fn obstacle(&self) -> Option<String>;
 
     /// Whether its disk is full. It serves all the same.
     fn is_disk_full(&self) -> bool {

@@ -43,12 +43,8 @@ impl StatusSource for Starting {
         })
     }
 
-    fn is_ready(&self) -> bool {
-        false
-    }
-
-    fn waits_for(&self) -> String {
-        self.waits_for.lock().clone()
+    fn obstacle(&self) -> Option<String> {
+        Some(self.waits_for.lock().clone())
     }
 
     fn config(&self) -> Value {

@@ -1,17 +1,16 @@
 //! The status of a store.
 
-use engine::{LogStatistics, StateStatistics};
 use futures::future::{BoxFuture, FutureExt};
 use observe::Registry;
 use overview::answers::Vitals;
 use parking_lot::Mutex;
-use prometheus::{Counter, IntCounter, IntGauge};
 use serde_json::{Value, json};
 use store::{StoreHandle, StoreState, Trouble};
-use types::{RegionId, StoreId};
+use types::RegionId;
 
 use super::collection::CollectionStatus;
 use super::coordinator::HostedMetrics;
+use super::engines::EngineMetrics;
 use super::readiness::Readiness;
 use super::region;
 use super::snapshots;
@@ -29,10 +28,19 @@ pub struct StoreStatus {
     config: Value,
     version: &'static str,
     start_timestamp: u64,
-    readiness: Option<Readiness>,
-    succession: Option<Succession>,
-    collection: Option<CollectionStatus>,
-    hosted: Option<HostedMetrics>,
+    watchers: Option<Watchers>,
+}
+
+/// The further sources of a store in a cluster.
+pub(crate) struct Watchers {
+    /// The store is ready only when it has also caught up.
+    pub(crate) readiness: Readiness,
+    /// The store is ready only when no region depends on its predecessor.
+    pub(crate) succession: Succession,
+    /// The collection of old versions, if the store can serve transactions.
+    pub(crate) collection: Option<CollectionStatus>,
+    /// The metrics of the hosted coordinator.
+    pub(crate) hosted: HostedMetrics,
 }
 
 impl StoreStatus {
@@ -47,74 +55,25 @@ impl StoreStatus {
         start_timestamp: u64,
     ) -> Self {
         let engines = Mutex::new(EngineMetrics::new(&registry, store.ident().store));
-        Self {
-            store,
-            registry,
-            engines,
-            differing,
-            config,
-            version,
-            start_timestamp,
-            readiness: None,
-            succession: None,
-            collection: None,
-            hosted: None,
-        }
+        Self { store, registry, engines, differing, config, version, start_timestamp, watchers: None }
     }
 
-    /// The store is ready only when it has also caught up.
     #[must_use]
-    pub fn with_readiness(self, readiness: Readiness) -> Self {
-        Self { readiness: Some(readiness), ..self }
-    }
-
-    /// The store is ready only when no region depends on its predecessor.
-    #[must_use]
-    pub(crate) fn with_succession(self, succession: Succession) -> Self {
-        Self { succession: Some(succession), ..self }
-    }
-
-    /// The status also tells of the collection of old versions, if the store can serve transactions.
-    #[must_use]
-    pub fn with_collection(self, collection: Option<CollectionStatus>) -> Self {
-        Self { collection, ..self }
-    }
-
-    /// The metrics include those of the hosted coordinator.
-    #[must_use]
-    pub(crate) fn with_hosted(self, hosted: HostedMetrics) -> Self {
-        Self { hosted: Some(hosted), ..self }
-    }
-
-    /// Why the store is not ready, if it is not.
-    fn obstacle(&self) -> Option<String> {
-        Some(match self.store.state() {
-            StoreState::Starting => format!("{} regions replay their logs", self.store.counts().replaying),
-            StoreState::Serving if self.store.is_removed() => {
-                "the store was removed from the cluster: stop it".to_owned()
-            }
-            StoreState::Serving if self.store.is_cut_off() => {
-                "no region of the store has a leader: most of the other stores are away".to_owned()
-            }
-            StoreState::Serving => {
-                let backlog = self.readiness.as_ref().and_then(Readiness::waits_for);
-                backlog.or_else(|| self.succession.as_ref()?.waits_for())?
-            }
-            other => format!("the store is {}", state_name(other)),
-        })
+    pub(crate) fn with(self, watchers: Watchers) -> Self {
+        Self { watchers: Some(watchers), ..self }
     }
 }
 
 impl StatusSource for StoreStatus {
     fn metrics(&self) -> String {
         let engines = self.store.engines();
-        self.engines.lock().update(engines.log.statistics(), engines.state.statistics());
-        let hosted = self.hosted.as_ref().map(|hosted| hosted.gather_text(&self.store, &self.registry));
+        self.engines.lock().update(&engines.log.statistics(), &engines.state.statistics());
+        let hosted = self.watchers.as_ref().map(|watchers| watchers.hosted.gather_text(&self.store, &self.registry));
         self.registry.gather_text() + hosted.as_deref().unwrap_or_default()
     }
 
     fn refresh_metrics(&self) -> BoxFuture<'static, ()> {
-        match self.hosted.as_ref().and_then(HostedMetrics::health) {
+        match self.watchers.as_ref().and_then(|watchers| watchers.hosted.health()) {
             Some(health) => health.refresh().boxed(),
             None => async {}.boxed(),
         }
@@ -160,18 +119,27 @@ impl StatusSource for StoreStatus {
             "regions_without_leader_count": leaderless.len(),
             "differing_regions": differing::to_json(&self.differing),
         });
-        if let Some(collection) = self.collection.as_ref().and_then(CollectionStatus::now) {
+        if let Some(collection) = self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()) {
             status["collection"] = json!(collection);
         }
         status
     }
 
-    fn is_ready(&self) -> bool {
-        self.obstacle().is_none()
-    }
-
-    fn waits_for(&self) -> String {
-        self.obstacle().unwrap_or_else(|| "the store has just become ready: ask again".to_owned())
+    fn obstacle(&self) -> Option<String> {
+        Some(match self.store.state() {
+            StoreState::Starting => format!("{} regions replay their logs", self.store.counts().replaying),
+            StoreState::Serving if self.store.is_removed() => {
+                "the store was removed from the cluster: stop it".to_owned()
+            }
+            StoreState::Serving if self.store.is_cut_off() => {
+                "no region of the store has a leader: most of the other stores are away".to_owned()
+            }
+            StoreState::Serving => {
+                let Watchers { readiness, succession, .. } = self.watchers.as_ref()?;
+                readiness.waits_for().or_else(|| succession.waits_for())?
+            }
+            other => format!("the store is {}", state_name(other)),
+        })
     }
 
     fn is_disk_full(&self) -> bool {
@@ -209,90 +177,4 @@ fn state_name(state: StoreState) -> &'static str {
         StoreState::Failed => "failed",
         StoreState::Stopped => "stopped",
     }
-}
-
-/// What the engines count by themselves; brought up to date when metrics are asked for.
-struct EngineMetrics {
-    log_written_bytes: IntCounter,
-    log_syncs: IntCounter,
-    log_sync_seconds: Counter,
-    log_disk_bytes: IntGauge,
-    state_flushed_bytes: IntCounter,
-    state_compacted_bytes: IntCounter,
-    state_flushes: IntCounter,
-    state_unflushed_bytes: IntGauge,
-    state_pending_compaction_bytes: IntGauge,
-    state_stall_seconds: Counter,
-    state_disk_bytes: IntGauge,
-    state_cache_bytes: IntGauge,
-    state_cache_hits: IntCounter,
-    state_cache_misses: IntCounter,
-}
-
-impl EngineMetrics {
-    fn new(registry: &Registry, store: StoreId) -> Self {
-        let scope = registry.scope("engine", &[("store", store.to_string())]);
-        Self {
-            log_written_bytes: scope
-                .counter("engine_log_written_bytes_total", "Bytes that the log engine appended to its log."),
-            log_syncs: scope.counter("engine_log_sync_total", "Calls of the log engine that waited for the disk."),
-            log_sync_seconds: scope.seconds_counter(
-                "engine_log_sync_seconds_total",
-                "How long calls of the log engine waited for the disk, all together.",
-            ),
-            log_disk_bytes: scope.gauge("engine_log_disk_bytes", "Bytes that the log engine holds on disk."),
-            state_flushed_bytes: scope
-                .counter("engine_state_flushed_bytes_total", "Bytes written by flushes of the state engine."),
-            state_compacted_bytes: scope
-                .counter("engine_state_compacted_bytes_total", "Bytes written by compactions of the state engine."),
-            state_flushes: scope.counter("engine_state_flush_total", "Flushes of the state engine."),
-            state_unflushed_bytes: scope
-                .gauge("engine_state_unflushed_bytes", "Bytes of the state engine that no flush has made durable."),
-            state_pending_compaction_bytes: scope.gauge(
-                "engine_state_pending_compaction_bytes",
-                "Bytes that compactions of the state engine have to rewrite; writes are slowed down when there are too many.",
-            ),
-            state_stall_seconds: scope.seconds_counter(
-                "engine_state_stall_seconds_total",
-                "How long writes to the state engine were held up, because flushes and compactions did not keep up.",
-            ),
-            state_disk_bytes: scope.gauge("engine_state_disk_bytes", "Bytes that the state engine holds on disk."),
-            state_cache_bytes: scope.gauge("engine_state_block_cache_bytes", "Bytes in the state engine's block cache."),
-            state_cache_hits: scope.counter("engine_state_block_cache_hit_total", "Blocks that were found in the cache."),
-            state_cache_misses: scope.counter(
-                "engine_state_block_cache_miss_total",
-                "Blocks that were read from files. Rises when the cache is too small, and with compactions and backups.",
-            ),
-        }
-    }
-
-    fn update(&self, log: LogStatistics, state: StateStatistics) {
-        raise(&self.log_written_bytes, log.bytes_written);
-        raise(&self.log_syncs, log.syncs);
-        raise_seconds(&self.log_sync_seconds, log.sync_micros);
-        set(&self.log_disk_bytes, log.disk_bytes);
-        raise(&self.state_flushed_bytes, state.flushed_bytes);
-        raise(&self.state_compacted_bytes, state.compacted_bytes);
-        raise(&self.state_flushes, state.flushes);
-        set(&self.state_unflushed_bytes, state.unflushed_bytes);
-        set(&self.state_pending_compaction_bytes, state.pending_compaction_bytes);
-        raise_seconds(&self.state_stall_seconds, state.stall_micros);
-        set(&self.state_disk_bytes, state.disk_bytes);
-        set(&self.state_cache_bytes, state.cache_bytes);
-        raise(&self.state_cache_hits, state.cache_hits);
-        raise(&self.state_cache_misses, state.cache_misses);
-    }
-}
-
-/// Brings a counter to what an engine counted since it was opened; one caller at a time.
-fn raise(counter: &IntCounter, to: u64) {
-    counter.inc_by(to.saturating_sub(counter.get()));
-}
-
-fn raise_seconds(counter: &Counter, to_micros: u64) {
-    counter.inc_by((to_micros as f64 / 1e6 - counter.get()).max(0.0));
-}
-
-fn set(gauge: &IntGauge, to: u64) {
-    gauge.set(i64::try_from(to).unwrap_or(i64::MAX));
 }

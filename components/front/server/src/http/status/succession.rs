@@ -78,7 +78,7 @@ struct Successor {
 impl Successor {
     /// The older stores that this one seems to replace, and that have not reported since the first check.
     fn predecessors(&mut self, mut stores: Vec<Store>) -> Vec<Store> {
-        // A tombstone has no address any more, and no probe that could fail for it.
+        // A tombstone has lost its address, so no probe can fail for it.
         stores.retain(|store| store.id < self.own.id && (is_given_up(store) || self.has_place_of(store)));
         stores.retain(|store| {
             store.last_heartbeat <= *self.first_reports.entry(store.id).or_insert(store.last_heartbeat)

@@ -1,4 +1,4 @@
-//! The store's bound on what it works on at a time.
+//! The store's bound on the requests in progress.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -285,7 +285,7 @@ mod tests {
         }
 
         #[test]
-        fn strange_bytes_are_refused_and_held_by_nobody(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn strange_bytes_are_refused_and_not_held(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let intake = Intake::new(1 << 20);
             let mut incoming = incoming(&intake, true);
             let _ = incoming.take(message(&bytes, false).into());

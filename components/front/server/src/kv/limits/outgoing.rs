@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
@@ -18,13 +19,6 @@ use super::answers::{Answers, GivenUp, Reservation, Sending};
 pub(crate) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
 
 impl Reservations {
-    /// Those of a single answer.
-    pub(crate) fn of(reservation: Option<Arc<Reservation>>) -> Self {
-        let reservations = Self::default();
-        reservations.add(reservation);
-        reservations
-    }
-
     /// Adds the reservation of an answer that is about to be encoded, if it has one.
     pub(crate) fn add(&self, reservation: Option<Arc<Reservation>>) {
         self.0.lock().extend(reservation.filter(|reservation| reservation.is_taken()));
@@ -33,6 +27,22 @@ impl Reservations {
     fn take(&self) -> Vec<Arc<Reservation>> {
         std::mem::take(&mut *self.0.lock())
     }
+}
+
+/// The way of one answer, with its reservation, from a thread of the store to the call that waits for it.
+pub(crate) fn delivery<T: Send + 'static>()
+-> (impl FnOnce(T, Option<Arc<Reservation>>) + Send, impl Future<Output = (T, Reservations)>) {
+    let (sender, receiver) = oneshot::channel();
+    // The call may have been cancelled: then the answer is dropped.
+    let deliver = move |answer, reservation| drop(sender.send((answer, reservation)));
+    let delivered = async {
+        let (answer, reservation) =
+            receiver.await.expect("the store answers every request, with `undetermined` if need be");
+        let reservations = Reservations::default();
+        reservations.add(reservation);
+        (answer, reservations)
+    };
+    (deliver, delivered)
 }
 
 /// An answer whose encoded form keeps these reservations.

@@ -35,8 +35,8 @@ impl Splits {
         &self.kind
     }
 
-    /// Splits a region that this store leads at keys, in any order. `region` is what its range and epoch are
-    /// believed to be. Returns the regions that there are then, in the order of their keys; the region itself alone, when it
+    /// Splits a region that this store leads at keys, in any order. `region` has the range and the epoch that
+    /// the caller knows. Returns the regions that there are then, in the order of their keys; the region itself alone, when it
     /// begins at the only key.
     ///
     /// # Errors

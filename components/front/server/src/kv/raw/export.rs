@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use observe::metrics::server::RequestType;
 use proto::backup::exports_server::Exports;
 use proto::backup::{ExportRequest, ExportResponse};
-use proto::kvrpcpb::Context;
 use store::Query;
 use tonic::{Request, Response, Status};
 use types::RequestError;
@@ -14,7 +12,7 @@ use super::plan::{Plan, RawRequest, Target, invalid};
 use crate::kv::evaluate::Evaluator;
 
 /// Serves `raftyard.backup.Exports` for one store.
-pub struct ExportsService(pub(in crate::kv) Arc<Evaluator>);
+pub(in crate::kv) struct ExportsService(pub(in crate::kv) Arc<Evaluator>);
 
 #[tonic::async_trait]
 impl Exports for ExportsService {
@@ -24,13 +22,7 @@ impl Exports for ExportsService {
 }
 
 impl RawRequest for ExportRequest {
-    type Response = ExportResponse;
-    const KIND: RequestType = RequestType::Other;
     const WAITS_WHEN_BUSY: bool = true;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
 
     fn plan(self, _: &Target<'_>) -> Result<Plan<ExportResponse>, RequestError> {
         let export = self.export.ok_or_else(|| invalid("the request names no range to export"))?;

@@ -9,19 +9,23 @@ use proto::log::Command;
 use store::{Query, StoreHandle};
 use types::{ColumnFamily, KeyRange, RequestError, RequestHeader};
 
-/// A raw request of a client.
-pub(crate) trait RawRequest: Send + 'static {
+/// The message of a raw request. `messages` has a row for each.
+pub(crate) trait RawMessage: Send + 'static {
     /// Its answer.
     type Response: RawResponse;
-    /// What it counts as.
+    /// Its label in the metrics.
     const KIND: RequestType;
     /// The meaning of the request for the kind of the cluster (T21).
-    const PURPOSE: Purpose = Purpose::RawRead;
+    const PURPOSE: Purpose;
+
+    /// The context, which names the region.
+    fn context(&self) -> Option<&Context>;
+}
+
+/// A raw request of a client.
+pub(crate) trait RawRequest: RawMessage {
     /// Whether all clients of this read try again after "busy". Some of TiKV's clients give up.
     const WAITS_WHEN_BUSY: bool = false;
-
-    /// What it says of its region.
-    fn context(&self) -> Option<&Context>;
 
     /// How many bytes of keys and values it wants to write.
     fn write_bytes(&self) -> usize {

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use node::serve::Response;
-use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{
-    Context, KvPair, RawBatchGetRequest, RawBatchGetResponse, RawCoprocessorRequest, RawCoprocessorResponse,
+    KvPair, RawBatchGetRequest, RawBatchGetResponse, RawCoprocessorRequest, RawCoprocessorResponse,
     RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawGetRequest, RawGetResponse,
 };
 use store::Query;
@@ -14,13 +13,6 @@ use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES};
 use super::plan::{Plan, RawRequest, Target, column_family, invalid};
 
 impl RawRequest for RawGetRequest {
-    type Response = RawGetResponse;
-    const KIND: RequestType = RequestType::RawGet;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawGetResponse>, RequestError> {
         let family = column_family(&self.cf)?;
         check_key(&self.key)?;
@@ -33,13 +25,6 @@ impl RawRequest for RawGetRequest {
 }
 
 impl RawRequest for RawBatchGetRequest {
-    type Response = RawBatchGetResponse;
-    const KIND: RequestType = RequestType::RawBatchGet;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     /// The pairs that were found, in the order of the keys.
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawBatchGetResponse>, RequestError> {
         let family = column_family(&self.cf)?;
@@ -70,13 +55,6 @@ fn check_key(key: &Bytes) -> Result<(), RequestError> {
 }
 
 impl RawRequest for RawGetKeyTtlRequest {
-    type Response = RawGetKeyTtlResponse;
-    const KIND: RequestType = RequestType::RawGetKeyTtl;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawGetKeyTtlResponse>, RequestError> {
         Err(invalid(
             "ttl is not enabled, keys have no ttl to get: Raftyard has no keys that expire, and no setting for them",
@@ -85,13 +63,6 @@ impl RawRequest for RawGetKeyTtlRequest {
 }
 
 impl RawRequest for RawCoprocessorRequest {
-    type Response = RawCoprocessorResponse;
-    const KIND: RequestType = RequestType::Other;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawCoprocessorResponse>, RequestError> {
         Err(invalid(format!("raw coprocessor {:?} is not known: this store has no coprocessors", self.copr_name)))
     }

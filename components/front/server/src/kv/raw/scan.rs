@@ -2,9 +2,8 @@
 //! shorter one for the region's end and go on behind it.
 
 use bytes::Bytes;
-use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{
-    ChecksumAlgorithm, Context, RawBatchScanRequest, RawBatchScanResponse, RawChecksumRequest, RawChecksumResponse,
+    ChecksumAlgorithm, RawBatchScanRequest, RawBatchScanResponse, RawChecksumRequest, RawChecksumResponse,
     RawScanRequest, RawScanResponse,
 };
 use store::{Query, Scan};
@@ -15,13 +14,6 @@ use super::plan::{Plan, RawRequest, Target, column_family, invalid};
 use super::read::kv_pairs;
 
 impl RawRequest for RawScanRequest {
-    type Response = RawScanResponse;
-    const KIND: RequestType = RequestType::RawScan;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawScanResponse>, RequestError> {
         let range = directed(self.start_key, self.end_key, self.reverse);
         let scan = pages(&self.cf, vec![range], self.limit, self.key_only, self.reverse)?;
@@ -30,13 +22,6 @@ impl RawRequest for RawScanRequest {
 }
 
 impl RawRequest for RawBatchScanRequest {
-    type Response = RawBatchScanResponse;
-    const KIND: RequestType = RequestType::RawBatchScan;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     /// The pages of all ranges, one behind the other.
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawBatchScanResponse>, RequestError> {
         check_ranges(self.ranges.len())?;
@@ -57,13 +42,6 @@ impl RawRequest for RawBatchScanRequest {
 }
 
 impl RawRequest for RawChecksumRequest {
-    type Response = RawChecksumResponse;
-    const KIND: RequestType = RequestType::RawChecksum;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawChecksumResponse>, RequestError> {
         if ChecksumAlgorithm::try_from(self.algorithm) != Ok(ChecksumAlgorithm::Crc64Xor) {
             return Err(invalid(format!("checksum algorithm {} is unknown: use Crc64_Xor (0)", self.algorithm)));

@@ -1,11 +1,9 @@
 //! Raw requests that write: one command each, atomic within its region.
 
 use bytes::Bytes;
-use node::agent::Purpose;
 use node::serve::Response;
-use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{
-    Context, RawBatchDeleteRequest, RawBatchDeleteResponse, RawBatchPutRequest, RawBatchPutResponse, RawCasRequest,
+    RawBatchDeleteRequest, RawBatchDeleteResponse, RawBatchPutRequest, RawBatchPutResponse, RawCasRequest,
     RawCasResponse, RawDeleteRangeRequest, RawDeleteRangeResponse, RawDeleteRequest, RawDeleteResponse, RawPutRequest,
     RawPutResponse,
 };
@@ -28,14 +26,6 @@ fn total(parts: impl Iterator<Item = usize>) -> usize {
 // `for_cas` asks for a write that is ordered with compare-and-swaps: every write is, by the region's log.
 
 impl RawRequest for RawPutRequest {
-    type Response = RawPutResponse;
-    const KIND: RequestType = RequestType::RawPut;
-    const PURPOSE: Purpose = Purpose::RawWrite;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn write_bytes(&self) -> usize {
         self.key.len() + self.value.len()
     }
@@ -48,14 +38,6 @@ impl RawRequest for RawPutRequest {
 }
 
 impl RawRequest for RawBatchPutRequest {
-    type Response = RawBatchPutResponse;
-    const KIND: RequestType = RequestType::RawBatchPut;
-    const PURPOSE: Purpose = Purpose::RawWrite;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn write_bytes(&self) -> usize {
         total(self.pairs.iter().map(|pair| pair.key.len() + pair.value.len()))
     }
@@ -70,14 +52,6 @@ impl RawRequest for RawBatchPutRequest {
 }
 
 impl RawRequest for RawDeleteRequest {
-    type Response = RawDeleteResponse;
-    const KIND: RequestType = RequestType::RawDelete;
-    const PURPOSE: Purpose = Purpose::RawDelete;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn write_bytes(&self) -> usize {
         self.key.len()
     }
@@ -89,14 +63,6 @@ impl RawRequest for RawDeleteRequest {
 }
 
 impl RawRequest for RawBatchDeleteRequest {
-    type Response = RawBatchDeleteResponse;
-    const KIND: RequestType = RequestType::RawBatchDelete;
-    const PURPOSE: Purpose = Purpose::RawDelete;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn write_bytes(&self) -> usize {
         total(self.keys.iter().map(Bytes::len))
     }
@@ -109,14 +75,6 @@ impl RawRequest for RawBatchDeleteRequest {
 }
 
 impl RawRequest for RawDeleteRangeRequest {
-    type Response = RawDeleteRangeResponse;
-    const KIND: RequestType = RequestType::RawDeleteRange;
-    const PURPOSE: Purpose = Purpose::RawDeleteRange;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn write_bytes(&self) -> usize {
         self.start_key.len() + self.end_key.len()
     }
@@ -137,14 +95,6 @@ impl RawRequest for RawDeleteRangeRequest {
 }
 
 impl RawRequest for RawCasRequest {
-    type Response = RawCasResponse;
-    const KIND: RequestType = RequestType::RawCompareAndSwap;
-    const PURPOSE: Purpose = Purpose::RawWrite;
-
-    fn context(&self) -> Option<&Context> {
-        self.context.as_ref()
-    }
-
     fn write_bytes(&self) -> usize {
         self.key.len() + self.value.len() + self.previous_value.len()
     }

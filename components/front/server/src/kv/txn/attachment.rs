@@ -14,7 +14,7 @@ use types::{Instant, RequestError, Responder, StoreId};
 use super::links::StoreLinks;
 
 /// What a store's transactions need from their process.
-pub struct Surroundings {
+pub struct TxnDependencies {
     /// Runs the tasks. Its clock must be the store's.
     pub executor: Arc<dyn Executor>,
     /// The way to the other stores.
@@ -49,11 +49,11 @@ pub(super) struct Submission {
 
 impl Transactions {
     /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
-    pub fn attach(store: &StoreHandle, around: Surroundings) -> Self {
-        let (mvcc, chores) = Mvcc::new(around.metrics);
+    pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
+        let (mvcc, chores) = Mvcc::new(dependencies.metrics);
         let layer = store.attach_layer(mvcc.clone());
-        let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: around.links };
-        let client = txn::Client::new(Host::new(around.executor, Arc::new(links)), around.oracle);
+        let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: dependencies.links };
+        let client = txn::Client::new(Host::new(dependencies.executor, Arc::new(links)), dependencies.oracle);
         Self(Arc::new(Parts {
             store: store.ident().store,
             layer,

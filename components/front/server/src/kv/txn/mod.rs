@@ -19,6 +19,6 @@ pub(super) mod messages;
 mod outcome;
 mod reader;
 
-pub use attachment::{Surroundings, Transactions};
+pub use attachment::{Transactions, TxnDependencies};
 pub(super) use destroy::destroy_range;
-pub use layers::LayersService;
+pub(super) use layers::LayersService;
