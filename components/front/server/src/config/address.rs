@@ -25,13 +25,13 @@ pub(crate) fn check(section: &str, addresses: [&str; 4]) -> Result<(), ConfigErr
         let (host, _) = parts(value).ok_or_else(|| malformed(&format!("{section}.{key}"), value))?;
         if key.starts_with("advertise") && is_everywhere(host) {
             let problem = format!("must be set: others cannot connect to {value}; give this machine's address or name");
-            return Err(ConfigError::Value { key: format!("{section}.{key}"), problem });
+            return Err(ConfigError::value(format!("{section}.{key}"), problem));
         }
     }
     let [own, _, status, _] = addresses;
     if own == status && !own.ends_with(":0") {
         let problem = format!("is {status:?}, which is {section}.addr as well: give another port");
-        return Err(ConfigError::Value { key: format!("{section}.status-addr"), problem });
+        return Err(ConfigError::value(format!("{section}.status-addr"), problem));
     }
     Ok(())
 }
@@ -60,7 +60,7 @@ fn malformed(key: &str, value: &str) -> ConfigError {
         }
         _ => format!("is {value:?}, must be host:port without a scheme"),
     };
-    ConfigError::Value { key: key.to_owned(), problem }
+    ConfigError::value(key, problem)
 }
 
 /// Whether a host stands for every address of the machine. A connection to such a host reaches the own machine.

@@ -96,7 +96,7 @@ impl CoordinatorConfig {
                 other => other.to_string(),
             };
             let problem = format!("cannot be used: {reason}");
-            return Err(ConfigError::Value { key: format!("coordinator.{key}"), problem });
+            return Err(ConfigError::value(format!("coordinator.{key}"), problem));
         }
         Ok(())
     }

@@ -49,6 +49,6 @@ impl GcConfig {
             return Ok(());
         }
         let problem = format!("is {life_time:?}, must be {least:?} to a year; write it with a unit, such as \"10m\"");
-        Err(ConfigError::Value { key: "gc.life-time".to_owned(), problem })
+        Err(ConfigError::value("gc.life-time", problem))
     }
 }

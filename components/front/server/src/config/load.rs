@@ -214,7 +214,7 @@ struct Loading {
 
 impl Loading {
     fn take(&mut self, Setting { key, value, place }: Setting) -> Result<(), ConfigError> {
-        let wrong = |problem: String| ConfigError::Value { key: key.clone(), problem };
+        let wrong = |problem: String| ConfigError::value(&key, problem);
         if value.to_string().contains(text::UNREADABLE) {
             return Err(wrong(NOT_UTF8.to_owned()));
         }

@@ -7,7 +7,7 @@ use super::ConfigError;
 /// Checks the path of a data directory. A directory that exists is taken under any name: it may hold the data of a store.
 pub(crate) fn check_required(key: &str, path: &Path) -> Result<(), ConfigError> {
     if path.as_os_str().is_empty() {
-        return Err(ConfigError::Value { key: key.to_owned(), problem: "is empty, must be a path".to_owned() });
+        return Err(ConfigError::value(key, "is empty, must be a path"));
     }
     if path.is_dir() { Ok(()) } else { check(key, path) }
 }
@@ -20,7 +20,7 @@ pub(crate) fn check(key: &str, path: &Path) -> Result<(), ConfigError> {
     }
     let problem =
         format!("is {path:?}, must be a whole path, such as \"/var/lib/raftyard\": only a shell replaces ~ and $NAME");
-    Err(ConfigError::Value { key: key.to_owned(), problem })
+    Err(ConfigError::value(key, problem))
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl SecurityConfig {
             }
             _ => return Ok(()),
         };
-        Err(ConfigError::Value { key: format!("security.{}", problem.0), problem: problem.1.to_owned() })
+        Err(ConfigError::value(format!("security.{}", problem.0), problem.1))
     }
 
     /// Reads the files of a process that others reach at `address`.

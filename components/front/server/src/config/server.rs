@@ -87,7 +87,7 @@ impl ServerConfig {
             return Ok(());
         }
         let problem = format!("is true, and the server shall also join {:?}: remove one of the two", self.pd_endpoints);
-        Err(ConfigError::Value { key: "server.single".to_owned(), problem })
+        Err(ConfigError::value("server.single", problem))
     }
 
     /// What is kept back of the disk.

@@ -1,7 +1,5 @@
 //! The section `[storage]`.
 
-use std::str::FromStr;
-
 use serde::{Deserialize, Serialize};
 use types::ClusterKind;
 
@@ -33,19 +31,6 @@ impl Api {
             Self::Auto => None,
             Self::Raw => Some(ClusterKind::Raw),
             Self::Txn => Some(ClusterKind::TXN),
-        }
-    }
-}
-
-impl FromStr for Api {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "auto" => Ok(Self::Auto),
-            "raw" => Ok(Self::Raw),
-            "txn" => Ok(Self::Txn),
-            _ => Err(format!("{text:?} is no kind of cluster: write raw, txn or auto")),
         }
     }
 }

@@ -12,7 +12,9 @@ use super::refusal::Refusal;
 /// A request with a header.
 pub(super) trait RequestMessage: Send + 'static {
     /// The cluster that it is meant for, zero when it does not say; `None` for one that need not say.
-    fn cluster(&self) -> Option<u64>;
+    fn cluster(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An answer with a header.
@@ -31,16 +33,6 @@ macro_rules! request_messages {
     };
 }
 
-macro_rules! clusterless_messages {
-    ($($message:ty,)*) => {
-        $(impl RequestMessage for $message {
-            fn cluster(&self) -> Option<u64> {
-                None
-            }
-        })*
-    };
-}
-
 macro_rules! answered {
     ($($message:ty,)*) => {
         $(impl Answered for $message {
@@ -51,7 +43,8 @@ macro_rules! answered {
     };
 }
 
-clusterless_messages! { GetMembersRequest, GetClusterInfoRequest, }
+impl RequestMessage for GetMembersRequest {}
+impl RequestMessage for GetClusterInfoRequest {}
 
 request_messages! {
     TsoRequest, GetMinTsRequest, IsBootstrappedRequest, BootstrapRequest, AllocIdRequest, GetClusterConfigRequest,

@@ -1,6 +1,5 @@
 //! A node's tokio runtime.
 
-use std::future::Future;
 use std::time::Duration;
 
 use slog::{Logger, error};

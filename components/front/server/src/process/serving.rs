@@ -70,7 +70,7 @@ impl Opening {
         };
         let starting = Starting::new(registry.clone(), shown.clone(), started);
         let guard = Guard::new([place.addr, place.status_addr, &address, &status_address]);
-        let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard.clone());
+        let status = StatusPort::new(starting.clone(), Router::new(), guard.clone());
         runtime.serve("status", status.clone().serve(status_listener, security.clone(), logger.clone()), &logger);
         Ok(Self {
             ports: Ports { address, status_address, status },

@@ -243,7 +243,7 @@ async fn start(
         logger: logger.clone(),
     };
     let agent = Agent::new(clock.now(), agent_config, around, unregistered).with_description(description);
-    let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
+    let splits = Splits::new(handle.clone(), agent.split_requests(), Some(agent.kinds()), logger.clone());
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
     let page = page.merge(page::traffic_route(Arc::clone(&metrics)));

@@ -192,7 +192,7 @@ impl TestStore {
 
     /// Serves the store at another address, where requests for other stores are handed on.
     pub async fn forwarding(&self, forwarder: Forwarder) -> SocketAddr {
-        let splits = Splits::new(self.handle.clone(), SplitRequests::default(), observe::discard_logger());
+        let splits = Splits::new(self.handle.clone(), SplitRequests::default(), None, observe::discard_logger());
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(STORE)));
         let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics);
         let (listener, address) = listen().await;
@@ -270,7 +270,7 @@ async fn serve(
     let (http_listener, http) = listen().await;
     let metrics = Arc::new(ServerMetrics::new(registry, StoreId(STORE)));
     handle.attach_split_ids(Arc::new(ids));
-    let splits = Splits::new(handle.clone(), SplitRequests::default(), observe::discard_logger());
+    let splits = Splits::new(handle.clone(), SplitRequests::default(), None, observe::discard_logger());
     let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics);
     let config = serde_json::json!({ "raftstore": { "pollers": 1 } });
     let source =
@@ -280,8 +280,11 @@ async fn serve(
     tokio::spawn(async move {
         let server = Server::builder().add_routes(service.add_to(Routes::default(), None)).add_service(health);
         let serving = server.serve_with_incoming(TcpListenerStream::new(grpc_listener));
-        let status =
-            StatusPort::new(source, operations).serve(http_listener, net::Security::plain(), observe::discard_logger());
+        let status = StatusPort::new(source, operations, server::http::Guard::default()).serve(
+            http_listener,
+            net::Security::plain(),
+            observe::discard_logger(),
+        );
         tokio::select! {
             ended = serving => panic!("the gRPC server ended: {ended:?}"),
             ended = status => panic!("the status server ended: {ended:?}"),

@@ -19,13 +19,13 @@ use crate::pd::bridge::Bridge;
 use crate::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, scatter_all, submit_with_retry};
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Shape {
+pub(super) struct Listing {
     object: Option<String>,
     from: Option<u64>,
 }
 
-pub(super) async fn list(State(bridge): State<Bridge>, shape: Result<Query<Shape>, QueryRejection>) -> Answer {
-    let as_objects = shape?.0.object.is_some();
+pub(super) async fn list(State(bridge): State<Bridge>, listing: Result<Query<Listing>, QueryRejection>) -> Answer {
+    let as_objects = listing?.0.object.is_some();
     let tell = move |view: View<'_>| {
         let tell = |operator: &Operator| if as_objects { to_json(&view, operator) } else { json!(to_text(operator)) };
         Ok(view.placement().operators().map(tell).collect::<Vec<_>>())
@@ -33,8 +33,8 @@ pub(super) async fn list(State(bridge): State<Bridge>, shape: Result<Query<Shape
     Ok(Json(Value::Array(bridge.query(tell).await?)))
 }
 
-pub(super) async fn records(State(bridge): State<Bridge>, shape: Result<Query<Shape>, QueryRejection>) -> Answer {
-    let Shape { object, from } = shape?.0;
+pub(super) async fn records(State(bridge): State<Bridge>, listing: Result<Query<Listing>, QueryRejection>) -> Answer {
+    let Listing { object, from } = listing?.0;
     // Operators know the monotonic clock alone: it is compared by how long ago.
     let now_s = bridge.unix_ms() / 1000;
     let query = move |view: View<'_>| {

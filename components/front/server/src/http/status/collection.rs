@@ -46,12 +46,12 @@ impl CollectionStatus {
     /// Searches for locks below the GC safe point, again and again. Reads the engine directly, and so wakes no region.
     pub async fn watch(self, logger: Logger) {
         while self.store.kind() != ClusterKind::Raw {
-            let Some((status, config)) = self.transactions.gc_status().zip(self.transactions.gc_config()) else {
+            let Some((config, tasks)) = self.transactions.tasks() else {
                 sleep(Duration::from_secs(1)).await;
                 continue;
             };
             self.seen.lock().since.get_or_insert(self.store.now());
-            let (store, safe_point) = (self.store.clone(), status.safe_points.gc);
+            let (store, safe_point) = (self.store.clone(), tasks.gc_status().safe_points.gc);
             match tokio::task::spawn_blocking(move || stale_locks(&store, safe_point)).await {
                 Ok(Ok(found)) => self.seen.lock().stale_locks = found,
                 Ok(Err(error)) => warn!(logger, "the search for old locks failed"; "reason" => %error),
@@ -63,7 +63,8 @@ impl CollectionStatus {
 
     /// `None` until the store serves transactions.
     pub(super) fn now(&self) -> Option<Collection> {
-        let (status, config) = self.transactions.gc_status().zip(self.transactions.gc_config())?;
+        let (config, tasks) = self.transactions.tasks()?;
+        let status = tasks.gc_status();
         let seen = self.seen.lock();
         Some(Collection {
             gc_safe_point: status.safe_points.gc.get(),
@@ -73,7 +74,7 @@ impl CollectionStatus {
             life_time_seconds: config.life_time.as_secs(),
             walks: config.walks,
             last_error: status.trouble,
-            last_sweep_error: self.transactions.tasks()?.sweep_trouble(),
+            last_sweep_error: tasks.sweep_trouble(),
             stale_locks: seen.stale_locks.clone(),
         })
     }

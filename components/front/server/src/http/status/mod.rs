@@ -103,19 +103,9 @@ pub struct StatusPort {
 }
 
 impl StatusPort {
-    /// A port that tells the status of `source`, and answers `others`.
-    pub fn new(source: Arc<dyn StatusSource>, others: Router) -> Self {
-        Self {
-            shown: Arc::new(RwLock::new(router(source, others))),
-            guard: Guard::default(),
-            log_level: LogLevel::default(),
-        }
-    }
-
-    /// Keeps foreign web pages out in this way. Without it, browsers reach the port by its IP address alone.
-    #[must_use]
-    pub fn guarded(self, guard: Guard) -> Self {
-        Self { guard, ..self }
+    /// A port that tells the status of `source`, and answers `others`. The `guard` keeps foreign web pages out.
+    pub fn new(source: Arc<dyn StatusSource>, others: Router, guard: Guard) -> Self {
+        Self { shown: Arc::new(RwLock::new(router(source, others))), guard, log_level: LogLevel::default() }
     }
 
     /// Tells the status of another source from here on.

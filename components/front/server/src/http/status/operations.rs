@@ -72,7 +72,7 @@ impl StoreOperations {
 
     /// Deletes the old versions in the store's part of a range (T20). Stops at the first failed sweep: each may take a timeout.
     async fn sweep(&self, range: &KeyRange) -> Result<(), String> {
-        let Some(tasks) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
+        let Some((_, tasks)) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
         tasks.renew_safe_points().await;
         let mut outcome = Ok(());
         for region in self.store.regions().into_iter().map(|view| view.descriptor) {

@@ -106,7 +106,7 @@ impl Test {
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(1)));
         let config = KvConfig { max_unsent_answers: bound, ..KvConfig::default() };
         let store = stepper.handle();
-        let splits = Splits::new(store.clone(), SplitRequests::default(), observe::discard_logger());
+        let splits = Splits::new(store.clone(), SplitRequests::default(), None, observe::discard_logger());
         let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics));
         let stream = Some(service.open_stream(messages, None));
         Self { stepper, metrics, wakes: Arc::default(), stream }

@@ -20,14 +20,9 @@ pub struct Splits {
 
 impl Splits {
     /// Splits regions of `store`, which has a source of ids. `requests` holds the regions while their splits are under way.
-    pub fn new(store: StoreHandle, requests: SplitRequests, logger: Logger) -> Self {
-        Self { kind: KindCheck::new(store.clone(), None), store, requests, logger }
-    }
-
-    /// The same for a store of a cluster that may be open: it asks the coordinator by `kinds`.
-    #[must_use]
-    pub fn with_kinds(self, kinds: Kinds) -> Self {
-        Self { kind: KindCheck::new(self.store.clone(), Some(kinds)), ..self }
+    /// In a cluster that may be open, the store asks the coordinator by `kinds`.
+    pub fn new(store: StoreHandle, requests: SplitRequests, kinds: Option<Kinds>, logger: Logger) -> Self {
+        Self { kind: KindCheck::new(store.clone(), kinds), store, requests, logger }
     }
 
     /// The check that each split passes first.

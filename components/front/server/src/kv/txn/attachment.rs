@@ -8,7 +8,7 @@ use observe::metrics::txn::TxnMetrics;
 use parking_lot::Mutex;
 use slog::Logger;
 use store::{LayerHandle, MemoryBudget, StoreHandle};
-use txn::{Gate, GcConfig, GcStatus, Oracle, Refusal, Tasks};
+use txn::{Gate, GcConfig, Oracle, Refusal, Tasks};
 use types::{Instant, RequestError, Responder, StoreId};
 
 use super::links::StoreLinks;
@@ -71,19 +71,9 @@ impl Transactions {
         tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, chores, config, logger)));
     }
 
-    /// How old versions are collected; `None` before the tasks have started.
-    pub fn gc_config(&self) -> Option<GcConfig> {
-        self.0.tasks.get().map(|(config, _)| config.clone())
-    }
-
-    /// How far the collection has come; `None` before the tasks have started.
-    pub fn gc_status(&self) -> Option<GcStatus> {
-        self.0.tasks.get().map(|(_, tasks)| tasks.gc_status())
-    }
-
-    /// The store's tasks, once they have started.
-    pub(crate) fn tasks(&self) -> Option<&Tasks> {
-        self.0.tasks.get().map(|(_, tasks)| tasks)
+    /// The store's tasks and their settings, once they have started.
+    pub(crate) fn tasks(&self) -> Option<&(GcConfig, Tasks)> {
+        self.0.tasks.get()
     }
 
     /// The store's own client.
