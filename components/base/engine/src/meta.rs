@@ -383,12 +383,15 @@ pub fn read_gone(state: &dyn StateRead) -> Result<Vec<Gone>> {
     read_all(state, GONE_TAG, Gone::decode)
 }
 
+type Decode<T> = fn(&[u8]) -> std::result::Result<T, DecodeError>;
+
+/// The record under a key.
+fn read_one<T>(state: &dyn StateRead, key: &[u8], decode: Decode<T>) -> Result<Option<T>> {
+    state.get(Family::Meta, key)?.map(|bytes| decode(&bytes).map_err(record_error)).transpose()
+}
+
 /// The records whose keys begin with a tag.
-fn read_all<T>(
-    state: &dyn StateRead,
-    tag: u8,
-    decode: fn(&[u8]) -> std::result::Result<T, DecodeError>,
-) -> Result<Vec<T>> {
+fn read_all<T>(state: &dyn StateRead, tag: u8, decode: Decode<T>) -> Result<Vec<T>> {
     let mut iter = state.iter(Family::Meta, IterRange::new(KeyRange::new(vec![tag], vec![tag + 1])))?;
     let mut records = Vec::new();
     let mut valid = iter.seek_to_first()?;
@@ -462,8 +465,7 @@ fn region_of_key(key: &[u8]) -> Result<RegionId> {
 /// # Errors
 /// `Record` when it does not read, `Corruption` when it is another region's.
 pub fn read_descriptor(state: &dyn StateRead, region: RegionId) -> Result<Option<RegionDescriptor>> {
-    let Some(bytes) = state.get(Family::Meta, &descriptor_key(region))? else { return Ok(None) };
-    let descriptor = decode_descriptor(&bytes).map_err(record_error)?;
+    let Some(descriptor) = read_one(state, &descriptor_key(region), decode_descriptor)? else { return Ok(None) };
     if descriptor.id != region {
         return Err(corruption(format!("the descriptor of region {region} is one of region {}", descriptor.id)));
     }
@@ -475,8 +477,7 @@ pub fn read_descriptor(state: &dyn StateRead, region: RegionId) -> Result<Option
 /// # Errors
 /// `Record` when the record does not read.
 pub fn read_range_changes(state: &dyn StateRead, region: RegionId) -> Result<RangeChanges> {
-    let record = state.get(Family::Meta, &range_changes_key(region))?;
-    record.map_or_else(|| Ok(RangeChanges::default()), |bytes| decode_range_changes(&bytes).map_err(record_error))
+    Ok(read_one(state, &range_changes_key(region), decode_range_changes)?.unwrap_or_default())
 }
 
 /// The gap of a region with these changes of range. `None` when the store has not applied the newest merge from the log, or did
@@ -486,8 +487,7 @@ pub fn read_range_changes(state: &dyn StateRead, region: RegionId) -> Result<Ran
 /// `Record` when the record does not read.
 pub fn read_gap(state: &dyn StateRead, region: RegionId, changes: &RangeChanges) -> Result<Option<Gap>> {
     let Some(newest) = changes.ended().last() else { return Ok(None) };
-    let record = state.get(Family::Meta, &gap_key(region))?;
-    let found = record.map(|bytes| decode_gap(&bytes).map_err(record_error)).transpose()?;
+    let found = read_one(state, &gap_key(region), decode_gap)?;
     Ok(found.filter(|(version, _)| *version == newest.version).map(|(_, gap)| gap))
 }
 
@@ -504,8 +504,7 @@ pub fn read_ends(state: &dyn StateRead) -> Result<Vec<End>> {
 /// # Errors
 /// `Record` when the record does not read.
 pub fn read_freeze(state: &dyn StateRead, region: RegionId) -> Result<Option<Freeze>> {
-    let record = state.get(Family::Meta, &freeze_key(region))?;
-    record.map(|bytes| decode_freeze(&bytes).map_err(record_error)).transpose()
+    read_one(state, &freeze_key(region), decode_freeze)
 }
 
 /// The store's cordons (U4).
@@ -513,14 +512,12 @@ pub fn read_freeze(state: &dyn StateRead, region: RegionId) -> Result<Option<Fre
 /// # Errors
 /// `Record` when the record does not read.
 pub fn read_cordons(state: &dyn StateRead) -> Result<Cordons> {
-    let record = state.get(Family::Meta, &cordons_key())?;
-    record.map_or_else(|| Ok(Cordons::default()), |bytes| decode_cordons(&bytes).map_err(record_error))
+    Ok(read_one(state, &cordons_key(), decode_cordons)?.unwrap_or_default())
 }
 
 /// S's copy of the store ident, by which a directory of another store is noticed.
 pub fn read_ident(state: &dyn StateRead) -> Result<Option<StoreIdent>> {
-    let bytes = state.get(Family::Meta, &ident_key())?;
-    bytes.map(|bytes| StoreIdent::decode(&bytes).map_err(record_error)).transpose()
+    read_one(state, &ident_key(), StoreIdent::decode)
 }
 
 fn record_error(source: DecodeError) -> EngineError {

@@ -18,7 +18,7 @@ thread_local! {
 
 /// Whether the bug of this name is planted on this thread.
 ///
-/// As a statement, `planted!("name", variable = value);` gives a variable a wrong value while the bug is planted.
+/// As a statement, `planted!(name, variable = value);` gives a variable a wrong value while the bug is planted.
 #[macro_export]
 macro_rules! planted {
     ($bug:literal) => {

@@ -103,10 +103,10 @@ pub(crate) enum Depth {
 pub(crate) struct Inspection {
     depth: Depth,
     place: usize,
-    stage: Stage,
+    stage: ContentCheckStep,
 }
 
-enum Stage {
+enum ContentCheckStep {
     Begin,
     Bytes(FileDigest),
     Keys(KeyCheck),
@@ -136,22 +136,22 @@ impl Surface<'_> {
 
 impl Inspection {
     pub(crate) fn new(depth: Depth) -> Self {
-        Self { depth, place: 0, stage: Stage::Begin }
+        Self { depth, place: 0, stage: ContentCheckStep::Begin }
     }
 
     /// Goes on by about `budget` bytes. Returns whether all files are as the manifest says.
     pub(crate) fn step(&mut self, surface: &mut Surface<'_>, budget: usize) -> Result<bool, ContentError> {
         let Some(entry) = surface.manifest.files().get(self.place) else { return Ok(true) };
         let name = surface.name(self.place);
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Begin) {
-            Stage::Begin if self.depth == Depth::BytesAndKeys => Stage::Bytes(FileDigest::new()),
-            Stage::Begin => Stage::Keys(self.open(surface, name, entry)?),
-            Stage::Bytes(digest) => self.bytes(surface, digest, name, entry, budget)?,
-            Stage::Keys(check) => match check.page(name, entry, budget)? {
-                Some(check) => Stage::Keys(check),
+        self.stage = match std::mem::replace(&mut self.stage, ContentCheckStep::Begin) {
+            ContentCheckStep::Begin if self.depth == Depth::BytesAndKeys => ContentCheckStep::Bytes(FileDigest::new()),
+            ContentCheckStep::Begin => ContentCheckStep::Keys(self.open(surface, name, entry)?),
+            ContentCheckStep::Bytes(digest) => self.bytes(surface, digest, name, entry, budget)?,
+            ContentCheckStep::Keys(check) => match check.page(name, entry, budget)? {
+                Some(check) => ContentCheckStep::Keys(check),
                 None => {
                     self.place += 1;
-                    Stage::Begin
+                    ContentCheckStep::Begin
                 }
             },
         };
@@ -165,14 +165,14 @@ impl Inspection {
         name: FileName,
         entry: &FileEntry,
         budget: usize,
-    ) -> Result<Stage, ContentError> {
+    ) -> Result<ContentCheckStep, ContentError> {
         let max = budget.max(1);
         let is_more = digest.read(&*surface.owned.files, &name.to_string(), max)? == max;
         if is_more && digest.bytes() <= entry.bytes {
-            return Ok(Stage::Bytes(digest));
+            return Ok(ContentCheckStep::Bytes(digest));
         }
         check_bytes(&digest, name, entry)?;
-        Ok(Stage::Keys(self.open(surface, name, entry)?))
+        Ok(ContentCheckStep::Keys(self.open(surface, name, entry)?))
     }
 
     fn open(&self, surface: &mut Surface<'_>, name: FileName, entry: &FileEntry) -> Result<KeyCheck, ContentError> {

@@ -322,7 +322,8 @@ impl Receiver {
         if let Err(error) = check_bytes(&self.digest, name, entry) {
             // Every chunk was as it was sent, so its sender read something else than it once wrote. Once more from the
             // beginning tells a passing fault from a lasting one.
-            if std::mem::replace(&mut self.restarted, true) {
+            let had_restarted = std::mem::replace(&mut self.restarted, true);
+            if had_restarted {
                 return Err(error.into());
             }
             self.digest = FileDigest::new();

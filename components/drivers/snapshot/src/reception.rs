@@ -87,10 +87,10 @@ impl ReceptionError {
 /// All snapshots that a store receives. Clones are the same.
 #[derive(Clone)]
 pub struct Receptions {
-    shared: Arc<Shared>,
+    shared: Arc<ReceptionTable>,
 }
 
-struct Shared {
+struct ReceptionTable {
     engine: Arc<dyn StateEngine>,
     files: SharedFiles,
     numbers: SnapshotNumbers,
@@ -125,7 +125,7 @@ impl Receptions {
         config: ReceptionConfig,
     ) -> Self {
         let parked = Mutex::default();
-        Self { shared: Arc::new(Shared { engine, files, numbers, transfers, limiter, config, parked }) }
+        Self { shared: Arc::new(ReceptionTable { engine, files, numbers, transfers, limiter, config, parked }) }
     }
 
     /// Takes an offer up, or says why not. What an earlier stream brought of the same snapshot is gone on with.
@@ -149,7 +149,7 @@ impl Receptions {
 
     fn open(&self, offer: &Offer, now: Instant) -> Result<Open, ReceptionError> {
         let Announced { region, index, .. } = offer.announced;
-        let Shared { engine, files, numbers, transfers, config, .. } = &*self.shared;
+        let ReceptionTable { engine, files, numbers, transfers, config, .. } = &*self.shared;
         let begun = transfers.begin(Direction::Incoming, region, offer.from_store, now);
         let transfer = begun.inspect_err(|refused| self.supersede(refused, region))?;
         let key = numbers.key(Direction::Incoming, region, index);
@@ -215,7 +215,7 @@ pub enum ReceptionStep {
 ///
 /// Dropping it removes everything; [`interrupted`](Self::interrupted) keeps it for a while.
 pub struct Reception {
-    shared: Arc<Shared>,
+    shared: Arc<ReceptionTable>,
     /// `None` once it was received or failed.
     open: Option<Open>,
 }

@@ -104,24 +104,24 @@ pub enum SendStep {
 pub struct Sender {
     snapshot: Arc<BuiltSnapshot>,
     config: SendConfig,
-    files: Vec<Progress>,
+    files: Vec<FileOffsets>,
     /// Requests for something again, on all streams.
     repeats: u32,
     /// Those on this stream.
     attempt: u32,
-    stage: Stage,
+    stage: SendPhase,
 }
 
 /// How far one file is, in bytes.
 #[derive(Clone, Copy, Debug)]
-struct Progress {
+struct FileOffsets {
     size: u64,
     sent: u64,
     verified: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum SendPhase {
     /// The manifest was or will be offered; what the receiver has is not known.
     Offering,
     Sending,
@@ -132,8 +132,8 @@ impl Sender {
     /// A sender that has sent nothing.
     pub fn new(snapshot: Arc<BuiltSnapshot>, config: SendConfig) -> Self {
         let files = snapshot.manifest().files().iter();
-        let files = files.map(|file| Progress { size: file.bytes, sent: 0, verified: 0 }).collect();
-        Self { snapshot, config, files, repeats: 0, attempt: 0, stage: Stage::Offering }
+        let files = files.map(|file| FileOffsets { size: file.bytes, sent: 0, verified: 0 }).collect();
+        Self { snapshot, config, files, repeats: 0, attempt: 0, stage: SendPhase::Offering }
     }
 
     /// What is sent.
@@ -143,29 +143,29 @@ impl Sender {
 
     /// A stream was opened and the manifest offered on it. What was under way on an older stream is lost.
     pub fn connected(&mut self) {
-        if self.stage != Stage::Delivered {
-            self.stage = Stage::Offering;
+        if self.stage != SendPhase::Delivered {
+            self.stage = SendPhase::Offering;
         }
     }
 
     /// What to do next.
     pub fn step(&mut self) -> Result<SendStep, SendError> {
         match self.stage {
-            Stage::Offering => Ok(SendStep::Wait),
-            Stage::Delivered => Ok(SendStep::Delivered),
-            Stage::Sending => Ok(self.next_chunk()?.map_or(SendStep::Wait, SendStep::Chunk)),
+            SendPhase::Offering => Ok(SendStep::Wait),
+            SendPhase::Delivered => Ok(SendStep::Delivered),
+            SendPhase::Sending => Ok(self.next_chunk()?.map_or(SendStep::Wait, SendStep::Chunk)),
         }
     }
 
     /// Whether the next step gives a chunk.
     pub fn may_send(&self) -> bool {
-        self.stage == Stage::Sending && self.next_piece().is_some()
+        self.stage == SendPhase::Sending && self.next_piece().is_some()
     }
 
     /// The file of the next chunk and its length; `None` when all is sent or the window is full.
     fn next_piece(&self) -> Option<(usize, u64)> {
         let place = self.files.iter().position(|file| file.sent < file.size)?;
-        let Progress { size, sent, .. } = self.files[place];
+        let FileOffsets { size, sent, .. } = self.files[place];
         let length = (size - sent).min(self.config.chunk_bytes.clamp(1, MAX_CHUNK_BYTES) as u64);
         let under_way: u64 = self.files.iter().map(|file| file.sent - file.verified).sum();
         (under_way == 0 || under_way + length <= self.config.window_bytes).then_some((place, length))
@@ -198,19 +198,19 @@ impl Sender {
     fn go_on_behind(&mut self, verified: &[u64]) -> bool {
         let fits = verified.len() == self.files.len()
             && self.files.iter().zip(verified).all(|(file, verified)| *verified <= file.size);
-        if self.stage != Stage::Offering || !fits {
+        if self.stage != SendPhase::Offering || !fits {
             return false;
         }
         for (file, verified) in self.files.iter_mut().zip(verified) {
             (file.sent, file.verified) = (*verified, *verified);
         }
         self.attempt = 0;
-        self.stage = Stage::Sending;
+        self.stage = SendPhase::Sending;
         true
     }
 
     fn confirm(&mut self, place: u32, offset: u64) -> bool {
-        let sending = self.stage == Stage::Sending;
+        let sending = self.stage == SendPhase::Sending;
         match self.files.get_mut(place as usize) {
             Some(file) if sending && (file.verified..=file.sent).contains(&offset) => {
                 file.verified = offset;
@@ -224,7 +224,7 @@ impl Sender {
     fn rewind(&mut self, place: u32, offset: u64) -> Result<bool, SendError> {
         let place = place as usize;
         let possible = self.files.get(place).is_some_and(|file| offset <= file.sent);
-        if self.stage != Stage::Sending || !possible {
+        if self.stage != SendPhase::Sending || !possible {
             return Ok(false);
         }
         self.repeats += 1;
@@ -241,10 +241,10 @@ impl Sender {
 
     fn finish(&mut self) -> bool {
         let all_verified = self.files.iter().all(|file| file.verified == file.size);
-        if self.stage != Stage::Sending || !all_verified {
+        if self.stage != SendPhase::Sending || !all_verified {
             return false;
         }
-        self.stage = Stage::Delivered;
+        self.stage = SendPhase::Delivered;
         true
     }
 

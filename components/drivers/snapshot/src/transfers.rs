@@ -62,10 +62,6 @@ pub enum CancelReason {
     EpochChanged,
     /// The peer that it is for, or its own peer, was removed.
     PeerRemoved,
-    /// The log was compacted past it.
-    LogCompacted,
-    /// The other store cannot be reached.
-    Unreachable,
     /// The same snapshot is offered on a newer stream.
     Superseded,
     /// A person asked for it.
@@ -83,8 +79,6 @@ impl CancelReason {
             Self::SteppedDown => "its peer does not lead any more",
             Self::EpochChanged => "the region changed",
             Self::PeerRemoved => "a peer was removed",
-            Self::LogCompacted => "the log was compacted past it",
-            Self::Unreachable => "the other store cannot be reached",
             Self::Superseded => "it is offered again on a newer stream",
             Self::Requested => "a person asked for it",
             Self::Stopping => "the store stops",
@@ -117,10 +111,10 @@ pub struct TransferStatus {
 /// All snapshots in flight on one store. Clones are the same.
 #[derive(Clone)]
 pub struct Transfers {
-    shared: Arc<Shared>,
+    shared: Arc<TransferTable>,
 }
 
-struct Shared {
+struct TransferTable {
     limits: TransferLimits,
     metrics: SnapshotMetrics,
     flights: Mutex<Flights>,
@@ -135,7 +129,7 @@ struct Flights {
 impl Transfers {
     /// None in flight.
     pub fn new(limits: TransferLimits, metrics: SnapshotMetrics) -> Self {
-        Self { shared: Arc::new(Shared { limits, metrics, flights: Mutex::default() }) }
+        Self { shared: Arc::new(TransferTable { limits, metrics, flights: Mutex::default() }) }
     }
 
     /// Begins a snapshot, if there may be one more: outgoing with its build, incoming with its reception.
@@ -197,7 +191,7 @@ impl Transfers {
 /// The permit of one snapshot in flight, and where its progress is told. It is in flight until this is dropped.
 pub struct Transfer {
     id: u64,
-    shared: Arc<Shared>,
+    shared: Arc<TransferTable>,
     phase: SnapshotPhase,
     phase_since: Instant,
     /// Failed, as long as nothing else is known.

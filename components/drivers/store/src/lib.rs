@@ -37,7 +37,7 @@
 //! | `layers` | `Layers` | a layer's requests: tenures, latches and waits | |
 //! | `lifecycle` | `Lifecycle` | creating, replacing and removing peers | `Range`, `Consistency` |
 //! | [`mod@bootstrap`], `restart` | | the first start; every later start | |
-//! | `shared` | `Shared`, `Supervisor` | puts the parts together; stops them after a failure | |
+//! | `parts` | `StoreParts`, `Supervisor` | puts the parts together; stops them after a failure | |
 //! | `pollers` | | rounds of raft and of apply | `Persist` |
 //! | `upkeep` | | forced flushes, deletion of logs | |
 //! | [`handle`] | | all requests from outside | |
@@ -59,12 +59,12 @@ pub mod handle;
 mod layers;
 mod lifecycle;
 mod liveness;
+mod parts;
 mod peer;
 mod pollers;
 pub mod reads;
 mod regions;
 mod restart;
-mod shared;
 mod snapshots;
 pub mod split;
 mod upkeep;

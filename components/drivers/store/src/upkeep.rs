@@ -14,10 +14,10 @@ use crate::disk::{DiskWatch, Watermark, fence};
 use crate::env::Env;
 use crate::error::StoreError;
 use crate::lifecycle::Lifecycle;
+use crate::parts::StoreParts;
 use crate::peer::Router;
 use crate::reads::Reads;
 use crate::regions::Regions;
-use crate::shared::Shared;
 use crate::snapshots::Snapshots;
 
 /// While the disk is full, a flush is forced at this age of the oldest unflushed round. A delete frees no space before it is
@@ -39,8 +39,8 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(crate) fn new(shared: &Shared) -> Self {
-        let Shared { env, regions, router, disk, watermark, snapshots, reads, lifecycle, .. } = shared.clone();
+    pub(crate) fn new(parts: &StoreParts) -> Self {
+        let StoreParts { env, regions, router, disk, watermark, snapshots, reads, lifecycle, .. } = parts.clone();
         Self { env, regions, router, disk, watermark, snapshots, reads, lifecycle, log_bytes_at_flush: 0 }
     }
 

@@ -114,7 +114,7 @@ pub struct ApplyRound {
     /// The newest batch of this writer that is in the engine.
     pub(crate) written: Round,
     pub(crate) pending: PendingBatch,
-    regions: BTreeMap<RegionId, Progress>,
+    regions: BTreeMap<RegionId, RegionRound>,
     /// What the next [`RoundOutcome`] holds so far; its `applied` and `round` are filled in at the end.
     pub(crate) outcome: RoundOutcome,
     failed: bool,
@@ -122,7 +122,7 @@ pub struct ApplyRound {
 }
 
 /// A region's progress in this round.
-struct Progress {
+struct RegionRound {
     applied: Applied,
     /// Whether the engine has this apply state.
     written: bool,
@@ -223,8 +223,10 @@ impl ApplyRound {
         apply_state: ApplyState,
         change: Option<Change>,
     ) {
-        let begin =
-            || Progress { applied: Applied { region, generation, apply_state, changes: Vec::new() }, written: false };
+        let begin = || RegionRound {
+            applied: Applied { region, generation, apply_state, changes: Vec::new() },
+            written: false,
+        };
         let progress = self.regions.entry(region).or_insert_with(begin);
         if progress.applied.generation != generation {
             // A new `RawNode` began from what the older one's entries had left.

@@ -125,9 +125,10 @@ impl Neighbours {
         for neighbour in self.stores.lock().values_mut() {
             neighbour.silent_ticks = neighbour.silent_ticks.saturating_add(1);
             neighbour.heard_for = neighbour.heard_for.saturating_sub(1);
-            if neighbour.silent_ticks > self.timing.promise_ticks()
-                && let Some(promise) = neighbour.promise.take()
-            {
+            if neighbour.silent_ticks <= self.timing.promise_ticks() {
+                continue;
+            }
+            if let Some(promise) = neighbour.promise.take() {
                 // Under the lock, so that no heartbeat renews a promise whose end a peer has seen (P2).
                 promise.end();
             }

@@ -59,11 +59,11 @@ impl CrashPoint {
 /// One store's disk. Clones are the same disk.
 #[derive(Clone)]
 pub struct MemDisk {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<DiskContents>,
 }
 
 /// What the disk and its engines share. Locks are taken in the order of the fields.
-pub(super) struct Shared {
+pub(super) struct DiskContents {
     pub(super) options: MemOptions,
     /// Counts crashes. An engine that was opened before the last one is dead.
     crashes: AtomicU64,
@@ -86,7 +86,7 @@ impl Default for MemDisk {
 impl MemDisk {
     /// An empty disk of unbounded size.
     pub fn new(options: MemOptions) -> Self {
-        let shared = Shared {
+        let shared = DiskContents {
             options,
             crashes: AtomicU64::new(0),
             log: Mutex::default(),
@@ -284,7 +284,7 @@ impl Disk for MemDisk {
 #[derive(Clone)]
 pub(super) struct Process {
     crash: u64,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<DiskContents>,
 }
 
 impl Process {

@@ -10,7 +10,7 @@ use types::request::Unanswered;
 use types::{ClusterKind, RegionDescriptor, RegionId, Responder};
 
 use super::differing::Differing;
-use super::operators::Progress;
+use super::operators::StepAnswer;
 use super::reports::{EngineFigures, Measurements};
 use super::splits::IdRequest;
 
@@ -18,9 +18,9 @@ use super::splits::IdRequest;
 ///
 /// It is bounded: it has each region once, and each event answers a request of the agent or has a waiting caller.
 #[derive(Clone)]
-pub struct Inbox(Arc<Shared>);
+pub struct Inbox(Arc<InboxState>);
 
-struct Shared {
+struct InboxState {
     /// `None` after the agent's end.
     news: Mutex<Option<News>>,
     differing: Differing,
@@ -48,7 +48,7 @@ pub(super) enum Event {
     /// The answer to the store's heartbeat is on disk.
     Remembered,
     /// The operator step of a region can go on.
-    Operator(RegionId, Progress),
+    Operator(RegionId, StepAnswer),
     /// The store wants ids for a split.
     IdsWanted(IdRequest),
     /// A client's request, with its wish, waits for the kind of the cluster.
@@ -61,7 +61,7 @@ impl Inbox {
     /// An empty inbox. It calls `wake` after each post, on the thread of the post, so `wake` must return at once.
     pub fn new(wake: impl Fn() + Send + Sync + 'static) -> Self {
         let news = Mutex::new(Some(News::default()));
-        Self(Arc::new(Shared { news, differing: Differing::default(), wake: Box::new(wake) }))
+        Self(Arc::new(InboxState { news, differing: Differing::default(), wake: Box::new(wake) }))
     }
 
     /// Whether the agent has something to take.

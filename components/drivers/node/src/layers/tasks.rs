@@ -51,10 +51,12 @@ impl Executor for MemberExecutor {
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        let (mut sleep, mut has_yielded) = (self.timers.sleep_until(at), false);
+        let mut sleep = self.timers.sleep_until(at);
+        let mut has_yielded = false;
         Box::pin(std::future::poll_fn(move |context| match sleep.poll_unpin(context) {
             // The timers are closed. A task that sleeps in a loop must let its thread go, so that the thread can drop it.
-            Poll::Ready(Err(_)) if !std::mem::replace(&mut has_yielded, true) => {
+            Poll::Ready(Err(_)) if !has_yielded => {
+                has_yielded = true;
                 context.waker().wake_by_ref();
                 Poll::Pending
             }

@@ -47,10 +47,10 @@ const MAX_SWAPS: u32 = 16;
 /// It does not try again by itself when the counter's region has no leader or cannot be reached: the caller does.
 #[derive(Clone)]
 pub struct IdAllocator {
-    shared: Arc<Shared>,
+    shared: Arc<AllocatorState>,
 }
 
-struct Shared {
+struct AllocatorState {
     /// Weak: the store owns the allocator.
     store: WeakStoreHandle,
     network: Arc<dyn Network>,
@@ -86,7 +86,7 @@ struct Wanted {
 }
 
 /// Gets a block of ids, or the reason why there is none.
-type Taken = Box<dyn FnOnce(&Arc<Shared>, Result<Range<u64>, &str>) + Send>;
+type Taken = Box<dyn FnOnce(&Arc<AllocatorState>, Result<Range<u64>, &str>) + Send>;
 
 impl Wanted {
     fn ids(&self) -> u64 {
@@ -154,7 +154,7 @@ impl IdAllocator {
         logger: Logger,
     ) -> Self {
         let least = layout.iter().map(above).max().unwrap_or(0).max(FIRST_STATIC_ID);
-        Self { shared: Arc::new(Shared { store, network, least, clock, logger, state: Mutex::default() }) }
+        Self { shared: Arc::new(AllocatorState { store, network, least, clock, logger, state: Mutex::default() }) }
     }
 
     /// The smallest unused id, while the counter was never written.
@@ -188,7 +188,7 @@ impl SplitIds for IdAllocator {
             drop(state);
             return responder.respond(id);
         }
-        let taken = move |shared: &Arc<Shared>, block: Result<Range<u64>, &str>| match block {
+        let taken = move |shared: &Arc<AllocatorState>, block: Result<Range<u64>, &str>| match block {
             Ok(block) => {
                 shared.state.lock().renew(block.start + 1..block.end);
                 responder.respond(Some(PeerId(block.start)));
@@ -205,7 +205,7 @@ fn above(region: &RegionDescriptor) -> u64 {
     peers.chain([region.id.0]).max().map_or(0, |id| id + 1)
 }
 
-impl Shared {
+impl AllocatorState {
     /// Answers the requests for which there are ids, and takes a block for the next request.
     fn serve(self: &Arc<Self>) {
         let mut given = Vec::new();

@@ -292,7 +292,10 @@ impl Member {
 
     fn is_new_line(&self, line: String) -> bool {
         let mut logged = self.0.logged.lock();
-        logged.len() < MAX_LOGGED && logged.insert(line)
+        if logged.len() >= MAX_LOGGED {
+            return false;
+        }
+        logged.insert(line)
     }
 
     /// Remembers a member that runs in another process and joins the cluster. Gives its own card back. Blocks on the log engine.

@@ -177,9 +177,10 @@ async fn share_thread() {
     thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
     let mut is_due = READS.replace(READS.get().wrapping_add(1)) == u8::MAX;
     std::future::poll_fn(|context| {
-        if !std::mem::take(&mut is_due) {
+        if !is_due {
             return Poll::Ready(());
         }
+        is_due = false;
         context.waker().wake_by_ref();
         Poll::Pending
     })

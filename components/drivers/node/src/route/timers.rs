@@ -110,7 +110,8 @@ impl Timers {
             let key = (moment, waiting.next);
             waiting.sleepers.insert(key, sender);
             // Only once: the thread begins its pause again with each notification.
-            if let (true, Some(notify)) = (std::mem::take(&mut waiting.is_resting), &self.notify) {
+            let was_resting = std::mem::take(&mut waiting.is_resting);
+            if was_resting && let Some(notify) = &self.notify {
                 // A full channel wakes the thread too.
                 let _ = notify.try_send(());
             }

@@ -21,19 +21,19 @@ pub(crate) struct Watermark {
 struct Inner {
     /// The oldest first.
     waiting: BTreeMap<RegionId, Vec<Truncation>>,
-    writers: BTreeMap<WriterId, Progress>,
+    writers: BTreeMap<WriterId, WriterRounds>,
 }
 
 /// How far a writer of the state engine has written, and how far that is known to be durable.
 #[derive(Clone, Copy, Debug)]
-struct Progress {
+struct WriterRounds {
     written: Round,
     durable: Round,
     /// When the oldest round that is not durable was written, at the latest.
     since: Instant,
 }
 
-impl Progress {
+impl WriterRounds {
     fn is_durable(self) -> bool {
         self.durable >= self.written
     }
@@ -67,7 +67,7 @@ impl Watermark {
     pub(crate) fn wrote(&self, writer: WriterId, round: Round, now: Instant) {
         let mut inner = self.inner.lock();
         let progress =
-            inner.writers.entry(writer).or_insert(Progress { written: Round(0), durable: Round(0), since: now });
+            inner.writers.entry(writer).or_insert(WriterRounds { written: Round(0), durable: Round(0), since: now });
         if progress.is_durable() {
             progress.since = now;
         }

@@ -16,14 +16,14 @@ use crate::env::{Engines, Env, Surroundings};
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
 use crate::lifecycle::Claims;
+use crate::parts::StoreParts;
 use crate::restart::{Recovered, recover, replay_targets};
-use crate::shared::Shared;
 
 pub use self::stepper::{Bystanders, Stepper};
 
 /// A store that was opened and does not run yet.
 pub struct Store {
-    shared: Arc<Shared>,
+    parts: Arc<StoreParts>,
 }
 
 impl Store {
@@ -38,26 +38,26 @@ impl Store {
         let Recovered { ident, peers, claims, ends, next_snapshot } = recover(&engines, &around.logger)?;
         fail_point!("open-recovered");
         let env = Env::new(ident, config, engines, around, replay_targets(&peers));
-        let shared = Shared::new(env, Claims::new(claims).knowing(ends), next_snapshot)?;
-        let env = &shared.env;
+        let parts = StoreParts::new(env, Claims::new(claims).knowing(ends), next_snapshot)?;
+        let env = &parts.env;
         // Before any region takes a write (D18).
-        shared.disk.begin_pass();
+        parts.disk.begin_pass();
         delete_truncated(&*env.engines.log, &peers)?;
         fail_point!("open-logs-deleted");
         for restored in peers {
-            shared.lifecycle.start_restored(restored)?;
+            parts.lifecycle.start_restored(restored)?;
         }
-        let count = shared.regions.table().len();
+        let count = parts.regions.table().len();
         env.metrics.regions.set(count as i64);
         info!(env.logger, "store opened";
             "cluster_id" => ident.cluster.0, "instance" => format!("{:016x}", ident.instance.0),
             "regions" => count, "replaying" => env.status.replaying());
-        Ok(Self { shared: Arc::new(shared) })
+        Ok(Self { parts: Arc::new(parts) })
     }
 
     /// The handle for requests to the store.
     pub fn handle(&self) -> StoreHandle {
-        StoreHandle::new(Arc::clone(&self.shared))
+        StoreHandle::new(Arc::clone(&self.parts))
     }
 }
 

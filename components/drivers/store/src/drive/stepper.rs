@@ -10,9 +10,9 @@ use crate::env::StoreState;
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
 use crate::lifecycle::LifecycleWorker;
+use crate::parts::StoreParts;
 use crate::peer::{RaftActor, RaftMessage};
 use crate::pollers::{ApplyPoller, LogWriter, RaftPoller, RoundWriter};
-use crate::shared::Shared;
 use crate::snapshots::SnapshotWorker;
 use crate::split::SplitChecker;
 use crate::upkeep::Upkeep;
@@ -23,17 +23,17 @@ impl Store {
     /// # Errors
     /// The state engine's.
     pub fn into_stepper(self) -> Result<Stepper, StoreError> {
-        let shared = self.shared;
-        let (log, writer) = LogWriter::new(&shared);
+        let parts = self.parts;
+        let (log, writer) = LogWriter::new(&parts);
         Ok(Stepper {
-            raft: RaftPoller::all(&shared, log),
-            apply: ApplyPoller::all(&shared)?,
+            raft: RaftPoller::all(&parts, log),
+            apply: ApplyPoller::all(&parts)?,
             writer,
-            upkeep: Upkeep::new(&shared),
-            lifecycle: LifecycleWorker::new(&shared.lifecycle)?,
-            snapshots: SnapshotWorker::new(&shared.snapshots),
-            split_checker: SplitChecker::new(&shared),
-            shared,
+            upkeep: Upkeep::new(&parts),
+            lifecycle: LifecycleWorker::new(&parts.lifecycle)?,
+            snapshots: SnapshotWorker::new(&parts.snapshots),
+            split_checker: SplitChecker::new(&parts),
+            parts,
         })
     }
 }
@@ -54,20 +54,20 @@ pub struct Stepper {
     snapshots: SnapshotWorker,
     split_checker: SplitChecker,
     /// Last, so that the parts end in the same order with and without threads: after all workers.
-    shared: Arc<Shared>,
+    parts: Arc<StoreParts>,
 }
 
 impl Stepper {
     /// The handle for requests to the store.
     pub fn handle(&self) -> StoreHandle {
-        StoreHandle::new(Arc::clone(&self.shared))
+        StoreHandle::new(Arc::clone(&self.parts))
     }
 
     /// Lets one tick pass. The regions' work waits for [`step`](Self::step), and a region gets no further tick before that.
     /// Leases are safe only if two ticks are at least `StoreConfig::tick` apart by the store's clock.
     pub fn tick(&mut self) {
-        self.shared.liveness.tick();
-        self.shared.layers.tick();
+        self.parts.liveness.tick();
+        self.parts.layers.tick();
     }
 
     /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.
@@ -97,12 +97,15 @@ impl Stepper {
 
     /// How many reads wait for a worker.
     pub fn waiting_reads(&self) -> usize {
-        self.shared.reads.waiting()
+        self.parts.reads.waiting()
     }
 
     /// Serves one read that its region has confirmed. False when there was none.
     pub fn step_reads(&mut self) -> bool {
-        self.shared.env.status.is_running() && self.shared.reads.step(|error| self.shared.supervisor.fail(error))
+        if !self.parts.env.status.is_running() {
+            return false;
+        }
+        self.parts.reads.step(|error| self.parts.supervisor.fail(error))
     }
 
     /// Whether anything waits for the lifecycle's queue or is on its way through it. It may have to wait for a fence, see
@@ -128,7 +131,7 @@ impl Stepper {
 
     /// One bounded step of building snapshots and hashing regions. False when there was nothing to do.
     pub fn step_snapshots(&mut self) -> bool {
-        self.shared.supervisor.guard(|| self.snapshots.step()) == Some(true)
+        self.parts.supervisor.guard(|| self.snapshots.step()) == Some(true)
     }
 
     /// Steps until there is nothing to do.
@@ -148,12 +151,12 @@ impl Stepper {
 
     /// Whether a round of raft would do anything: regions wait, and the log writer has capacity for what they will write.
     pub fn has_raft_work(&self) -> bool {
-        self.shared.router.raft().queued() > 0 && self.writer.as_ref().is_none_or(RoundWriter::has_capacity)
+        self.parts.router.raft().queued() > 0 && self.writer.as_ref().is_none_or(RoundWriter::has_capacity)
     }
 
     /// Whether a round of apply would do anything.
     pub fn has_apply_work(&self) -> bool {
-        self.shared.router.apply().queued() > 0 || self.apply.iter().any(ApplyPoller::is_halfway)
+        self.parts.router.apply().queued() > 0 || self.apply.iter().any(ApplyPoller::is_halfway)
     }
 
     /// Whether rounds wait for the log writer. Never where the raft pollers write the log themselves.
@@ -167,7 +170,10 @@ impl Stepper {
     /// # Panics
     /// When there is no such poller.
     pub fn step_raft(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
-        self.has_raft_work() && self.shared.router.raft().poll_picking(&mut self.raft[poller], pick)
+        if !self.has_raft_work() {
+            return false;
+        }
+        self.parts.router.raft().poll_picking(&mut self.raft[poller], pick)
     }
 
     /// The same round with a pause between its steps and its write, as a thread has during its fsync. The regions have announced
@@ -184,13 +190,13 @@ impl Stepper {
         if !self.has_raft_work() {
             return false;
         }
-        let Self { shared, raft, apply, lifecycle, .. } = self;
+        let Self { parts, raft, apply, lifecycle, .. } = self;
         let pause = || {
             // A leader's appends leave before the write.
-            shared.env.outbox.flush();
-            meanwhile(&mut Bystanders { shared, apply, lifecycle });
+            parts.env.outbox.flush();
+            meanwhile(&mut Bystanders { parts, apply, lifecycle });
         };
-        shared.router.raft().poll_picking(&mut Pausing { poller: &mut raft[poller], pause }, pick)
+        parts.router.raft().poll_picking(&mut Pausing { poller: &mut raft[poller], pause }, pick)
     }
 
     /// One round of an apply poller, with the regions that `pick` chooses. False when it had nothing to do.
@@ -237,17 +243,17 @@ impl Stepper {
 
     /// Checks the flush watermark, and deletes what it has passed.
     pub fn run_upkeep(&mut self) {
-        self.shared.supervisor.guard(|| self.upkeep.run());
+        self.parts.supervisor.guard(|| self.upkeep.run());
     }
 
     /// Checks the regions that the store leads, and begins the splits that are due.
     pub fn run_split_check(&mut self) {
-        self.shared.supervisor.guard(|| self.split_checker.run());
+        self.parts.supervisor.guard(|| self.split_checker.run());
     }
 
     /// Makes everything that is applied durable, and deletes what that allows to be deleted.
     pub fn flush(&mut self) {
-        self.shared.supervisor.guard(|| self.upkeep.flush_and_clean());
+        self.parts.supervisor.guard(|| self.upkeep.flush_and_clean());
     }
 
     /// Stops the store in order: does what is queued, and makes what is applied durable. Leaders are not handed over.
@@ -255,27 +261,27 @@ impl Stepper {
     /// # Errors
     /// When the last flush fails. Nothing acknowledged is lost by that.
     pub fn stop(mut self) -> Result<(), StoreError> {
-        if !self.shared.env.status.is_running() {
+        if !self.parts.env.status.is_running() {
             return Ok(());
         }
-        self.shared.env.status.set(StoreState::Stopping);
+        self.parts.env.status.set(StoreState::Stopping);
         self.run_until_idle();
-        if !self.shared.env.status.is_running() {
+        if !self.parts.env.status.is_running() {
             return Ok(());
         }
-        let flushed = self.shared.env.engines.state.flush();
-        self.shared.env.status.set(StoreState::Stopped);
+        let flushed = self.parts.env.engines.state.flush();
+        self.parts.env.status.set(StoreState::Stopped);
         Ok(flushed?)
     }
 
     fn bystanders(&mut self) -> Bystanders<'_> {
-        Bystanders { shared: &self.shared, apply: &mut self.apply, lifecycle: &mut self.lifecycle }
+        Bystanders { parts: &self.parts, apply: &mut self.apply, lifecycle: &mut self.lifecycle }
     }
 }
 
 /// The parts of a [`Stepper`] that can work while a raft poller is in a round.
 pub struct Bystanders<'a> {
-    shared: &'a Shared,
+    parts: &'a StoreParts,
     apply: &'a mut [ApplyPoller],
     lifecycle: &'a mut LifecycleWorker,
 }
@@ -284,12 +290,15 @@ impl Bystanders<'_> {
     /// See [`Stepper::step_apply`].
     pub fn step_apply(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
         let poller = &mut self.apply[poller];
-        poller.report_rest() || self.shared.router.apply().poll_picking(poller, pick)
+        if poller.report_rest() {
+            return true;
+        }
+        self.parts.router.apply().poll_picking(poller, pick)
     }
 
     /// See [`Stepper::step_lifecycle`].
     pub fn step_lifecycle(&mut self) -> bool {
-        self.shared.supervisor.guard(|| self.lifecycle.step()) == Some(true)
+        self.parts.supervisor.guard(|| self.lifecycle.step()) == Some(true)
     }
 }
 

@@ -16,9 +16,9 @@ use crate::env::{RegionView, StoreState, catch};
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
 use crate::lifecycle::LifecycleWorker;
+use crate::parts::{StoreParts, Supervisor};
 use crate::peer::{ApplyActor, RaftActor};
 use crate::pollers::{ApplyPoller, LogWriter, RaftPoller};
-use crate::shared::{Shared, Supervisor};
 use crate::snapshots::SnapshotWorker;
 use crate::split::SplitChecker;
 use crate::upkeep::Upkeep;
@@ -42,7 +42,7 @@ pub enum StopProgress {
 /// A store that runs on threads of its own. Stop it with [`stop`](Self::stop); dropping it stops it as a crash would,
 /// which loses nothing that was acknowledged.
 pub struct RunningStore {
-    shared: Arc<Shared>,
+    parts: Arc<StoreParts>,
     raft: Option<Pool<RaftActor>>,
     apply: Option<Pool<ApplyActor>>,
     /// Dropping it ends the threads that wait for their next pass.
@@ -56,30 +56,30 @@ impl Store {
     /// # Errors
     /// When a thread cannot be started, or the state engine fails.
     pub fn start(self, spawner: &dyn Spawner) -> Result<RunningStore, StoreError> {
-        let shared = self.shared;
-        let (store, config) = (shared.env.ident.store, &shared.env.config);
+        let parts = self.parts;
+        let (store, config) = (parts.env.ident.store, &parts.env.config);
         let (stop, stopped) = bounded(0);
         let mut others = Vec::new();
-        let (log, writer) = LogWriter::new(&shared);
+        let (log, writer) = LogWriter::new(&parts);
         if let Some(writer) = writer {
             others.push(spawn(spawner, &format!("log-writer-{store}"), move || writer.run())?);
         }
         let raft =
-            Pool::start(shared.router.raft(), RaftPoller::all(&shared, log), spawner).map_err(StoreError::Thread)?;
+            Pool::start(parts.router.raft(), RaftPoller::all(&parts, log), spawner).map_err(StoreError::Thread)?;
         let apply =
-            Pool::start(shared.router.apply(), ApplyPoller::all(&shared)?, spawner).map_err(StoreError::Thread)?;
+            Pool::start(parts.router.apply(), ApplyPoller::all(&parts)?, spawner).map_err(StoreError::Thread)?;
         for number in 0..config.reads.quick_threads.max(1) {
-            let Shared { reads, supervisor, .. } = Shared::clone(&shared);
+            let StoreParts { reads, supervisor, .. } = StoreParts::clone(&parts);
             let run = move || reads.run_quick(|error| supervisor.fail(error));
             others.push(spawn(spawner, &format!("read-{store}-{number}"), run)?);
         }
         for number in 0..config.reads.long_threads.max(1) {
-            let Shared { reads, supervisor, .. } = Shared::clone(&shared);
+            let StoreParts { reads, supervisor, .. } = StoreParts::clone(&parts);
             let run = move || reads.run_long(|error| supervisor.fail(error));
             others.push(spawn(spawner, &format!("scan-{store}-{number}"), run)?);
         }
         others.push(spawn_periodic(spawner, format!("tick-{store}"), config.tick, stopped.clone(), {
-            let Shared { liveness, layers, supervisor, .. } = Shared::clone(&shared);
+            let StoreParts { liveness, layers, supervisor, .. } = StoreParts::clone(&parts);
             let tick = move || {
                 liveness.tick();
                 layers.tick();
@@ -87,24 +87,24 @@ impl Store {
             move || _ = supervisor.check(catch(&tick).map(Ok), RegionId(0))
         })?);
         others.push(spawn(spawner, &format!("lifecycle-{store}"), {
-            let (worker, supervisor) = (LifecycleWorker::new(&shared.lifecycle)?, Arc::clone(&shared.supervisor));
+            let (worker, supervisor) = (LifecycleWorker::new(&parts.lifecycle)?, Arc::clone(&parts.supervisor));
             let stopped = stopped.clone();
             move || run_lifecycle(worker, &supervisor, &stopped)
         })?);
         others.push(spawn(spawner, &format!("snapshot-{store}"), {
-            let (worker, supervisor) = (SnapshotWorker::new(&shared.snapshots), Arc::clone(&shared.supervisor));
+            let (worker, supervisor) = (SnapshotWorker::new(&parts.snapshots), Arc::clone(&parts.supervisor));
             let (discarded, stopped) = (worker.take_discards(), stopped.clone());
             move || run_snapshots(worker, &supervisor, &discarded, &stopped)
         })?);
         others.push(spawn_periodic(spawner, format!("upkeep-{store}"), config.upkeep_interval, stopped.clone(), {
-            let (mut upkeep, supervisor) = (Upkeep::new(&shared), Arc::clone(&shared.supervisor));
+            let (mut upkeep, supervisor) = (Upkeep::new(&parts), Arc::clone(&parts.supervisor));
             move || _ = supervisor.guard(|| upkeep.run())
         })?);
         others.push(spawn_periodic(spawner, format!("split-{store}"), config.split.check_interval, stopped, {
-            let (mut checker, supervisor) = (SplitChecker::new(&shared), Arc::clone(&shared.supervisor));
+            let (mut checker, supervisor) = (SplitChecker::new(&parts), Arc::clone(&parts.supervisor));
             move || _ = supervisor.guard(|| checker.run())
         })?);
-        Ok(RunningStore { shared, raft: Some(raft), apply: Some(apply), stop: Some(stop), others })
+        Ok(RunningStore { parts, raft: Some(raft), apply: Some(apply), stop: Some(stop), others })
     }
 }
 
@@ -201,7 +201,7 @@ fn spawn_periodic(
 impl RunningStore {
     /// The handle for requests to the store.
     pub fn handle(&self) -> StoreHandle {
-        StoreHandle::new(Arc::clone(&self.shared))
+        StoreHandle::new(Arc::clone(&self.parts))
     }
 
     /// Stops the store: hands its leaders over, executes what is committed, makes it durable. Takes
@@ -210,8 +210,8 @@ impl RunningStore {
     /// # Errors
     /// When the last flush fails. Nothing acknowledged is lost by that.
     pub fn stop(mut self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), StoreError> {
-        if self.shared.env.status.is_running() {
-            self.shared.env.status.set(StoreState::Stopping);
+        if self.parts.env.status.is_running() {
+            self.parts.env.status.set(StoreState::Stopping);
             self.hand_leaders_over(progress);
         }
         progress(StopProgress::Draining);
@@ -219,20 +219,20 @@ impl RunningStore {
         self.join_pollers();
         // After the pollers have ended: the flush then covers every applied entry, and the next start replays nothing.
         progress(StopProgress::Flushing);
-        let failed = self.shared.env.status.get() == StoreState::Failed;
-        let result = if failed { Ok(()) } else { self.shared.env.engines.state.flush().map_err(StoreError::from) };
+        let failed = self.parts.env.status.get() == StoreState::Failed;
+        let result = if failed { Ok(()) } else { self.parts.env.engines.state.flush().map_err(StoreError::from) };
         if !failed {
-            self.shared.env.status.set(StoreState::Stopped);
+            self.parts.env.status.set(StoreState::Stopped);
         }
         progress(StopProgress::Stopped);
-        info!(self.shared.env.logger, "store stopped"; "flushed" => !failed && result.is_ok());
+        info!(self.parts.env.logger, "store stopped"; "flushed" => !failed && result.is_ok());
         result
     }
 
     /// Asks each region that is led here to be led elsewhere, again and again until none is left or the time is over.
     fn hand_leaders_over(&self, progress: &mut dyn FnMut(StopProgress)) {
-        let clock = &self.shared.env.clock;
-        let deadline = clock.now() + self.shared.env.config.stop_timeout;
+        let clock = &self.parts.env.clock;
+        let deadline = clock.now() + self.parts.env.config.stop_timeout;
         loop {
             let leaders = self.movable_leaders();
             progress(StopProgress::Leaders(leaders.len()));
@@ -252,16 +252,14 @@ impl RunningStore {
 
     /// Waits until what is committed now is executed and answered, or the time is over.
     fn drain(&self) {
-        let clock = &self.shared.env.clock;
-        let deadline = clock.now() + self.shared.env.config.stop_timeout;
+        let clock = &self.parts.env.clock;
+        let deadline = clock.now() + self.parts.env.config.stop_timeout;
         let targets: BTreeMap<_, _> =
             self.statuses(|_| true).into_iter().map(|status| (status.descriptor.id, status.committed)).collect();
         let behind = |status: &RegionStatus| {
             targets.get(&status.descriptor.id).is_some_and(|target| status.apply_state.applied < *target)
         };
-        while self.shared.env.status.is_running()
-            && clock.now() < deadline
-            && self.statuses(|_| true).iter().any(behind)
+        while self.parts.env.status.is_running() && clock.now() < deadline && self.statuses(|_| true).iter().any(behind)
         {
             // Nothing is ever sent: a pause that starts nothing and can be seen for what it is.
             let _ = never::<()>().recv_timeout(DRAIN_PAUSE);
@@ -300,7 +298,7 @@ impl RunningStore {
             match answers.recv_timeout(limit) {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    warn!(self.shared.env.logger, "a leader was not handed over"; "reason" => %error);
+                    warn!(self.parts.env.logger, "a leader was not handed over"; "reason" => %error);
                 }
                 Err(_) => return,
             }
@@ -311,11 +309,11 @@ impl RunningStore {
     fn join_pollers(&mut self) {
         self.stop = None;
         let pools = [self.raft.take().map(Pool::stop), self.apply.take().map(Pool::stop)];
-        self.shared.reads.stop();
-        self.shared.layers.stop();
+        self.parts.reads.stop();
+        self.parts.layers.stop();
         let others = self.others.drain(..).map(Joinable::join).filter(|ended_cleanly| !ended_cleanly).count();
         if others > 0 || pools.contains(&Some(false)) {
-            warn!(self.shared.env.logger, "a thread of the store ended by a panic");
+            warn!(self.parts.env.logger, "a thread of the store ended by a panic");
         }
     }
 }
@@ -323,7 +321,7 @@ impl RunningStore {
 impl Drop for RunningStore {
     fn drop(&mut self) {
         if self.raft.is_some() {
-            self.shared.env.status.set(StoreState::Stopped);
+            self.parts.env.status.set(StoreState::Stopped);
             self.join_pollers();
         }
     }

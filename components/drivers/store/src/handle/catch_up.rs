@@ -142,13 +142,13 @@ impl CatchUp {
         part.region = view.as_ref().map(|view| view.descriptor.id);
         let Some(view) = view else {
             // The keys have moved to other stores, unless a snapshot brings them. A leader may need long to build one.
-            let config = &self.store.shared.env.config.region;
+            let config = &self.store.parts.env.config.region;
             let ticks = if has_uninitialized_peers(&self.store) { config.newcomer_ticks } else { 0 };
             return self.is_calm_for(ticks).then(|| part.keys.clone());
         };
         let cannot_tell = never_grants || self.takes_no_questions(view.leader?);
         // The freeze may be long over elsewhere, and the snapshot that says so may wait in the leader's queue.
-        let ticks = if never_grants { self.store.shared.env.config.region.newcomer_ticks } else { 0 };
+        let ticks = if never_grants { self.store.parts.env.config.region.newcomer_ticks } else { 0 };
         if view.role == Role::Leader || cannot_tell && self.is_calm_for(ticks) {
             return Some(view.descriptor.range.clone());
         }
@@ -158,13 +158,13 @@ impl CatchUp {
 
     /// Whether a leader's store runs a release without liveness heartbeats, which also knows no reads at followers.
     fn takes_no_questions(&self, leader: Peer) -> bool {
-        let neighbours = self.store.shared.liveness.neighbours();
+        let neighbours = self.store.parts.liveness.neighbours();
         neighbours.promise_to(leader.store_id).is_none() && neighbours.silence(leader.store_id).is_none()
     }
 
     /// Whether no snapshot was on its way here for so many ticks, and for [`CALM_TIMEOUTS`] at least.
     fn is_calm_for(&self, ticks: u32) -> bool {
-        let config = &self.store.shared.env.config;
+        let config = &self.store.parts.env.config;
         let calm: Duration = config.tick * ticks.max(config.region.election_ticks.saturating_mul(CALM_TIMEOUTS));
         self.store.now().since(self.last_change) >= calm
     }

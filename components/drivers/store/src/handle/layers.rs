@@ -67,7 +67,7 @@ impl<L: Layer> LayerHandle<L> {
 impl StoreHandle {
     /// The kind of the store's cluster, as far as the store knows it.
     pub fn kind(&self) -> ClusterKind {
-        self.shared.env.kind.get()
+        self.parts.env.kind.get()
     }
 
     /// Gives the store its layer. The layer serves when the store's [kind](Self::kind) has the layer's name. Before this call, a store
@@ -78,13 +78,13 @@ impl StoreHandle {
     pub fn attach_layer<L: Layer>(&self, layer: L) -> LayerHandle<L> {
         let handle = LayerHandle { store: self.downgrade(), layer: Arc::new(layer) };
         let own = handle.clone();
-        self.shared.layers.attach(L::row, Box::new(move |call, responder| own.call_encoded(call, responder)));
+        self.parts.layers.attach(L::row, Box::new(move |call, responder| own.call_encoded(call, responder)));
         handle
     }
 
     /// [`LayerHandle::call`] for a caller that does not know the layer's type: request and answer are in the layer's encoding.
     pub fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
-        match self.shared.layers.encoded() {
+        match self.parts.layers.encoded() {
             Some(serve) => serve(call, responder),
             None => responder.respond(Err(RequestError::Invalid { reason: "the store has no layer".to_owned() })),
         }
@@ -93,7 +93,7 @@ impl StoreHandle {
     /// The nearest key at or below this one that may be a border: its row, or in a raw store the key itself (T7). `None` if the key
     /// belongs to no row.
     pub fn border(&self, key: &Bytes) -> Option<Bytes> {
-        self.shared.layers.border(key)
+        self.parts.layers.border(key)
     }
 
     /// See [`Host::led`](layer::Host::led).
@@ -104,7 +104,7 @@ impl StoreHandle {
             written_keys: self.region_flow(region.id).unwrap_or_default().written_keys,
             region,
         };
-        self.shared.regions.table().led_from(from, limit).into_iter().map(led).collect()
+        self.parts.regions.table().led_from(from, limit).into_iter().map(led).collect()
     }
 
     /// See [`Host::space`](layer::Host::space).
@@ -112,7 +112,7 @@ impl StoreHandle {
         let disk = self.disk();
         Space {
             bytes: self.region_size(region).unwrap_or_default().bytes,
-            default_bytes: self.shared.regions.flows().get(region).map_or(0, |counters| counters.value_bytes()),
+            default_bytes: self.parts.regions.flows().get(region).map_or(0, |counters| counters.value_bytes()),
             is_disk_short: disk.available < disk.capacity / 10,
         }
     }
@@ -120,7 +120,7 @@ impl StoreHandle {
     fn call_layer(&self, kind: &str, call: Call<Box<dyn Work>>, budget: Option<Arc<dyn MemoryBudget>>) {
         let region = call.header.region_id;
         // The layer may run on this thread. Its panic would leave latches held for ever.
-        let outcome = catch(|| self.shared.layers.call(kind, call, AnswerRoom::new(budget)));
-        self.shared.supervisor.check(outcome.map(Ok), region);
+        let outcome = catch(|| self.parts.layers.call(kind, call, AnswerRoom::new(budget)));
+        self.parts.supervisor.check(outcome.map(Ok), region);
     }
 }

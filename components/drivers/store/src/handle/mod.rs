@@ -33,9 +33,9 @@ use types::{
 
 use crate::disk::DiskStatus;
 use crate::env::Engines;
+use crate::parts::StoreParts;
 use crate::peer::{RaftMessage, RebuildResponder};
 use crate::regions::{RequestKind, Served};
-use crate::shared::Shared;
 
 pub use self::catch_up::{Backlog, CatchUp};
 pub use self::layers::LayerHandle;
@@ -60,79 +60,79 @@ pub struct StoreCounts {
 /// threads. Functions that write to the log engine, such as [`StoreHandle::remember_instance`], do block.
 #[derive(Clone)]
 pub struct StoreHandle {
-    shared: Arc<Shared>,
+    parts: Arc<StoreParts>,
 }
 
 /// A handle that does not keep the store and its engines open. Objects that the store itself owns must use it, such as
 /// its [`Outbox`].
 #[derive(Clone, Default)]
 pub struct WeakStoreHandle {
-    shared: Weak<Shared>,
+    parts: Weak<StoreParts>,
 }
 
 impl WeakStoreHandle {
     /// The store, if it is still open.
     pub fn upgrade(&self) -> Option<StoreHandle> {
-        self.shared.upgrade().map(StoreHandle::new)
+        self.parts.upgrade().map(StoreHandle::new)
     }
 }
 
 impl StoreHandle {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(crate) fn new(parts: Arc<StoreParts>) -> Self {
+        Self { parts }
     }
 
     /// A handle that does not keep the store open.
     pub fn downgrade(&self) -> WeakStoreHandle {
-        WeakStoreHandle { shared: Arc::downgrade(&self.shared) }
+        WeakStoreHandle { parts: Arc::downgrade(&self.parts) }
     }
 
     /// The store's identity.
     pub fn ident(&self) -> StoreIdent {
-        self.shared.env.ident
+        self.parts.env.ident
     }
 
     /// This moment by the store's own clock, which its snapshots keep their times by.
     pub fn now(&self) -> Instant {
-        self.shared.env.clock.now()
+        self.parts.env.clock.now()
     }
 
     /// What it is doing.
     pub fn state(&self) -> StoreState {
-        self.shared.env.status.get()
+        self.parts.env.status.get()
     }
 
     /// What it holds.
     pub fn counts(&self) -> StoreCounts {
-        let (regions, leaders) = (self.shared.regions.table().len(), self.shared.regions.table().leaders());
-        let (peers, replaying) = (self.shared.router.raft().len(), self.shared.env.status.replaying());
+        let (regions, leaders) = (self.parts.regions.table().len(), self.parts.regions.table().leaders());
+        let (peers, replaying) = (self.parts.router.raft().len(), self.parts.env.status.replaying());
         StoreCounts { regions, leaders, peers, replaying }
     }
 
     /// Its regions that have had no leader for ten election timeouts, as far as the store sees: see [`region::Condition`].
     pub fn leaderless(&self) -> Vec<RegionId> {
-        self.shared.regions.totals().leaderless()
+        self.parts.regions.totals().leaderless()
     }
 
     /// Whether the store has regions, and none of them has a leader.
     pub fn is_cut_off(&self) -> bool {
         let leaderless = self.leaderless().len();
-        leaderless > 0 && leaderless >= self.shared.regions.table().len()
+        leaderless > 0 && leaderless >= self.parts.regions.table().len()
     }
 
     /// The requests that it took for a region, by kind.
     pub fn served(&self, region: RegionId) -> Served {
-        self.shared.regions.flows().get(region).map(|counters| counters.served()).unwrap_or_default()
+        self.parts.regions.flows().get(region).map(|counters| counters.served()).unwrap_or_default()
     }
 
     /// Its disk, as of the last check: a second ago at the most, unless it is stopped.
     pub fn disk(&self) -> DiskStatus {
-        self.shared.disk.status()
+        self.parts.disk.status()
     }
 
     /// Its engines, only for reading their counts. A write would break the store.
     pub fn engines(&self) -> &Engines {
-        &self.shared.env.engines
+        &self.parts.env.engines
     }
 
     /// Applies a command to a region, atomically, once it is replicated.
@@ -153,7 +153,7 @@ impl StoreHandle {
         deadline: Option<Instant>,
         responder: WriteResponder,
     ) {
-        if let Err(error) = self.shared.env.kind.check_raw_write() {
+        if let Err(error) = self.parts.env.kind.check_raw_write() {
             return responder.respond(Err(error));
         }
         apply::spare_reserved(&mut command);
@@ -173,10 +173,10 @@ impl StoreHandle {
         deadline: Option<Instant>,
         responder: WriteResponder,
     ) {
-        if let Some(error) = self.shared.env.status.refusal() {
+        if let Some(error) = self.parts.env.status.refusal() {
             return responder.respond(Err(error));
         }
-        self.shared.regions.flows().note_write(header.region_id, RequestKind::of_write(&command), &keys);
+        self.parts.regions.flows().note_write(header.region_id, RequestKind::of_write(&command), &keys);
         let responder = self.timed(ProposalKind::Write, responder);
         self.request(
             header.region_id,
@@ -238,7 +238,7 @@ impl StoreHandle {
         let Some(target) = self.region(into) else {
             return responder.respond(Err(RequestError::RegionNotFound { region: into }));
         };
-        if self.shared.lifecycle.cordons().cover(&target.descriptor) {
+        if self.parts.lifecycle.cordons().cover(&target.descriptor) {
             return responder
                 .respond(Err(RequestError::ServerIsBusy { reason: "a recovery has cordoned the neighbour" }));
         }
@@ -247,8 +247,8 @@ impl StoreHandle {
             .peers
             .iter()
             .map(|peer| peer.store_id)
-            .filter(|store| *store != self.shared.env.ident.store);
-        if let Some(old) = stores.into_iter().find(|store| !self.shared.env.outbox.understands_merges(*store)) {
+            .filter(|store| *store != self.parts.env.ident.store);
+        if let Some(old) = stores.into_iter().find(|store| !self.parts.env.outbox.understands_merges(*store)) {
             let reason =
                 format!("store {old} is not known to understand merges: upgrade it, or wait until it is in touch");
             return responder.respond(Err(RequestError::Invalid { reason }));
@@ -262,7 +262,7 @@ impl StoreHandle {
     /// decision and the store of a voter is lost. They must know that no other region has the keys: if one has, its data and this
     /// region's part from here on.
     pub fn thaw(&self, region: RegionId, freeze: LogIndex) {
-        self.shared.router.ask(region, Input::Range(RangeInput::Decline { freeze, evidence: Evidence::Proof }));
+        self.parts.router.ask(region, Input::Range(RangeInput::Decline { freeze, evidence: Evidence::Proof }));
     }
 
     /// Makes a region's members what they shall be in the end: see [`MembersRequest`]. Only on the leader's store.
@@ -280,24 +280,24 @@ impl StoreHandle {
     /// Has a region's replicas compared. Does nothing where it is not led; what is found is told to the observer and the
     /// metrics.
     pub fn check_consistency(&self, region: RegionId) {
-        self.shared.router.ask(region, Input::Range(RangeInput::CheckConsistency));
+        self.parts.router.ask(region, Input::Range(RangeInput::CheckConsistency));
     }
 
     /// Tells the members of a region, from the coordinator, to a peer without a leader.
     pub fn tell_members(&self, region: RegionId, epoch: RegionEpoch, members: Vec<Peer>) {
-        self.shared.router.ask(region, Input::Members { epoch, members });
+        self.parts.router.ask(region, Input::Members { epoch, members });
     }
 
     /// Tells a region's peer that a client did not find the leader. The peer asks whether its leader still leads, and an
     /// election of this region comes before those of unused regions (Q5).
     pub fn miss_leader(&self, region: RegionId) {
         // If the mailbox is full, the client tries again, and then says so again.
-        self.shared.router.send(region, Input::Lease(LeaseInput::LeaderMissed));
+        self.parts.router.send(region, Input::Lease(LeaseInput::LeaderMissed));
     }
 
     /// Asks for a region's status; `None` when it is not here.
     pub fn inspect(&self, region: RegionId, inspector: Inspector) {
-        self.shared.router.ask(region, Input::Inspect(inspector));
+        self.parts.router.ask(region, Input::Inspect(inspector));
     }
 
     /// Ends a region's `RawNode`, and builds a new one from the contents of both engines, with the next generation.
@@ -310,42 +310,42 @@ impl StoreHandle {
     /// The store does the same when a split takes over a peer (D11), and after it has installed a snapshot (D10).
     pub fn rebuild(&self, region: RegionId, done: RebuildResponder) {
         // A responder that is dropped says that there was nothing to rebuild.
-        self.shared.router.send(region, RaftMessage::Rebuild(done));
+        self.parts.router.send(region, RaftMessage::Rebuild(done));
     }
 
     /// Every region of the store that has keys, ordered by start key.
     pub fn regions(&self) -> Vec<RegionView> {
-        self.shared.regions.table().all()
+        self.parts.regions.table().all()
     }
 
     /// At most `count` regions behind a cursor, in a round over all regions. Moves the cursor. For periodic work that must
     /// not take all regions at once.
     pub fn next_regions(&self, cursor: &mut RegionId, count: usize) -> Vec<RegionView> {
-        self.shared.regions.table().next(cursor, count)
+        self.parts.regions.table().next(cursor, count)
     }
 
     /// The stores on which the regions of this store have members.
     pub fn hosts(&self) -> BTreeSet<StoreId> {
-        self.shared.regions.table().hosts()
+        self.parts.regions.table().hosts()
     }
 
     /// The store's last region that starts before the end of a range. An empty end is the end of all keys.
     pub fn region_before(&self, end: &[u8]) -> Option<RegionView> {
-        self.shared.regions.table().before(end)
+        self.parts.regions.table().before(end)
     }
 
     /// A region of the store.
     pub fn region(&self, id: RegionId) -> Option<RegionView> {
-        self.shared.regions.table().get(id)
+        self.parts.regions.table().get(id)
     }
 
     /// The region of the store that holds a key.
     pub fn region_at(&self, key: &[u8]) -> Option<RegionView> {
-        self.shared.regions.table().at(key)
+        self.parts.regions.table().at(key)
     }
 
     fn request(&self, region: RegionId, request: Request) {
-        self.shared.router.ask(region, Input::Request(request));
+        self.parts.router.ask(region, Input::Request(request));
     }
 
     /// Counts a request, and how long it takes to be answered.
@@ -354,7 +354,7 @@ impl StoreHandle {
         kind: ProposalKind,
         responder: Responder<Result<T, RequestError>>,
     ) -> Responder<Result<T, RequestError>> {
-        let (metrics, clock) = (Arc::clone(&self.shared.env.metrics), Arc::clone(&self.shared.env.clock));
+        let (metrics, clock) = (Arc::clone(&self.parts.env.metrics), Arc::clone(&self.parts.env.clock));
         metrics.proposals[kind].inc();
         let started = clock.now();
         Responder::new(move |result| {

@@ -15,18 +15,19 @@ impl StoreHandle {
     /// Takes a message that came from another store; dropped when its mailbox is full, too many bytes wait, or its region is
     /// not here.
     pub fn receive(&self, message: RegionMessage) {
-        let (metrics, kind) = (&self.shared.env.metrics, metrics::message_type(&message));
+        let (metrics, kind) = (&self.parts.env.metrics, metrics::message_type(&message));
         metrics.messages_received[kind].inc();
-        let here = message.to.store_id == self.shared.env.ident.store;
+        let here = message.to.store_id == self.parts.env.ident.store;
         // A snapshot's message comes with its data, and is judged before that: see `offer_snapshot`.
         let bare_snapshot = message.note.is_none() && message.raft.get_msg_type() == MessageType::MsgSnapshot;
         // A store that replays its logs, stops or hangs wants no leadership (B7). Its other pollers would still say yes.
         let unwanted =
-            message.is_pre_transfer() && (self.state() != StoreState::Serving || self.shared.liveness.hangs());
+            message.is_pre_transfer() && (self.state() != StoreState::Serving || self.parts.liveness.hangs());
         // A connection may be older than the ban, and a request to absorb older than the cordon (U3, U4).
         let is_barred = self.is_banned(message.from.store_id)
-            || matches!(&message.note, Some(Note::Absorb(source)) if self.shared.lifecycle.cordons().cover(&source.descriptor));
-        if !here || bare_snapshot || unwanted || is_barred || !self.deliver(message) {
+            || matches!(&message.note, Some(Note::Absorb(source)) if self.parts.lifecycle.cordons().cover(&source.descriptor));
+        let is_delivered = if !here || bare_snapshot || unwanted || is_barred { false } else { self.deliver(message) };
+        if !is_delivered {
             metrics.messages_dropped[kind].inc();
         }
     }
@@ -35,12 +36,12 @@ impl StoreHandle {
     fn deliver(&self, message: RegionMessage) -> bool {
         if let Some(Note::AskIndex { number }) = message.note {
             // The lease must be valid after the question has arrived (V6).
-            let asked = LeaseInput::IndexAsked { from: message.from, number, at: self.shared.env.clock.uptime() };
-            return self.shared.router.send(message.region, Input::Lease(asked));
+            let asked = LeaseInput::IndexAsked { from: message.from, number, at: self.parts.env.clock.uptime() };
+            return self.parts.router.send(message.region, Input::Lease(asked));
         }
-        match self.shared.router.deliver(Box::new(message)) {
+        match self.parts.router.deliver(Box::new(message)) {
             Ok(()) => true,
-            Err(Undelivered::NoPeer(message)) => self.shared.lifecycle.receive(message),
+            Err(Undelivered::NoPeer(message)) => self.parts.lifecycle.receive(message),
             Err(Undelivered::Dropped) => false,
         }
     }
@@ -48,7 +49,7 @@ impl StoreHandle {
     /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this call.
     pub fn receive_signal(&self, signal: Signal) {
         if !self.is_banned(signal.from) {
-            self.shared.liveness.receive(signal);
+            self.parts.liveness.receive(signal);
         }
     }
 
@@ -63,27 +64,27 @@ impl StoreHandle {
         message: &RegionMessage,
         manifest: Bytes,
     ) -> Result<Reception, Refusal> {
-        self.shared.lifecycle.offer_snapshot(from, message, manifest)
+        self.parts.lifecycle.offer_snapshot(from, message, manifest)
     }
 
     /// Takes a snapshot whose data is there and verified: its message goes to its peer, which decides about it. Until it is
     /// applied the transfer counts as in flight.
     pub fn snapshot_received(&self, message: RegionMessage, received: Received, transfer: Transfer) {
-        self.shared.snapshots.arrive(message, received, transfer);
+        self.parts.snapshots.arrive(message, received, transfer);
     }
 
     /// The snapshots in flight, in the order in which they began.
     pub fn snapshots(&self) -> Vec<TransferStatus> {
-        self.shared.snapshots.list()
+        self.parts.snapshots.list()
     }
 
     /// Notes that nothing can be delivered to a store just now.
     pub fn unreachable(&self, store: StoreId) {
         // A sleeping region has nothing on its way.
-        for view in self.shared.liveness.awake().into_iter().filter_map(|region| self.region(region)) {
+        for view in self.parts.liveness.awake().into_iter().filter_map(|region| self.region(region)) {
             if let Some(peer) = view.descriptor.peer_on(store) {
                 // A full mailbox has more urgent news, and raft finds out by itself.
-                self.shared.router.send(view.descriptor.id, Input::Store(StoreInput::Unreachable { peer: peer.id }));
+                self.parts.router.send(view.descriptor.id, Input::Store(StoreInput::Unreachable { peer: peer.id }));
             }
         }
     }

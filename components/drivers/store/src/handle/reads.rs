@@ -15,7 +15,7 @@ impl StoreHandle {
     /// The answer is `RegionNotFound` when the region is not here, `ServerIsBusy` when a queue is full, the deadline has passed or
     /// the store stops, `Invalid` when the answer would be too large or the data cannot be read; otherwise the region's.
     pub fn query(&self, request: ReadRequest, responder: AnswerResponder) {
-        self.shared.reads.query(request, responder);
+        self.parts.reads.query(request, responder);
     }
 
     /// Gives a linearizable snapshot of a region. Answers like [`query`](Self::query).
@@ -31,12 +31,12 @@ impl StoreHandle {
         let request =
             ReadRequest { deadline: Some(deadline), replica_read: true, ..ReadRequest::new(header, Query::Snapshot) };
         let give = |answer: Result<ReadAnswer, RequestError>| responder.respond(answer.map(drop));
-        self.shared.reads.query_any_kind(request, Responder::new(give));
+        self.parts.reads.query_any_kind(request, Responder::new(give));
     }
 
     /// The term in which this store holds the lease of a region at this moment.
     pub fn lease(&self, region: RegionId) -> Option<Term> {
-        self.shared.reads.lease(region)
+        self.parts.reads.lease(region)
     }
 
     /// Reads a key on this thread, if this store holds the lease of the key's region. After `None` the caller must use
@@ -49,18 +49,18 @@ impl StoreHandle {
 impl<K: Borrow<Bytes>> FastRead<K> {
     /// Checks the lease of the key's region. `None` when the lease does not hold, or this thread may not read.
     pub fn begin(store: &StoreHandle, family: ColumnFamily, key: K) -> Option<Self> {
-        store.shared.reads.begin_fast(family, key)
+        store.parts.reads.begin_fast(family, key)
     }
 
     /// Reads the engine.
     pub fn read_engine(self, store: &StoreHandle) -> UncheckedRead<K> {
-        store.shared.reads.read_fast(self)
+        store.parts.reads.read_fast(self)
     }
 }
 
 impl<K: Borrow<Bytes>> UncheckedRead<K> {
     /// Checks the range guard, and counts the read. `None` when the guard has ended or the engine has failed.
     pub fn finish(self, store: &StoreHandle) -> Option<Option<Bytes>> {
-        store.shared.reads.finish_fast(self)
+        store.parts.reads.finish_fast(self)
     }
 }

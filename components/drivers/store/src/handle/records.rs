@@ -32,17 +32,17 @@ impl StoreHandle {
     /// # Errors
     /// The log engine's; the store fails by it as well.
     pub fn remember_instances(&self, met: &[(StoreId, InstanceId)]) -> Result<(), StoreError> {
-        self.shared.instances.remember(met, &*self.shared.env.engines.log).map_err(|error| self.fail_by_log(error))
+        self.parts.instances.remember(met, &*self.parts.env.engines.log).map_err(|error| self.fail_by_log(error))
     }
 
     /// The remembered instance id of another store, if there is one. Does not block.
     pub fn instance_of(&self, store: StoreId) -> Option<InstanceId> {
-        self.shared.instances.get(store)
+        self.parts.instances.get(store)
     }
 
     /// All remembered instance ids. Does not block.
     pub fn instances(&self) -> BTreeMap<StoreId, InstanceId> {
-        self.shared.instances.all()
+        self.parts.instances.all()
     }
 
     /// The last state from the coordinator; `None` before the first one.
@@ -50,7 +50,7 @@ impl StoreHandle {
     /// # Errors
     /// The log engine's.
     pub fn told(&self) -> Result<Option<Told>, StoreError> {
-        Ok(self.shared.env.engines.log.told()?)
+        Ok(self.parts.env.engines.log.told()?)
     }
 
     /// Whether the coordinator has said last that the store is no member of the cluster.
@@ -81,7 +81,7 @@ impl StoreHandle {
     /// # Errors
     /// The log engine's; the store fails by it as well.
     pub fn remember_roster(&self, roster: Bytes) -> Result<(), StoreError> {
-        let raised = self.shared.env.engines.log.raise_format();
+        let raised = self.parts.env.engines.log.raise_format();
         raised.and_then(|()| self.write_log(LogOp::PutRoster(roster))).map_err(|error| self.fail_by_log(error))
     }
 
@@ -93,7 +93,7 @@ impl StoreHandle {
     /// # Errors
     /// The log engine's; the store fails by it as well.
     pub fn decide_kind(&self, kind: ClusterKind) -> Result<ClusterKind, StoreError> {
-        let env = &self.shared.env;
+        let env = &self.parts.env;
         if env.kind.get() == ClusterKind::Open && kind != ClusterKind::Open {
             self.write_log(LogOp::PutIdent(StoreIdent { kind, ..env.ident }))
                 .map_err(|error| self.fail_by_log(error))?;
@@ -104,12 +104,12 @@ impl StoreHandle {
     }
 
     fn write_log(&self, op: LogOp) -> Result<(), EngineError> {
-        self.shared.env.engines.log.write(LogBatch { ops: vec![op] }, Durability::Synced)
+        self.parts.env.engines.log.write(LogBatch { ops: vec![op] }, Durability::Synced)
     }
 
     /// An idle store would not notice by itself that its log engine takes no more writes (D15).
     pub(super) fn fail_by_log(&self, error: EngineError) -> StoreError {
-        self.shared.supervisor.fail(EngineError::Poisoned { engine: "log", cause: error.to_string() }.into());
+        self.parts.supervisor.fail(EngineError::Poisoned { engine: "log", cause: error.to_string() }.into());
         error.into()
     }
 }

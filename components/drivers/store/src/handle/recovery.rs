@@ -32,19 +32,19 @@ impl StoreHandle {
     /// Answers a request of a recovery's driver. After any error the request may have had a part of its effect.
     #[doc(hidden)]
     pub fn answer_recovery(&self, request: Request, responder: Responder<Result<Response, RequestError>>) {
-        let (ident, lifecycle) = (self.ident(), &self.shared.lifecycle);
+        let (ident, lifecycle) = (self.ident(), &self.parts.lifecycle);
         let fits = |named, own| named == own || named == 0 && matches!(request.kind, Some(Kind::Survey(_)));
         if !fits(request.cluster_id, ident.cluster.0) || !fits(request.store_id, ident.store.0) {
             return responder
                 .respond(invalid(format!("store {} of cluster {} has its address", ident.store, ident.cluster)));
         }
-        if let Some(refusal) = self.shared.env.status.refusal() {
+        if let Some(refusal) = self.parts.env.status.refusal() {
             return responder.respond(Err(refusal));
         }
         match request.kind {
             Some(Kind::Survey(survey)) => self.survey(survey, responder),
             Some(Kind::Ban(Ban { stores })) if !stores.contains(&ident.store.0) => {
-                let (env, instances) = (Arc::clone(&self.shared.env), Arc::clone(&self.shared.instances));
+                let (env, instances) = (Arc::clone(&self.parts.env), Arc::clone(&self.parts.instances));
                 self.run_job(responder, move || {
                     warn!(env.logger, "a recovery bans stores for ever"; "stores" => ?stores);
                     instances.ban(&stores.into_iter().map(StoreId).collect::<Vec<_>>(), &*env.engines.log)?;
@@ -80,7 +80,7 @@ impl StoreHandle {
 
     /// Whether a recovery has banned a store (U3). Does not block.
     pub fn is_banned(&self, store: StoreId) -> bool {
-        self.shared.instances.is_banned(store)
+        self.parts.instances.is_banned(store)
     }
 
     /// The stores that a recovery has banned.
@@ -94,31 +94,31 @@ impl StoreHandle {
     /// The log engine's; the store fails by it as well.
     #[doc(hidden)]
     pub fn adopt_bans(&self, stores: &[StoreId]) -> Result<(), StoreError> {
-        self.shared.instances.ban(stores, &*self.engines().log).map_err(|error| self.fail_by_log(error))
+        self.parts.instances.ban(stores, &*self.engines().log).map_err(|error| self.fail_by_log(error))
     }
 
     /// Another store says that it has banned this one, or a single coordinator does, with the id 0. The store marks its disk and
     /// stops, unless it has banned the other store too. Blocks on the disk.
     pub fn hear_of_ban(&self, by: StoreId) {
-        if self.is_banned(by) || !self.shared.env.status.is_running() {
+        if self.is_banned(by) || !self.parts.env.status.is_running() {
             return;
         }
         // Before the failure, which may end the process.
         if let Err(error) = self.engines().disk.mark_banned() {
-            warn!(self.shared.env.logger, "the file BANNED is not written: keep the store from starting again"; "error" => %error);
+            warn!(self.parts.env.logger, "the file BANNED is not written: keep the store from starting again"; "error" => %error);
         }
-        self.shared.supervisor.fail(StoreError::Banned { store: self.ident().store });
+        self.parts.supervisor.fail(StoreError::Banned { store: self.ident().store });
     }
 
     /// Whether the store has taken part in a recovery of the system region (U7). Does not block.
     pub fn has_recovered_coordinator(&self) -> bool {
-        self.shared.lifecycle.cordons().cover_range(&KeyRange::system(), 0)
+        self.parts.lifecycle.cordons().cover_range(&KeyRange::system(), 0)
     }
 
     /// How many of the store's regions a recovery has cordoned, and not ended yet (U4). Walks over all regions after a recovery.
     pub fn cordoned(&self) -> usize {
         // A store whose engines cannot be read has a graver problem, and says so itself.
-        self.shared.lifecycle.cordoned().unwrap_or(0)
+        self.parts.lifecycle.cordoned().unwrap_or(0)
     }
 
     fn run_job(
@@ -126,7 +126,7 @@ impl StoreHandle {
         responder: RecoveryResponder,
         job: impl FnOnce() -> Result<Response, StoreError> + Send + 'static,
     ) {
-        self.shared.lifecycle.recover(RecoveryTask::Job(Box::new(job)), responder);
+        self.parts.lifecycle.recover(RecoveryTask::Job(Box::new(job)), responder);
     }
 
     fn survey(&self, survey: Survey, responder: RecoveryResponder) {
@@ -142,12 +142,12 @@ impl StoreHandle {
             (_, Err(error)) => responder.respond(Err(error)),
             _ => drop(responder),
         };
-        self.shared.lifecycle.recover(RecoveryTask::Survey(survey), Responder::new(complete));
+        self.parts.lifecycle.recover(RecoveryTask::Survey(survey), Responder::new(complete));
     }
 
     /// Adds what the store knows of its cluster to the report about its peers.
     fn complete(&self, report: Report) -> Result<Report, StoreError> {
-        let (ident, hosts, neighbours) = (self.ident(), self.hosts(), self.shared.liveness.neighbours());
+        let (ident, hosts, neighbours) = (self.ident(), self.hosts(), self.parts.liveness.neighbours());
         let neighbour = |store: StoreId| Neighbour {
             store_id: store.0,
             is_host: hosts.contains(&store),
@@ -166,7 +166,7 @@ impl StoreHandle {
             kind: self.kind().to_string(),
             roster: self.engines().log.roster()?,
             neighbours: known.into_iter().filter(|store| *store != ident.store).map(neighbour).collect(),
-            cordons: self.shared.lifecycle.cordons().iter().map(cordon).collect(),
+            cordons: self.parts.lifecycle.cordons().iter().map(cordon).collect(),
             largest_id: largest_id(self.engines(), &regions)?.max(told.ids),
             timestamp_bound_ms: told.timestamps_ms,
             promise_ms: neighbours.timing().promise().as_millis() as u64,
@@ -176,7 +176,7 @@ impl StoreHandle {
     }
 
     fn take_ids(&self, regions: usize, responder: RecoveryResponder) {
-        let Some(source) = self.shared.env.split_ids() else {
+        let Some(source) = self.parts.env.split_ids() else {
             return responder.respond(invalid("the store is given no ids"));
         };
         let answer = move |ids: Option<SplitIdsAnswer>| {

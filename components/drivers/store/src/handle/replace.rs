@@ -34,7 +34,7 @@ impl StoreHandle {
             (None, Some(new)) if new.role == PeerRole::Voter => responder.respond(Ok((*descriptor).clone())),
             (old, Some(new)) => self.change_members(region, epoch, changes(old, new.id), responder),
             (old, None) => {
-                let Some(ids) = self.shared.env.split_ids() else {
+                let Some(ids) = self.parts.env.split_ids() else {
                     let reason = "this store is given no ids for new peers".to_owned();
                     return responder.respond(Err(RequestError::Invalid { reason }));
                 };

@@ -21,16 +21,16 @@ impl StoreHandle {
     /// Sets the source of ids for new regions. Without one, the store splits no region automatically, and refuses
     /// [`split_at`](Self::split_at).
     pub fn attach_split_ids(&self, ids: Arc<dyn SplitIds>) {
-        self.shared.env.attach_split_ids(ids);
+        self.parts.env.attach_split_ids(ids);
     }
 
     /// Names the groups of raw keys that no split of this store may part. Only the first call counts.
     pub fn attach_groups(&self, groups: KeyGroups) {
-        let groups = self.shared.env.groups.get_or_init(|| groups);
+        let groups = self.parts.env.groups.get_or_init(|| groups);
         let regions = self.regions();
         let mut parted = regions.iter().filter_map(|view| groups.parted_by(&view.descriptor.range.start));
         if let Some(first) = parted.next() {
-            warn!(self.shared.env.logger, "keys that shall stay together lie in several regions already: copy them to a new prefix";
+            warn!(self.parts.env.logger, "keys that shall stay together lie in several regions already: copy them to a new prefix";
                 "first_group" => ?first, "borders" => 1 + parted.count());
         }
     }
@@ -38,7 +38,7 @@ impl StoreHandle {
     /// The groups of keys that stay in one region.
     pub fn groups(&self) -> &KeyGroups {
         static NONE: KeyGroups = KeyGroups::NONE;
-        self.shared.env.groups.get().unwrap_or(&NONE)
+        self.parts.env.groups.get().unwrap_or(&NONE)
     }
 
     /// A key inside a region, near this one, at which the region may be split: it parts no row (T7) and no group.
@@ -90,7 +90,7 @@ impl StoreHandle {
 
     pub(super) fn check_border(&self, key: &Bytes) -> Result<(), RequestError> {
         self.groups().check_border(key).map_err(|reason| RequestError::Invalid { reason })?;
-        self.shared.layers.check_border(key)
+        self.parts.layers.check_border(key)
     }
 
     /// Cuts a region at keys, under ids that the store asks for by itself. Only on the leader's store, under the epoch for
@@ -119,7 +119,7 @@ impl StoreHandle {
         if keys.is_empty() {
             return responder.respond(Ok(vec![(*descriptor).clone()]));
         }
-        let Some(ids) = self.shared.env.split_ids() else {
+        let Some(ids) = self.parts.env.split_ids() else {
             let reason = "this store is given no ids for new regions: split where ids are handed out".to_owned();
             return responder.respond(Err(RequestError::Invalid { reason }));
         };
@@ -135,7 +135,7 @@ impl StoreHandle {
         responder: SplitResponder,
     ) {
         let (count, id, epoch) = (keys.len(), region.id, region.epoch);
-        debug!(self.shared.env.logger, "ids asked for"; "region_id" => id.0, "keys" => count);
+        debug!(self.parts.env.logger, "ids asked for"; "region_id" => id.0, "keys" => count);
         // The source of ids may keep the responder for long. A weak handle does not keep the store open.
         let store = self.downgrade();
         let answer = Responder::new(move |ids: Option<SplitIdsAnswer>| {
@@ -170,27 +170,27 @@ impl StoreHandle {
     /// Counts a read of a region, with its range and the keys and bytes that it found. Callers that read from snapshots
     /// must call this function, because the store cannot count these reads as load by itself.
     pub fn note_read(&self, region: RegionId, range: &KeyRange, keys: u64, bytes: u64) {
-        self.shared.regions.flows().note_read(region, range, keys, bytes);
+        self.parts.regions.flows().note_read(region, range, keys, bytes);
     }
 
     /// The regions that may have had traffic since the last call. For one caller, which reports the store's load.
     pub fn take_used_regions(&self) -> BTreeSet<RegionId> {
-        self.shared.regions.flows().take_news(Reader::StoreReports)
+        self.parts.regions.flows().take_news(Reader::StoreReports)
     }
 
     /// As [`take_used_regions`](Self::take_used_regions), for one other caller, which reports the regions under load (C10).
     pub fn take_regions_with_traffic(&self) -> BTreeSet<RegionId> {
-        self.shared.regions.flows().take_news(Reader::RegionReports)
+        self.parts.regions.flows().take_news(Reader::RegionReports)
     }
 
     /// What passed through a region on this store; nothing when none of it was counted yet.
     pub fn region_flow(&self, region: RegionId) -> Option<RegionFlow> {
-        self.shared.regions.flows().get(region).map(|counters| counters.flow())
+        self.parts.regions.flows().get(region).map(|counters| counters.flow())
     }
 
     /// About how much a region holds, as it was when the store measured it last. Measured is what the store leads: `None`
     /// says that it does not know yet.
     pub fn region_size(&self, region: RegionId) -> Option<RegionSize> {
-        self.shared.regions.flows().get(region).and_then(|counters| counters.size())
+        self.parts.regions.flows().get(region).and_then(|counters| counters.size())
     }
 }

@@ -13,7 +13,7 @@ use crate::error::StoreError;
 impl StoreHandle {
     /// The system region, if the store has a peer of it.
     pub fn system_region(&self) -> Option<RegionView> {
-        self.shared.regions.table().system()
+        self.parts.regions.table().system()
     }
 
     /// [`counts`](Self::counts) for people: `regions` and `leaders` are without the system region, which holds no keys (C1).
@@ -44,7 +44,7 @@ impl StoreHandle {
     /// the store, and gives the same error.
     pub fn create_system_peer(&self, descriptor: RegionDescriptor, records: Records) -> Result<(), StoreError> {
         check_birth(&descriptor, &records).map_err(|cause| StoreError::SystemRegion { cause })?;
-        let created = self.shared.supervisor.guard(|| self.shared.lifecycle.create_system_peer(descriptor, &records));
+        let created = self.parts.supervisor.guard(|| self.parts.lifecycle.create_system_peer(descriptor, &records));
         let cause = "the store has stopped, and creates no peer of the system region: see its log";
         created.ok_or_else(|| StoreError::SystemRegion { cause: cause.to_owned() })
     }
@@ -69,7 +69,7 @@ impl StoreHandle {
     /// The errors are those of [`query`](Self::query). The caller bounds the number of its unanswered calls.
     pub fn read_records(&self, responder: Responder<Result<(Term, Records), RequestError>>) {
         match self.system_header() {
-            Ok(header) => self.shared.reads.read_records(header, responder),
+            Ok(header) => self.parts.reads.read_records(header, responder),
             Err(error) => responder.respond(Err(error)),
         }
     }
@@ -79,11 +79,11 @@ impl StoreHandle {
     ///
     /// The answer is `StaleCommand` if the store leads in another term, and otherwise as that of [`query`](Self::query).
     pub fn confirm_leader(&self, region: RegionId, term: Term, responder: Responder<Result<(), RequestError>>) {
-        self.shared.reads.confirm_leader(region, term, responder);
+        self.parts.reads.confirm_leader(region, term, responder);
     }
 
     fn system_header(&self) -> Result<RequestHeader, RequestError> {
-        self.shared.env.status.refusal().map_or(Ok(()), Err)?;
+        self.parts.env.status.refusal().map_or(Ok(()), Err)?;
         let view = self.system_region().ok_or(RequestError::RegionNotFound { region: RegionId(0) })?;
         Ok(RequestHeader { region_id: view.descriptor.id, epoch: view.descriptor.epoch, ..RequestHeader::default() })
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use types::{RegionId, StoreId};
 
 use super::StoreHandle;
+use crate::parts::StoreParts;
 use crate::regions::Trouble;
-use crate::shared::Shared;
 
 /// The health of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Vitals {
 impl StoreHandle {
     /// The health of the store now.
     pub fn vitals(&self) -> Vitals {
-        let Shared { env, regions, liveness, .. } = &*self.shared;
+        let StoreParts { env, regions, liveness, .. } = &*self.parts;
         let silence = |store| env.config.tick.saturating_mul(liveness.neighbours().silence(store).unwrap_or(0));
         let others = regions.table().hosts().into_iter().filter(|store| *store != env.ident.store);
         Vitals {
@@ -49,18 +49,18 @@ impl StoreHandle {
 
     /// The stores that share regions with this one, and have been silent for an election timeout.
     pub fn silent_neighbours(&self) -> Vec<StoreId> {
-        self.shared.liveness.neighbours().silent()
+        self.parts.liveness.neighbours().silent()
     }
 
     /// How long the oldest unfinished round of a poller or of the log writer has lasted, in whole ticks. A round that lasts
     /// usually waits for the disk.
     pub fn hangs_for(&self) -> Duration {
-        self.shared.liveness.hangs_for()
+        self.parts.liveness.hangs_for()
     }
 
     /// The longest wait for the log or for apply since the last call, unfinished ones included (B7). For one caller, which
     /// reports whether the store is slow.
     pub fn take_longest_wait(&self) -> Duration {
-        self.shared.liveness.take_longest_wait()
+        self.parts.liveness.take_longest_wait()
     }
 }

@@ -49,7 +49,7 @@ pub struct RegionWatch {
 impl StoreHandle {
     /// Events that tell the present state of all regions with keys, and then each difference from the state that was told.
     pub fn watch(&self) -> RegionWatch {
-        let watcher = self.shared.env.watchers.add();
+        let watcher = self.parts.env.watchers.add();
         // After the watcher gets notes, so that no region falls between the two steps.
         let regions = self.regions();
         watcher.lock().changed.extend(regions.iter().map(|view| view.descriptor.id));
@@ -58,7 +58,7 @@ impl StoreHandle {
 
     /// Ends all watches, and later ones too. A store that fails does this itself.
     pub fn end_watches(&self) {
-        self.shared.env.watchers.end();
+        self.parts.env.watchers.end();
     }
 }
 

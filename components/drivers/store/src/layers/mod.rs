@@ -31,7 +31,7 @@ use types::range::HexKey;
 use types::{ClusterKind, RegionId, RequestError, Responder, planted};
 
 use self::sleeper::Sleepers;
-use self::task::{Claiming, Running};
+use self::task::Claiming;
 pub(crate) use self::work::{Typed, Work};
 use crate::env::Env;
 use crate::peer::Router;
@@ -57,7 +57,7 @@ pub(crate) struct Layers {
     tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
-    sleepers: Sleepers<Running>,
+    sleepers: Sleepers,
     /// Unanswered requests.
     count: Arc<AtomicUsize>,
 }

@@ -6,59 +6,53 @@ use layer::Alarm;
 use parking_lot::Mutex;
 use types::Instant;
 
+use super::task::Running;
+
 const NEVER: Instant = Instant(u64::MAX);
 
-/// A request that can wait.
-pub(super) trait Sleepy: Send + 'static {
-    /// Whether the wait has lost its sense.
-    fn is_overdue(&self, now: Instant) -> bool;
-    /// Continues on a worker.
-    fn wake(self);
-}
-
 /// One request's place for its waits. The request's wakers share it.
-pub(super) struct Sleeper<T>(Mutex<State<T>>);
+pub(super) struct Sleeper(Mutex<State>);
 
-struct State<T> {
+struct State {
     /// The request, while it waits.
-    request: Option<T>,
+    request: Option<Running>,
     /// The end of the present or the next wait.
     due: Instant,
     is_listed: bool,
 }
 
-impl<T> State<T> {
-    fn take(&mut self) -> Option<T> {
+impl State {
+    fn take(&mut self) -> Option<Running> {
         self.request.take().inspect(|_| self.due = NEVER)
     }
 }
 
-impl<T> Default for Sleeper<T> {
+impl Default for Sleeper {
     fn default() -> Self {
         Self(Mutex::new(State { request: None, due: NEVER, is_listed: false }))
     }
 }
 
-impl<T: Sleepy> Alarm for Sleeper<T> {
+impl Alarm for Sleeper {
     fn set(self: Arc<Self>, at: Instant) {
         let mut state = self.0.lock();
         state.due = state.due.min(at);
         let woken = if at == Instant::ORIGIN { state.take() } else { None };
         drop(state);
-        woken.into_iter().for_each(T::wake);
+        woken.into_iter().for_each(Running::wake);
     }
 }
 
 /// The sleepers that the tick looks at; `None` after the store's stop.
-pub(super) struct Sleepers<T>(Mutex<Option<Vec<Arc<Sleeper<T>>>>>);
+pub(super) struct Sleepers(Mutex<Option<Vec<Arc<Sleeper>>>>);
 
-impl<T: Sleepy> Sleepers<T> {
+impl Sleepers {
     pub(super) fn new() -> Self {
         Self(Mutex::new(Some(Vec::new())))
     }
 
     /// Lets a request wait, unless it was woken already.
-    pub(super) fn sleep(&self, sleeper: &Arc<Sleeper<T>>, request: T, until: Instant, now: Instant) {
+    pub(super) fn sleep(&self, sleeper: &Arc<Sleeper>, request: Running, until: Instant, now: Instant) {
         let mut list = self.0.lock();
         let Some(sleepers) = &mut *list else {
             // Before the request is dropped: its responder may call the store.
@@ -67,11 +61,12 @@ impl<T: Sleepy> Sleepers<T> {
         let mut state = sleeper.0.lock();
         (state.request, state.due) = (Some(request), state.due.min(until));
         let woken = if state.due <= now { state.take() } else { None };
-        if woken.is_none() && !std::mem::replace(&mut state.is_listed, true) {
+        if woken.is_none() && !state.is_listed {
+            state.is_listed = true;
             sleepers.push(Arc::clone(sleeper));
         }
         drop((state, list));
-        woken.into_iter().for_each(T::wake);
+        woken.into_iter().for_each(Running::wake);
     }
 
     /// Ends the waits that are due.
@@ -87,13 +82,13 @@ impl<T: Sleepy> Sleepers<T> {
                 state.is_listed
             });
         });
-        due.into_iter().for_each(T::wake);
+        due.into_iter().for_each(Running::wake);
     }
 
     /// Drops all requests that wait, now and later.
     pub(super) fn stop(&self) {
         let sleepers = self.0.lock().take().unwrap_or_default();
-        let requests: Vec<T> = sleepers.iter().filter_map(|sleeper| sleeper.0.lock().take()).collect();
+        let requests: Vec<Running> = sleepers.iter().filter_map(|sleeper| sleeper.0.lock().take()).collect();
         drop(requests);
     }
 }

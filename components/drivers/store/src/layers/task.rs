@@ -12,7 +12,7 @@ use region::{GrantResponder, Input, Proposal, Read, Request, Tenure};
 use slog::error;
 use types::{Instant, KeyRange, RequestError, RequestHeader, WriteResponder, WriteResult, successor};
 
-use super::sleeper::{Sleeper, Sleepy};
+use super::sleeper::Sleeper;
 use super::tenure::TenureState;
 use super::work::Work;
 use super::{Admission, Layers};
@@ -47,7 +47,7 @@ struct AnswerSize {
 pub(super) struct Running {
     task: Box<Task>,
     tenure: Arc<TenureState<Claiming>>,
-    sleeper: OnceCell<Arc<Sleeper<Running>>>,
+    sleeper: OnceCell<Arc<Sleeper>>,
 }
 
 /// A request that has declared its rows.
@@ -192,14 +192,14 @@ impl Running {
     fn declare_soon(self, layers: &Layers) {
         layers.run_soon(move |layers| self.declare(layers, true));
     }
-}
 
-impl Sleepy for Running {
-    fn is_overdue(&self, now: Instant) -> bool {
+    /// Whether the wait has lost its sense.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
         self.task.is_late(now) || self.tenure.has_ended()
     }
 
-    fn wake(self) {
+    /// Continues on a worker.
+    pub(super) fn wake(self) {
         if let Some(layers) = self.task.layers.upgrade() {
             self.declare_soon(&layers);
         }
@@ -367,7 +367,7 @@ struct Slice<'a> {
     is_background: bool,
     is_long: bool,
     answer: &'a AnswerSize,
-    sleeper: &'a OnceCell<Arc<Sleeper<Running>>>,
+    sleeper: &'a OnceCell<Arc<Sleeper>>,
     max_entry_bytes: usize,
 }
 

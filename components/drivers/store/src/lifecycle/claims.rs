@@ -390,7 +390,8 @@ impl Claims {
         (claim.is_quarantined, claim.is_awaited, claim.is_stranded) = (false, false, false);
         let mut reserved = ranges.to_vec();
         // The ranges of a fenced peer are only partly cleared. The new snapshot must clear them too.
-        if std::mem::replace(&mut claim.state, PeerState::Replacing) == PeerState::Fenced {
+        let before = std::mem::replace(&mut claim.state, PeerState::Replacing);
+        if before == PeerState::Fenced {
             reserved.extend(claim.ranges.iter().cloned());
         }
         for (source, _) in sources {

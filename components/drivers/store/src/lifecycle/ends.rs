@@ -90,7 +90,8 @@ impl Ends {
             for (source, heir) in &self.open {
                 let stated = self.by_region.get(source).and_then(|record| record.stated);
                 let Some(end) = stated.filter(|end| end.ended.version <= version) else { continue };
-                if (found.contains(heir) || found.contains(&end.heir)) && found.insert(*source) {
+                if (found.contains(heir) || found.contains(&end.heir)) && !found.contains(source) {
+                    found.insert(*source);
                     all.push(end.ended);
                 }
             }

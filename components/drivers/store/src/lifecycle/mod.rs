@@ -179,9 +179,8 @@ impl Lifecycle {
         let may_end = match &ending {
             // A snapshot claims the peer together with its keys, in its first step (D10).
             Ending::Replace(_) => true,
-            Ending::Remove(destroy) => {
-                !self.cordons().cover(&destroy.descriptor) && self.claims.leaves(destroy.descriptor.id)
-            }
+            Ending::Remove(destroy) if self.cordons().cover(&destroy.descriptor) => false,
+            Ending::Remove(destroy) => self.claims.leaves(destroy.descriptor.id),
             Ending::Retire(_) => unreachable!("no effect of a machine retires its peer"),
             Ending::Yield(yielded) => self.claims.yields(yielded.region),
         };

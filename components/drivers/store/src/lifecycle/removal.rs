@@ -72,7 +72,7 @@ impl Leaver {
     }
 }
 
-enum Stage {
+enum RemovalStep {
     Begin,
     Forget,
     Clear,
@@ -84,7 +84,7 @@ pub(super) struct Removal {
     region: RegionId,
     leavers: Vec<Leaver>,
     sources: Sources,
-    stage: Stage,
+    stage: RemovalStep,
 }
 
 impl Removal {
@@ -110,14 +110,14 @@ impl Removal {
 
     fn of(region: RegionId, peer: PeerId, had: Had, ended: Vec<EndedRegion>) -> Self {
         let leavers = vec![Leaver { region, peer, had }];
-        Self { region, leavers, sources: Sources::new(ended), stage: Stage::Begin }
+        Self { region, leavers, sources: Sources::new(ended), stage: RemovalStep::Begin }
     }
 
     pub(super) fn step(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         match self.stage {
-            Stage::Begin => self.begin(context),
-            Stage::Forget => self.forget(context),
-            Stage::Clear => self.clear(context),
+            RemovalStep::Begin => self.begin(context),
+            RemovalStep::Forget => self.forget(context),
+            RemovalStep::Clear => self.clear(context),
         }
     }
 
@@ -148,7 +148,7 @@ impl Removal {
                 record_end(lifecycle, &mut batch, leaver.region);
             }
         }
-        self.stage = Stage::Forget;
+        self.stage = RemovalStep::Forget;
         if !batch.is_empty() {
             context.write(batch)?;
         }
@@ -168,7 +168,7 @@ impl Removal {
             batch.ops.extend(forget(leaver.region, next_peer));
         }
         context.lifecycle.env.engines.log.write(batch, Durability::Synced)?;
-        self.stage = Stage::Clear;
+        self.stage = RemovalStep::Clear;
         Ok(Step::Done)
     }
 

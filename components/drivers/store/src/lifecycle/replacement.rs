@@ -21,7 +21,7 @@ use super::{Lifecycle, PeerState, install, removal};
 use crate::error::StoreError;
 use crate::peer::RaftMessage;
 
-enum Stage {
+enum ReplacementStep {
     Reserve,
     Mark,
     Install,
@@ -32,7 +32,7 @@ enum Stage {
 /// writes.
 pub(super) struct Replacement {
     apply: ApplySnapshot,
-    stage: Stage,
+    stage: ReplacementStep,
     /// The received files; there from the reservation on.
     arrived: Option<(Received, Transfer)>,
     marker: Option<SnapshotMarker>,
@@ -45,17 +45,17 @@ impl Replacement {
     pub(super) fn new(apply: ApplySnapshot, lifecycle: &Lifecycle) -> Self {
         let (region, listed) = (&apply.descriptor, apply.range_changes.ended());
         let sources = Sources::new(lifecycle.claims.sources(region.id, region.epoch.version, listed));
-        Self { apply, stage: Stage::Reserve, arrived: None, marker: None, sources, absorbed: Vec::new() }
+        Self { apply, stage: ReplacementStep::Reserve, arrived: None, marker: None, sources, absorbed: Vec::new() }
     }
 
     pub(super) fn step(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         match self.stage {
             // S has too many small files, and each snapshot brings more. Nothing has changed yet, so the peer can wait.
-            Stage::Reserve if context.lifecycle.env.engines.state.is_crowded() => Ok(Step::Blocked),
-            Stage::Reserve => self.reserve(context),
-            Stage::Mark => self.mark(context),
-            Stage::Install => self.install(context),
-            Stage::Unmark => self.unmark(context),
+            ReplacementStep::Reserve if context.lifecycle.env.engines.state.is_crowded() => Ok(Step::Blocked),
+            ReplacementStep::Reserve => self.reserve(context),
+            ReplacementStep::Mark => self.mark(context),
+            ReplacementStep::Install => self.install(context),
+            ReplacementStep::Unmark => self.unmark(context),
         }
     }
 
@@ -74,10 +74,9 @@ impl Replacement {
     fn reserve(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let (lifecycle, region) = (context.lifecycle, self.apply.descriptor.id);
         let cordons = lifecycle.cordons();
-        if cordons.cover(&self.apply.old)
-            || cordons.cover(&self.apply.descriptor)
-            || self.sources.spare_cordoned(lifecycle)?
-        {
+        let is_covered = cordons.cover(&self.apply.old) || cordons.cover(&self.apply.descriptor);
+        let must_give_up = if is_covered { true } else { self.sources.spare_cordoned(lifecycle)? };
+        if must_give_up {
             lifecycle.snapshots.forget(region);
             return Ok(self.give_up(lifecycle, "a recovery has cordoned its keys"));
         }
@@ -115,7 +114,7 @@ impl Replacement {
             context.write(ends)?;
         }
         self.absorbed = sources;
-        self.stage = Stage::Mark;
+        self.stage = ReplacementStep::Mark;
         if planted!("snapshot-unfenced") {
             return Ok(Step::Done);
         }
@@ -174,7 +173,7 @@ impl Replacement {
         context.lifecycle.watermark.forget(region);
         log.write(LogBatch { ops }, Durability::Synced)?;
         self.marker = Some(marker);
-        self.stage = Stage::Install;
+        self.stage = ReplacementStep::Install;
         Ok(Step::Done)
     }
 
@@ -186,7 +185,7 @@ impl Replacement {
         install(context.writer, marker, received)?;
         // Before the fence: the fence waits only for rounds that the watermark knows (D4).
         context.note();
-        self.stage = Stage::Unmark;
+        self.stage = ReplacementStep::Unmark;
         if planted!("marker-dropped-early") {
             return Ok(Step::Done);
         }

@@ -29,7 +29,10 @@ impl Lifecycle {
         let Some(peer) = descriptor.peer_on(self.env.ident.store).map(|peer| peer.id) else { return Ok(()) };
         // Before the claim: a repetition then returns only when the peer is durable.
         let _one_writer = self.creation.lock();
-        if self.cordons().cover(&descriptor) || !self.claims.creates(region, peer) {
+        if self.cordons().cover(&descriptor) {
+            return Ok(());
+        }
+        if !self.claims.creates(region, peer) {
             return Ok(());
         }
         // Before the batch, which any flush may make durable (C1).

@@ -106,7 +106,10 @@ impl LifecycleWorker {
             return Ok(true);
         }
         for at in 0..self.operations.len() {
-            if !self.operations[at].waits && self.advance(at)? {
+            if self.operations[at].waits {
+                continue;
+            }
+            if self.advance(at)? {
                 return Ok(true);
             }
         }

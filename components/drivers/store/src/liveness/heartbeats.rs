@@ -24,7 +24,8 @@ impl Liveness {
         let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2;
         planted!("stuck-store-beats", is_stuck = false);
         // A stuck store counts the tick too: its promises must end on time (P1).
-        if neighbours.tick() && !is_stuck {
+        let are_due = neighbours.tick();
+        if are_due && !is_stuck {
             // The sweep first: its questions leave with these heartbeats (Q4).
             self.sweep();
             self.send_heartbeats();

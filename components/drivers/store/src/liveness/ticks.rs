@@ -75,7 +75,8 @@ impl Ticks {
     pub(super) fn take_idle(&self, ticks: u32) -> Vec<RegionId> {
         let orders = &mut *self.orders.lock();
         orders.now += 1;
-        let most = if std::mem::take(&mut orders.has_writes) { self.most_slow_under_load } else { MOST_SLOW };
+        let had_writes = std::mem::take(&mut orders.has_writes);
+        let most = if had_writes { self.most_slow_under_load } else { MOST_SLOW };
         let count = orders.idle.partition_point(|(since, _)| orders.now - since >= u64::from(ticks)).min(most);
         orders.idle.drain(..count).map(|(_, region)| region).collect()
     }

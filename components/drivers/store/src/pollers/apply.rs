@@ -12,9 +12,9 @@ use crate::disk::{Watermark, read_round};
 use crate::env::{Env, catch};
 use crate::error::StoreError;
 use crate::liveness::{Liveness, Watched};
+use crate::parts::{StoreParts, Supervisor};
 use crate::peer::{ApplyActor, ApplyMessage, Charge, RaftMessage, Router};
 use crate::regions::Regions;
-use crate::shared::{Shared, Supervisor};
 
 /// One apply poller.
 pub(crate) struct ApplyPoller {
@@ -41,13 +41,13 @@ pub(crate) struct ApplyPoller {
 
 impl ApplyPoller {
     /// All apply pollers of a store.
-    pub(crate) fn all(shared: &Shared) -> Result<Vec<Self>, StoreError> {
-        (0..shared.env.config.apply_pollers.max(1)).map(|number| Self::new(shared, number as u16)).collect()
+    pub(crate) fn all(parts: &StoreParts) -> Result<Vec<Self>, StoreError> {
+        (0..parts.env.config.apply_pollers.max(1)).map(|number| Self::new(parts, number as u16)).collect()
     }
 
     /// A poller that numbers its batches under its own key, from the newest batch that the state engine holds on (D3).
-    fn new(shared: &Shared, number: u16) -> Result<Self, StoreError> {
-        let Shared { env, regions, router, liveness, watermark, lifecycle, supervisor, .. } = shared.clone();
+    fn new(parts: &StoreParts, number: u16) -> Result<Self, StoreError> {
+        let StoreParts { env, regions, router, liveness, watermark, lifecycle, supervisor, .. } = parts.clone();
         let writer = WriterId::Apply(number);
         let round = ApplyRound::new(Arc::clone(&env.engines.state), writer, read_round(&*env.engines.state, writer)?)
             .with_arbiter(lifecycle.clone())

@@ -14,8 +14,8 @@ use crate::env::{Env, catch};
 use crate::error::StoreError;
 use crate::lifecycle::{Lifecycle, PendingSplit};
 use crate::liveness::{Liveness, Watched};
+use crate::parts::{StoreParts, Supervisor};
 use crate::peer::{Charge, Router};
-use crate::shared::{Shared, Supervisor};
 
 /// A write of the log engine that takes longer is worth a line in the log: heartbeats wait behind it.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
@@ -68,8 +68,8 @@ pub(crate) struct LogWriter {
 
 impl LogWriter {
     /// The writer for all raft pollers of a store, and its other end if the settings ask for a separate thread.
-    pub(crate) fn new(shared: &Shared) -> (Self, Option<RoundWriter>) {
-        let Shared { env, router, liveness, disk, lifecycle, supervisor, .. } = shared.clone();
+    pub(crate) fn new(parts: &StoreParts) -> (Self, Option<RoundWriter>) {
+        let StoreParts { env, router, liveness, disk, lifecycle, supervisor, .. } = parts.clone();
         let inline = Self { env, liveness, disk, lifecycle, queue: None };
         if !inline.env.config.log_writer_thread {
             return (inline, None);

@@ -15,10 +15,10 @@ use crate::env::{Env, catch, metrics};
 use crate::error::StoreError;
 use crate::lifecycle::Lifecycle;
 use crate::liveness::{Liveness, Watched};
+use crate::parts::{StoreParts, Supervisor};
 use crate::peer::{Ending, Next, RaftActor, RaftMessage, Router};
 use crate::reads::Reads;
 use crate::regions::Regions;
-use crate::shared::{Shared, Supervisor};
 use crate::snapshots::Snapshots;
 
 /// One raft poller. It gives each group of effects to the part that carries the group out, so it holds most parts.
@@ -46,15 +46,16 @@ pub(crate) struct RaftPoller {
 
 impl RaftPoller {
     /// All raft pollers of a store.
-    pub(crate) fn all(shared: &Shared, writer: LogWriter) -> Vec<Self> {
-        std::iter::repeat_n(writer, shared.env.config.raft_pollers.max(1))
-            .map(|writer| Self::new(shared, writer))
+    pub(crate) fn all(parts: &StoreParts, writer: LogWriter) -> Vec<Self> {
+        std::iter::repeat_n(writer, parts.env.config.raft_pollers.max(1))
+            .map(|writer| Self::new(parts, writer))
             .collect()
     }
 
-    fn new(shared: &Shared, writer: LogWriter) -> Self {
-        let Shared { env, regions, router, liveness, disk, watermark, snapshots, reads, lifecycle, supervisor, .. } =
-            shared.clone();
+    fn new(parts: &StoreParts, writer: LogWriter) -> Self {
+        let StoreParts {
+            env, regions, router, liveness, disk, watermark, snapshots, reads, lifecycle, supervisor, ..
+        } = parts.clone();
         Self {
             watched: liveness.watch_raft(),
             env,

@@ -130,7 +130,8 @@ impl PendingRead {
 
     /// The region has changed under the read: its machine knows what it is now, or soon will.
     fn ask_again(mut self, reads: &Reads, query: Query) {
-        if std::mem::replace(&mut self.is_repeated, true) {
+        let was_repeated = std::mem::replace(&mut self.is_repeated, true);
+        if was_repeated {
             return self.refuse_as_busy("the region changes faster than it can be read");
         }
         reads.ask_for_grant(self, query);

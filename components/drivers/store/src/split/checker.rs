@@ -20,10 +20,10 @@ use crate::env::ids::SplitIds;
 use crate::env::{Env, StoreState};
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
+use crate::parts::StoreParts;
 use crate::peer::Router;
 use crate::regions::Regions;
 use crate::regions::flow::{Counters, Reader, RegionFlow, RegionSize};
-use crate::shared::Shared;
 
 /// Passes after which a region is measured again while its size may still change.
 pub(super) const PASSES_BETWEEN_CHECKS: u64 = 60;
@@ -89,9 +89,9 @@ pub(crate) struct SplitChecker {
 }
 
 impl SplitChecker {
-    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
-        let Shared { env, regions, router, disk, .. } = Shared::clone(shared);
-        let store = StoreHandle::new(Arc::clone(shared));
+    pub(crate) fn new(parts: &Arc<StoreParts>) -> Self {
+        let StoreParts { env, regions, router, disk, .. } = StoreParts::clone(parts);
+        let store = StoreHandle::new(Arc::clone(parts));
         Self {
             quiet: QuietRegions::new(store.clone(), &env, &regions),
             reclaimer: Reclaimer::new(&env, &regions, disk),

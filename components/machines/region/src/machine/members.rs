@@ -63,11 +63,11 @@ impl Region {
             if leader.members.settle_joint(&self.core, effects) {
                 self.leave_joint(effects)?;
             }
-        } else if let Some(changes) = leader.members.next_changes(&mut self.core, &leader.health, effects)
-            && self.propose_members(&changes, effects)?
-            && let Some(leader) = &mut self.leader
-        {
-            leader.members.note_step(&self.core, &changes);
+        } else if let Some(changes) = leader.members.next_changes(&mut self.core, &leader.health, effects) {
+            let is_proposed = self.propose_members(&changes, effects)?;
+            if is_proposed && let Some(leader) = &mut self.leader {
+                leader.members.note_step(&self.core, &changes);
+            }
         }
         Ok(())
     }

@@ -86,9 +86,12 @@ impl Region {
         if self.core.is_member(from.id)
             && self.check_capacity().is_ok()
             && let Some(leader) = &mut self.leader
-            && self.requests.take_index_question(&self.core, &mut leader.requests, &leader.lease, from, number, at)
         {
-            self.requests.grant_reads(&self.core, &self.range, effects);
+            let is_confirmed =
+                self.requests.take_index_question(&self.core, &mut leader.requests, &leader.lease, from, number, at);
+            if is_confirmed {
+                self.requests.grant_reads(&self.core, &self.range, effects);
+            }
         }
     }
 

@@ -66,7 +66,8 @@ impl RollCall {
             && answer.get_msg_type() == MessageType::MsgHeartbeatResponse
             && answer.term == core.term().0
             && answer.context == self.context();
-        fits && self.open.as_mut().is_some_and(|open| open.answered.insert(message.from.id))
+        let Some(open) = self.open.as_mut().filter(|_| fits) else { return false };
+        open.answered.insert(message.from.id)
     }
 
     /// One tick passed. A call or its answer may have got lost.

@@ -69,8 +69,8 @@ impl Requests {
     ) {
         let applied = core.apply_state().applied;
         while self.follower_reads.asked.front().and_then(|asked| asked.entry).is_some_and(|(index, _)| index <= applied)
-            && let Some(asked) = self.follower_reads.asked.pop_front()
         {
+            let asked = self.follower_reads.asked.pop_front().expect("the queue has a front");
             self.confirmed.push(applied, asked.reads);
             self.grant_reads(core, range, effects);
         }
@@ -101,9 +101,8 @@ impl Requests {
     pub(crate) fn tick_follower_reads(&mut self, core: &Core, lease: &Lease, effects: &mut Vec<Effect>) {
         let asked = &mut self.follower_reads.asked;
         asked.iter_mut().for_each(|asked| asked.ticks += 1);
-        while asked.front().is_some_and(|asked| asked.ticks > core.config().election_ticks)
-            && let Some(late) = asked.pop_front()
-        {
+        let late = asked.iter().take_while(|asked| asked.ticks > core.config().election_ticks).count();
+        for late in asked.drain(..late) {
             send_to_leader(core, lease, late.reads, effects);
         }
     }

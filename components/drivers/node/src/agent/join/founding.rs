@@ -28,11 +28,11 @@ pub(super) struct Founding {
     /// Without members until it has its ids.
     region: RegionDescriptor,
     offers: u32,
-    stage: Stage,
+    stage: FoundingStep,
 }
 
 /// The output that the driver is carrying out.
-enum Stage {
+enum FoundingStep {
     AllocatingRegionId,
     AllocatingPeerId,
     /// The record of the region, or a pause.
@@ -51,7 +51,7 @@ impl Founding {
     pub(super) fn begin(store: metapb::Store, recorded: Option<RegionDescriptor>) -> (Self, JoinOutput) {
         let (store, is_recorded) = (Box::new(store), recorded.is_some());
         let region = recorded.unwrap_or_default();
-        let mut founding = Self { store, region, offers: 0, stage: Stage::AllocatingRegionId };
+        let mut founding = Self { store, region, offers: 0, stage: FoundingStep::AllocatingRegionId };
         let output = if is_recorded { founding.offer() } else { JoinOutput::Call(Call::AllocId) };
         (founding, output)
     }
@@ -62,24 +62,24 @@ impl Founding {
         outcome: Outcome,
         logger: &Logger,
     ) -> Result<ControlFlow<Option<RegionDescriptor>, (Self, JoinOutput)>, CallError> {
-        let output = match std::mem::replace(&mut self.stage, Stage::BeforeOffer) {
-            Stage::AllocatingRegionId => {
+        let output = match std::mem::replace(&mut self.stage, FoundingStep::BeforeOffer) {
+            FoundingStep::AllocatingRegionId => {
                 self.region.id = RegionId(id(outcome?));
-                self.stage = Stage::AllocatingPeerId;
+                self.stage = FoundingStep::AllocatingPeerId;
                 JoinOutput::Call(Call::AllocId)
             }
-            Stage::AllocatingPeerId => {
+            FoundingStep::AllocatingPeerId => {
                 let peers = vec![Peer::voter(PeerId(id(outcome?)), StoreId(self.store.id))];
                 let (id, range, epoch) = (self.region.id, KeyRange::all(), RegionEpoch::INITIAL);
                 self.region = RegionDescriptor { id, range, epoch, peers };
                 JoinOutput::Write(JoinWrite::FirstRegion(self.region.clone()))
             }
-            Stage::BeforeOffer => self.offer(),
-            Stage::Offering => match outcome {
+            FoundingStep::BeforeOffer => self.offer(),
+            FoundingStep::Offering => match outcome {
                 Ok(_) => self.decided(true, logger),
                 Err(refusal) => self.refused(refusal)?,
             },
-            Stage::LookingUp(refusal) => match outcome {
+            FoundingStep::LookingUp(refusal) => match outcome {
                 // The winner may be an offer of this store, before a crash.
                 Ok(Answer::Region(Some(first))) => self.decided(first.id == self.region.id, logger),
                 // A new leader of the coordinator may not know the regions yet.
@@ -89,8 +89,8 @@ impl Founding {
                 Ok(other) => other.unexpected(),
                 Err(error) => return Err(error),
             },
-            Stage::ForgettingRegion => self.register(false),
-            Stage::Registering { is_first } => {
+            FoundingStep::ForgettingRegion => self.register(false),
+            FoundingStep::Registering { is_first } => {
                 return outcome.map(|_| ControlFlow::Break(is_first.then_some(self.region)));
             }
         };
@@ -99,14 +99,14 @@ impl Founding {
 
     fn offer(&mut self) -> JoinOutput {
         self.offers += 1;
-        self.stage = Stage::Offering;
+        self.stage = FoundingStep::Offering;
         JoinOutput::Call(Call::Bootstrap { store: self.store.clone(), region: self.region.clone() })
     }
 
     fn refused(&mut self, refusal: CallError) -> Result<JoinOutput, CallError> {
         match refusal.kind {
             CallErrorKind::Refused(ErrorType::AlreadyBootstrapped) => {
-                self.stage = Stage::LookingUp(refusal);
+                self.stage = FoundingStep::LookingUp(refusal);
                 Ok(JoinOutput::Call(Call::GetRegion(Bytes::new())))
             }
             // The offer of another store came at the same moment.
@@ -116,7 +116,7 @@ impl Founding {
     }
 
     fn pause(&mut self, refusal: CallError) -> Result<JoinOutput, CallError> {
-        self.stage = Stage::BeforeOffer;
+        self.stage = FoundingStep::BeforeOffer;
         if self.offers < MAX_OFFERS { Ok(JoinOutput::Pause(PAUSE)) } else { Err(refusal) }
     }
 
@@ -125,12 +125,12 @@ impl Founding {
         if is_first {
             return self.register(true);
         }
-        self.stage = Stage::ForgettingRegion;
+        self.stage = FoundingStep::ForgettingRegion;
         JoinOutput::Write(JoinWrite::ForgetFirstRegion)
     }
 
     fn register(&mut self, is_first: bool) -> JoinOutput {
-        self.stage = Stage::Registering { is_first };
+        self.stage = FoundingStep::Registering { is_first };
         put_store((*self.store).clone())
     }
 }

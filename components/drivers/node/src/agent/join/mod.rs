@@ -133,7 +133,7 @@ pub struct Join {
     told_kind: Option<ClusterKind>,
     /// The store as the coordinator shall know it, without the id.
     description: metapb::Store,
-    stage: Stage,
+    stage: JoinStep,
     layout_calls: u32,
     /// How many stores have joined and how many are needed, by the last answer.
     stores: Option<(u32, u32)>,
@@ -148,7 +148,7 @@ pub struct Join {
 }
 
 /// The output that the driver is carrying out.
-enum Stage {
+enum JoinStep {
     Start,
     Rejoining,
     AllocatingId,
@@ -180,7 +180,7 @@ impl Join {
             api: None,
             told_kind: None,
             description,
-            stage: Stage::Start,
+            stage: JoinStep::Start,
             layout_calls: 0,
             stores: None,
             is_patient: false,
@@ -236,7 +236,8 @@ impl Join {
     /// The pause after a failure that may pass, and then the same call.
     fn repeat(&mut self, outcome: &Outcome) -> Option<JoinOutput> {
         let call = self.call.as_ref()?;
-        if std::mem::take(&mut self.repeats) {
+        if self.repeats {
+            self.repeats = false;
             return Some(JoinOutput::Call(call.clone()));
         }
         let passing = [CallErrorKind::Unreachable, CallErrorKind::Refused(ErrorType::DuplicatedEntry)];
@@ -252,26 +253,28 @@ impl Join {
         if let Some(ident) = self.records.bootstrapped {
             self.check_api(ident.kind)?;
         }
-        let (stage, output) = match std::mem::replace(&mut self.stage, Stage::Start) {
-            Stage::Start if self.records.has_roster && self.records.member().is_some() => {
+        let (stage, output) = match std::mem::replace(&mut self.stage, JoinStep::Start) {
+            JoinStep::Start if self.records.has_roster && self.records.member().is_some() => {
                 // A crash may have undone the deletion of the intent.
                 if self.records.intent.take().is_none() {
                     return Ok(JoinOutput::Joined(Membership { ident: self.ident, unregistered: Some(self.store()) }));
                 }
-                (Stage::Start, JoinOutput::Write(JoinWrite::ForgetIntent))
+                (JoinStep::Start, JoinOutput::Write(JoinWrite::ForgetIntent))
             }
-            Stage::Start if self.records.member().is_some() => {
-                (Stage::Rejoining, JoinOutput::Call(registration::call(self.store())))
+            JoinStep::Start if self.records.member().is_some() => {
+                (JoinStep::Rejoining, JoinOutput::Call(registration::call(self.store())))
             }
-            Stage::Rejoining => return self.rejoined(outcome),
-            Stage::Start if self.records.intent.is_none() => (Stage::AllocatingId, JoinOutput::Call(Call::AllocId)),
-            Stage::AllocatingId => {
+            JoinStep::Rejoining => return self.rejoined(outcome),
+            JoinStep::Start if self.records.intent.is_none() => {
+                (JoinStep::AllocatingId, JoinOutput::Call(Call::AllocId))
+            }
+            JoinStep::AllocatingId => {
                 self.ident.store = StoreId(id(outcome?));
                 fail_point!("join-id-given");
-                (Stage::WritingIntent, JoinOutput::Write(JoinWrite::Intent(self.ident)))
+                (JoinStep::WritingIntent, JoinOutput::Write(JoinWrite::Intent(self.ident)))
             }
-            Stage::Start | Stage::WritingIntent => self.register()?,
-            Stage::Registering => match outcome {
+            JoinStep::Start | JoinStep::WritingIntent => self.register()?,
+            JoinStep::Registering => match outcome {
                 Err(error) if self.must_found(&error) => found(Founding::begin(self.store(), None)),
                 outcome => {
                     if let Answer::Kind(kind) = outcome? {
@@ -280,22 +283,22 @@ impl Join {
                     self.registered(None)
                 }
             },
-            Stage::Founding(founding) => match founding.step(outcome, &self.logger)? {
+            JoinStep::Founding(founding) => match founding.step(outcome, &self.logger)? {
                 ControlFlow::Continue(next) => found(next),
                 ControlFlow::Break(first_region) => self.registered(first_region),
             },
-            Stage::AskingForLayout => self.take_layout(outcome)?,
-            Stage::Pausing => self.ask_for_layout(),
-            Stage::Bootstrapping => self.confirm(),
-            Stage::Confirming => match outcome {
+            JoinStep::AskingForLayout => self.take_layout(outcome)?,
+            JoinStep::Pausing => self.ask_for_layout(),
+            JoinStep::Bootstrapping => self.confirm(),
+            JoinStep::Confirming => match outcome {
                 Err(error) if error.kind != CallErrorKind::Unimplemented => return Err(error.into()),
                 // pd-server needs no confirmation.
                 _ => {
                     fail_point!("join-confirmed");
-                    (Stage::ForgettingIntent, JoinOutput::Write(JoinWrite::ForgetIntent))
+                    (JoinStep::ForgettingIntent, JoinOutput::Write(JoinWrite::ForgetIntent))
                 }
             },
-            Stage::ForgettingIntent => {
+            JoinStep::ForgettingIntent => {
                 fail_point!("join-intent-removed");
                 return Ok(JoinOutput::Joined(Membership { ident: self.ident, unregistered: None }));
             }
@@ -335,14 +338,14 @@ impl Join {
     }
 
     /// The intent is durable, so the coordinator may hear of the store.
-    fn register(&mut self) -> Result<(Stage, JoinOutput), JoinError> {
+    fn register(&mut self) -> Result<(JoinStep, JoinOutput), JoinError> {
         if self.ident.cluster != self.cluster {
             return Err(self.other_cluster(self.cluster));
         }
         fail_point!("join-intended");
         Ok(match self.records.first_region.take().filter(|_| self.records.bootstrapped.is_none()) {
             Some(offered) => found(Founding::begin(self.store(), Some(offered))),
-            None => (Stage::Registering, put_store(self.store())),
+            None => (JoinStep::Registering, put_store(self.store())),
         })
     }
 
@@ -351,7 +354,7 @@ impl Join {
         error.kind == CallErrorKind::Refused(ErrorType::NotBootstrapped) && self.records.bootstrapped.is_none()
     }
 
-    fn registered(&mut self, first_region: Option<RegionDescriptor>) -> (Stage, JoinOutput) {
+    fn registered(&mut self, first_region: Option<RegionDescriptor>) -> (JoinStep, JoinOutput) {
         fail_point!("join-registered");
         match first_region {
             _ if self.records.bootstrapped.is_some() => self.confirm(),
@@ -360,11 +363,11 @@ impl Join {
         }
     }
 
-    fn ask_for_layout(&self) -> (Stage, JoinOutput) {
-        (Stage::AskingForLayout, JoinOutput::Call(Call::GetLayout(self.ident.store, self.ident.instance)))
+    fn ask_for_layout(&self) -> (JoinStep, JoinOutput) {
+        (JoinStep::AskingForLayout, JoinOutput::Call(Call::GetLayout(self.ident.store, self.ident.instance)))
     }
 
-    fn take_layout(&mut self, outcome: Outcome) -> Result<(Stage, JoinOutput), JoinError> {
+    fn take_layout(&mut self, outcome: Outcome) -> Result<(JoinStep, JoinOutput), JoinError> {
         // A coordinator that has a layout and names no kind is of an earlier release.
         if outcome.is_ok() && self.told_kind.is_none() {
             self.check_api(ClusterKind::Raw)?;
@@ -383,24 +386,24 @@ impl Join {
                 "store_id" => self.ident.store.0, "joined" => joined, "needed" => needed);
         }
         self.layout_calls = self.layout_calls.wrapping_add(1);
-        Ok((Stage::Pausing, JoinOutput::Pause(LAYOUT_PAUSE)))
+        Ok((JoinStep::Pausing, JoinOutput::Pause(LAYOUT_PAUSE)))
     }
 
-    fn bootstrap(&mut self, regions: Vec<RegionDescriptor>) -> (Stage, JoinOutput) {
+    fn bootstrap(&mut self, regions: Vec<RegionDescriptor>) -> (JoinStep, JoinOutput) {
         self.ident.kind = self.told_kind.or(self.api).unwrap_or(ClusterKind::Raw);
         info!(self.logger, "the store gets its first regions"; "store_id" => self.ident.store.0, "regions" => regions.len());
-        (Stage::Bootstrapping, JoinOutput::Write(JoinWrite::Bootstrap(self.ident, regions)))
+        (JoinStep::Bootstrapping, JoinOutput::Write(JoinWrite::Bootstrap(self.ident, regions)))
     }
 
     /// Only after the bootstrap is durable: the coordinator never gives the layout to a confirmed store again.
-    fn confirm(&self) -> (Stage, JoinOutput) {
+    fn confirm(&self) -> (JoinStep, JoinOutput) {
         fail_point!("join-bootstrapped");
-        (Stage::Confirming, JoinOutput::Call(Call::ConfirmBootstrap(self.ident.store, self.ident.instance)))
+        (JoinStep::Confirming, JoinOutput::Call(Call::ConfirmBootstrap(self.ident.store, self.ident.instance)))
     }
 }
 
-fn found((founding, output): (Founding, JoinOutput)) -> (Stage, JoinOutput) {
-    (Stage::Founding(founding), output)
+fn found((founding, output): (Founding, JoinOutput)) -> (JoinStep, JoinOutput) {
+    (JoinStep::Founding(founding), output)
 }
 
 fn put_store(store: metapb::Store) -> JoinOutput {

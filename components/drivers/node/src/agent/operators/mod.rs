@@ -28,7 +28,7 @@ use super::splits::{RequestedSplit, SplitRequests};
 const MERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An answer of the store to a step, with the data that the step needs to go on.
-pub(super) enum Progress {
+pub(super) enum StepAnswer {
     /// A transfer to one of these stores has the region's status.
     Inspected(Vec<StoreId>, Option<Box<RegionStatus>>),
     /// A split has searched for the middle of the region.
@@ -116,17 +116,17 @@ impl Operators {
         let (store, epoch) = (&around.store, descriptor.epoch);
         match step {
             Step::TransferLeader(to) => {
-                let inspected = |status: Option<RegionStatus>| Progress::Inspected(to, status.map(Box::new));
+                let inspected = |status: Option<RegionStatus>| StepAnswer::Inspected(to, status.map(Box::new));
                 store.inspect(region, responder(around, region, inspected));
             }
             Step::ChangeMembers(changes) => {
-                let done = responder(around, region, |changed: Result<_, _>| Progress::Done(changed.map(drop)));
+                let done = responder(around, region, |changed: Result<_, _>| StepAnswer::Done(changed.map(drop)));
                 store.change_members(region, epoch, changes, done);
             }
             Step::Split(keys) if keys.is_empty() => out.push(find_middle(around, descriptor)),
             Step::Split(keys) => self.split(around, region, keys),
             Step::Merge(into) => {
-                let frozen = move |frozen: Result<_, _>| Progress::Frozen(into, frozen.map(drop));
+                let frozen = move |frozen: Result<_, _>| StepAnswer::Frozen(into, frozen.map(drop));
                 store.merge(region, epoch, into, responder(around, region, frozen));
             }
         }
@@ -138,12 +138,12 @@ impl Operators {
         now: Instant,
         around: &Surroundings,
         region: RegionId,
-        progress: Progress,
+        progress: StepAnswer,
         out: &mut Vec<Output>,
     ) {
         match progress {
-            Progress::Inspected(_, None) => self.end(around, region, Err("the region is gone".to_owned())),
-            Progress::Inspected(to, Some(status)) => match next_leader(&to, &status.members) {
+            StepAnswer::Inspected(_, None) => self.end(around, region, Err("the region is gone".to_owned())),
+            StepAnswer::Inspected(to, Some(status)) => match next_leader(&to, &status.members) {
                 None => self.end(around, region, Err("the step names no peer".to_owned())),
                 // A peer that began with a snapshot takes part in elections one timeout later. Before that it would not answer,
                 // and writes would wait for the transfer.
@@ -152,19 +152,19 @@ impl Operators {
                 }
                 Some(to) => self.transfer(around, region, to),
             },
-            Progress::Middle(Ok(key)) => self.split(around, region, vec![key]),
-            Progress::Middle(Err(reason)) => self.end(around, region, Err(reason)),
-            Progress::Split(mut split, Ok(regions)) => match split.applied(regions, &around.logger) {
+            StepAnswer::Middle(Ok(key)) => self.split(around, region, vec![key]),
+            StepAnswer::Middle(Err(reason)) => self.end(around, region, Err(reason)),
+            StepAnswer::Split(mut split, Ok(regions)) => match split.applied(regions, &around.logger) {
                 Some(_) => self.end(around, region, Ok(())),
                 None => propose_split(around, split),
             },
             // The step lasts until the region is gone, because the coordinator repeats it as long as the region reports.
-            Progress::Frozen(into, Ok(())) => {
+            StepAnswer::Frozen(into, Ok(())) => {
                 self.waits.insert(region, (now + MERGE_TIMEOUT, Wait::Merge(into)));
                 self.check_wait(now, around, region);
             }
             // The refusal will not change soon, and pdpb has no message for it: pd-server would wait for half an hour.
-            Progress::Frozen(_, Err(refusal @ RequestError::Invalid { .. })) => {
+            StepAnswer::Frozen(_, Err(refusal @ RequestError::Invalid { .. })) => {
                 self.cancellations.insert(region, Cancellation { refusal, is_held_off: false });
                 // First a request for no ids: the coordinator then plans no merge of the region for `split-merge-interval`.
                 // Otherwise the next operator would follow the cancelled one at once.
@@ -172,8 +172,8 @@ impl Operators {
                 let call = Call::AskSplit { region: descriptor, count: 0, reason: SplitReason::Admin };
                 out.push(Output::call(Caller::Operators(region), call));
             }
-            Progress::Done(Ok(())) => self.end(around, region, Ok(())),
-            Progress::Done(Err(error)) | Progress::Split(_, Err(error)) | Progress::Frozen(_, Err(error)) => {
+            StepAnswer::Done(Ok(())) => self.end(around, region, Ok(())),
+            StepAnswer::Done(Err(error)) | StepAnswer::Split(_, Err(error)) | StepAnswer::Frozen(_, Err(error)) => {
                 self.end(around, region, Err(error.to_string()));
             }
         }
@@ -240,7 +240,7 @@ impl Operators {
     }
 
     fn transfer(&self, around: &Surroundings, region: RegionId, to: StoreId) {
-        let done = responder(around, region, Progress::Done);
+        let done = responder(around, region, StepAnswer::Done);
         match self.coordinator {
             // The schedulers may not know yet that the target has died or has just started (B7).
             CoordinatorKind::Ours => around.store.transfer_leader_when_caught_up(region, to, done),
@@ -286,7 +286,7 @@ fn addressed(store: &StoreHandle, message: &RegionHeartbeatResponse) -> Option<A
 fn responder<T: Unanswered>(
     around: &Surroundings,
     region: RegionId,
-    progress: impl FnOnce(T) -> Progress + Send + 'static,
+    progress: impl FnOnce(T) -> StepAnswer + Send + 'static,
 ) -> Responder<T> {
     around.inbox.responder(move |answer| Event::Operator(region, progress(answer)))
 }
@@ -307,14 +307,14 @@ fn is_incoming(store: StoreId, members: &[MemberStatus]) -> bool {
 
 fn propose_split(around: &Surroundings, mut split: Box<RequestedSplit>) {
     let (region, epoch, keys) = split.next_command();
-    around.store.split_at(region, epoch, keys, responder(around, region, |result| Progress::Split(split, result)));
+    around.store.split_at(region, epoch, keys, responder(around, region, |result| StepAnswer::Split(split, result)));
 }
 
 /// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan would.
 fn find_middle(around: &Surroundings, region: Arc<RegionDescriptor>) -> Output {
     let (state, store) = (Arc::clone(&around.store.engines().state), around.store.downgrade());
     let done = responder(around, region.id, |found: Option<Result<Bytes, String>>| {
-        Progress::Middle(found.unwrap_or_else(|| Err("the search for the middle has not ended".to_owned())))
+        StepAnswer::Middle(found.unwrap_or_else(|| Err("the search for the middle has not ended".to_owned())))
     });
     Output::job(move || {
         let found = engine::split::middle_key(&*state, &region.range).map_err(|error| error.to_string());

@@ -39,7 +39,7 @@ pub(in crate::agent) struct StoreReports {
     config: AgentConfig,
     coordinator: CoordinatorKind,
     timer: Timer,
-    stage: Stage,
+    stage: ReportCall,
     disk_work: Option<DiskWork>,
     figures: EngineFigures,
     /// Whether a regular heartbeat has its figures, and has not left yet.
@@ -65,7 +65,7 @@ pub(in crate::agent) struct StoreReports {
 }
 
 /// Which call is open.
-enum Stage {
+enum ReportCall {
     Idle,
     /// A heartbeat.
     Sent(Box<StoreStats>),
@@ -114,7 +114,7 @@ impl StoreReports {
             config,
             timer: Timer::new(now, config.store_interval),
             coordinator: CoordinatorKind::default(),
-            stage: Stage::Idle,
+            stage: ReportCall::Idle,
             disk_work: None,
             figures: EngineFigures::default(),
             has_new_figures: false,
@@ -142,7 +142,7 @@ impl StoreReports {
     }
 
     fn is_idle(&self) -> bool {
-        matches!(self.stage, Stage::Idle) && self.disk_work.is_none()
+        matches!(self.stage, ReportCall::Idle) && self.disk_work.is_none()
     }
 
     fn says_slow(&self) -> bool {
@@ -158,11 +158,12 @@ impl StoreReports {
     /// Begins or sends a heartbeat, if one is due.
     pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
         self.sample(now, around);
-        if !matches!(self.stage, Stage::Idle) {
+        if !matches!(self.stage, ReportCall::Idle) {
             return;
         }
         let (store, metrics) = (&around.store, &around.store_metrics);
-        if std::mem::take(&mut self.has_new_figures) {
+        if self.has_new_figures {
+            self.has_new_figures = false;
             self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
             self.send(now, around, out);
         } else if self.may_send_news && self.has_news(store) {
@@ -199,7 +200,7 @@ impl StoreReports {
         metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
-        (self.stage, self.may_send_news) = (Stage::Sent(stats.clone()), false);
+        (self.stage, self.may_send_news) = (ReportCall::Sent(stats.clone()), false);
         out.push(Output::call(Caller::StoreReports, Call::StoreHeartbeat { stats, recovery: None }));
     }
 
@@ -209,8 +210,8 @@ impl StoreReports {
             Answer::StoreHeartbeat(answer) => answer,
             other => other.unexpected(),
         });
-        match (std::mem::replace(&mut self.stage, Stage::Idle), outcome) {
-            (Stage::Sent(stats), Ok(answer)) => {
+        match (std::mem::replace(&mut self.stage, ReportCall::Idle), outcome) {
+            (ReportCall::Sent(stats), Ok(answer)) => {
                 self.coordinator =
                     if answer.bounds.is_some() { CoordinatorKind::Ours } else { CoordinatorKind::PdServer };
                 self.has_said_slow = stats.is_slow;
@@ -223,13 +224,13 @@ impl StoreReports {
                         error!(logger, "the coordinator wants to recover regions by force, which this build refuses: regions \
                             that lost most of their voters need those stores, or `raftyard ctl recover`"; "step" => plan.step);
                         out.push(refuse_recovery(&stats, plan.step));
-                        self.stage = Stage::Refusing { stats, round: 1, told };
+                        self.stage = ReportCall::Refusing { stats, round: 1, told };
                     }
                     None => self.remember(around, told, out),
                 }
             }
             // For good: a store that has left never comes back under its id.
-            (Stage::Sent(_), Err(error))
+            (ReportCall::Sent(_), Err(error))
                 if error.kind == CallErrorKind::Refused(ErrorType::StoreTombstone)
                     && !self.has_left
                     && self.disk_work.is_none() =>
@@ -238,19 +239,19 @@ impl StoreReports {
                 warn!(logger, "this store has left the cluster and holds nothing of it: it may be stopped for good");
                 self.remember(around, Some(Told { state: types::StoreState::Tombstone, ..Told::default() }), out);
             }
-            (Stage::Sent(_), Err(error)) => debug!(logger, "store heartbeat not delivered"; "reason" => %error),
-            (Stage::Refusing { stats, round, told }, Ok(answer)) => match &answer.recovery_plan {
+            (ReportCall::Sent(_), Err(error)) => debug!(logger, "store heartbeat not delivered"; "reason" => %error),
+            (ReportCall::Refusing { stats, round, told }, Ok(answer)) => match &answer.recovery_plan {
                 Some(plan) if round < RECOVERY_ROUNDS => {
                     out.push(refuse_recovery(&stats, plan.step));
-                    self.stage = Stage::Refusing { stats, round: round + 1, told };
+                    self.stage = ReportCall::Refusing { stats, round: round + 1, told };
                 }
                 _ => self.remember(around, told, out),
             },
-            (Stage::Refusing { told, .. }, Err(error)) => {
+            (ReportCall::Refusing { told, .. }, Err(error)) => {
                 warn!(logger, "the refusal is not delivered"; "reason" => %error);
                 self.remember(around, told, out);
             }
-            (Stage::Idle, _) => unreachable!("a call has one outcome"),
+            (ReportCall::Idle, _) => unreachable!("a call has one outcome"),
         }
     }
 
@@ -342,7 +343,8 @@ impl StoreReports {
     /// The answer's view of the store is for people. Operator steps come on the stream of region heartbeats.
     fn log_answer(&mut self, answer: &StoreHeartbeatResponse, logger: &Logger) {
         let state = answer.state();
-        if self.state.replace(state).is_some_and(|last| last != state) {
+        let last = self.state.replace(state);
+        if last.is_some_and(|last| last != state) {
             info!(logger, "the coordinator has changed the state of this store"; "state" => state.as_str_name());
         }
         if answer.awaken_regions.is_some() || answer.control_grpc.is_some() {

@@ -49,7 +49,8 @@ impl WarmRegions {
         let mut due = self.reported.clone();
         for (region, traffic) in used() {
             let Some(earlier) = self.traffic.get_mut(&region) else { continue };
-            if is_warm(traffic.since(std::mem::replace(earlier, traffic)), seconds) {
+            let before = std::mem::replace(earlier, traffic);
+            if is_warm(traffic.since(before), seconds) {
                 due.insert(region);
             }
         }

@@ -97,7 +97,10 @@ impl Lifecycle {
     /// Claims the peer of a running machine for an order. False if the peer has changed since the order was checked.
     pub(crate) fn claim_retiring(&self, machine: &Region, order: &Order) -> bool {
         order.ends.as_ref().is_some_and(|(peer, region)| {
-            (*peer, region.epoch) == (machine.peer().id, machine.descriptor().epoch) && self.claims.leaves(region.id)
+            if (*peer, region.epoch) != (machine.peer().id, machine.descriptor().epoch) {
+                return false;
+            }
+            self.claims.leaves(region.id)
         })
     }
 }
@@ -118,7 +121,7 @@ fn read_order(asked: &recovery::Order, receipt: &Arc<Receipt>) -> Option<Box<Ord
     Some(Box::new(Order { ends, successors, records, next_id, receipt: Arc::clone(receipt) }))
 }
 
-enum Stage {
+enum SuccessionStep {
     Write,
     Remove(Removal),
     Start,
@@ -127,17 +130,17 @@ enum Stage {
 /// An order whose peer has ended, with all its writes complete.
 pub(in crate::lifecycle) struct Succession {
     order: Box<Order>,
-    stage: Stage,
+    stage: SuccessionStep,
 }
 
 impl Succession {
     pub(in crate::lifecycle) fn new(order: Box<Order>, lifecycle: &Lifecycle) -> Self {
-        let mut stage = Stage::Write;
+        let mut stage = SuccessionStep::Write;
         if let Some((peer, region)) = &order.ends {
             lifecycle.regions.hide(region.id);
             lifecycle.env.status.removed(region.id);
             if order.successors.is_empty() {
-                stage = Stage::Remove(Removal::new(region, *peer, &[], lifecycle));
+                stage = SuccessionStep::Remove(Removal::new(region, *peer, &[], lifecycle));
             }
         }
         Self { order, stage }
@@ -145,15 +148,15 @@ impl Succession {
 
     pub(in crate::lifecycle) fn step(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         match &mut self.stage {
-            Stage::Write => self.write(context),
-            Stage::Remove(removal) => match removal.step(context)? {
+            SuccessionStep::Write => self.write(context),
+            SuccessionStep::Remove(removal) => match removal.step(context)? {
                 Step::Ended => {
-                    self.stage = Stage::Start;
+                    self.stage = SuccessionStep::Start;
                     Ok(Step::Done)
                 }
                 step => Ok(step),
             },
-            Stage::Start => self.start(context.lifecycle),
+            SuccessionStep::Start => self.start(context.lifecycle),
         }
     }
 
@@ -181,11 +184,11 @@ impl Succession {
         // After the write: a tombstone must not follow the release of its keys (D9).
         lifecycle.claims.succeed(self.ended_region(), successors);
         let Some((peer, region)) = ends else {
-            self.stage = Stage::Start;
+            self.stage = SuccessionStep::Start;
             return Ok(Step::Fence);
         };
         // The removal begins with the fence.
-        self.stage = Stage::Remove(Removal::succeeded(region.id, *peer, lifecycle));
+        self.stage = SuccessionStep::Remove(Removal::succeeded(region.id, *peer, lifecycle));
         Ok(Step::Done)
     }
 

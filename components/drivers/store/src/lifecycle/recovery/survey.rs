@@ -24,7 +24,7 @@ const PAGE_BYTES: usize = 1 << 20;
 const IDLE_TIMEOUTS: u32 = 3;
 
 /// How far the survey of one peer is.
-enum Stage {
+enum PeerSurvey {
     Asked,
     Found(Finding),
     Confirming,
@@ -32,7 +32,7 @@ enum Stage {
     Served(u64),
 }
 
-type Stages = Arc<Mutex<BTreeMap<RegionId, Stage>>>;
+type PeerSurveys = Arc<Mutex<BTreeMap<RegionId, PeerSurvey>>>;
 
 /// A survey under way.
 pub(in crate::lifecycle) struct Survey {
@@ -41,7 +41,7 @@ pub(in crate::lifecycle) struct Survey {
     responder: Option<RecoveryResponder>,
     /// Each peer's claim when the peer was last asked.
     asked: BTreeMap<RegionId, Holding>,
-    stages: Stages,
+    stages: PeerSurveys,
     next_look: Instant,
     /// The fewest peers that were waited for, and since when.
     fewest: (usize, Instant),
@@ -59,7 +59,7 @@ impl Survey {
             from,
             responder: Some(responder),
             asked: BTreeMap::new(),
-            stages: Stages::default(),
+            stages: PeerSurveys::default(),
             next_look: now,
             fewest: (usize::MAX, now),
         }
@@ -75,7 +75,8 @@ impl Survey {
         let unsettled =
             holdings.into_iter().filter(|(region, holding)| !self.settle(lifecycle, *region, holding)).count();
         let unsettled = unsettled + usize::from(lifecycle.has_orders());
-        let open = unsettled + self.stages.lock().values().filter(|stage| matches!(stage, Stage::Confirming)).count();
+        let open =
+            unsettled + self.stages.lock().values().filter(|stage| matches!(stage, PeerSurvey::Confirming)).count();
         if open < self.fewest.0 {
             self.fewest = (open, now);
         }
@@ -103,9 +104,9 @@ impl Survey {
         }
         let has_changed = has_keys && self.asked.get(&region) != Some(holding);
         let finding = match self.stages.lock().get(&region) {
-            Some(Stage::Asked) => return false,
-            Some(Stage::Confirming | Stage::Served(_)) if !has_changed => return true,
-            Some(Stage::Found(finding)) if !has_changed => *finding,
+            Some(PeerSurvey::Asked) => return false,
+            Some(PeerSurvey::Confirming | PeerSurvey::Served(_)) if !has_changed => return true,
+            Some(PeerSurvey::Found(finding)) if !has_changed => *finding,
             _ => Finding::Unsettled,
         };
         match finding {
@@ -118,10 +119,10 @@ impl Survey {
 
     fn examine(&mut self, lifecycle: &Lifecycle, region: RegionId, holding: &Holding) {
         self.asked.insert(region, holding.clone());
-        self.stages.lock().insert(region, Stage::Asked);
+        self.stages.lock().insert(region, PeerSurvey::Asked);
         let stages = Arc::clone(&self.stages);
         let note = move |finding: Option<Finding>| {
-            stages.lock().insert(region, Stage::Found(finding.unwrap_or(Finding::Unsettled)));
+            stages.lock().insert(region, PeerSurvey::Found(finding.unwrap_or(Finding::Unsettled)));
         };
         lifecycle.router.force_send(region, RaftMessage::Examine(Responder::new(note)));
     }
@@ -129,12 +130,12 @@ impl Survey {
     /// Asks a quorum. A lease proves nothing here, because it outlasts the cordon of a follower.
     fn confirm(&self, lifecycle: &Lifecycle, region: RegionId) {
         let Some(view) = lifecycle.regions.table().get(region) else { return };
-        self.stages.lock().insert(region, Stage::Confirming);
+        self.stages.lock().insert(region, PeerSurvey::Confirming);
         let stages = Arc::clone(&self.stages);
         let responder = GrantResponder::new(move |granted| {
             let served = granted.ok().and_then(|grant| grant.tenure).map(|tenure| tenure.descriptor().epoch.version);
-            if let Some(stage @ Stage::Confirming) = stages.lock().get_mut(&region) {
-                *stage = served.map_or(Stage::Found(Finding::Settled), Stage::Served);
+            if let Some(stage @ PeerSurvey::Confirming) = stages.lock().get_mut(&region) {
+                *stage = served.map_or(PeerSurvey::Found(Finding::Settled), PeerSurvey::Served);
             }
         });
         let header = RequestHeader { region_id: region, epoch: view.descriptor.epoch, ..RequestHeader::default() };
@@ -162,13 +163,13 @@ impl Survey {
                 break;
             }
             let RegionDescriptor { id, epoch, .. } = state.descriptor;
-            if matches!(stages.get(&id), Some(Stage::Served(version)) if *version == epoch.version) {
+            if matches!(stages.get(&id), Some(PeerSurvey::Served(version)) if *version == epoch.version) {
                 report.served.push((&state.descriptor).into());
             }
             report.replicas.extend(describe(lifecycle, &state)?.inspect(|replica| bytes += replica.encoded_len()));
         }
         for (region, holding) in self.asked.iter().filter(|(_, holding)| holding.state == PeerState::Uninitialized) {
-            if matches!(stages.get(region), Some(Stage::Found(Finding::Leaderless))) {
+            if matches!(stages.get(region), Some(PeerSurvey::Found(Finding::Leaderless))) {
                 report.newcomers.push(Member {
                     region_id: region.0,
                     peer_id: holding.peer.0,

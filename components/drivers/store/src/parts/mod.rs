@@ -22,7 +22,7 @@ pub(crate) use self::supervisor::Supervisor;
 
 /// The list of a store's parts. Only the handle and the drivers keep the list; a worker takes from it the parts that it uses.
 #[derive(Clone)]
-pub(crate) struct Shared {
+pub(crate) struct StoreParts {
     pub(crate) env: Arc<Env>,
     pub(crate) regions: Arc<Regions>,
     pub(crate) router: Arc<Router>,
@@ -37,7 +37,7 @@ pub(crate) struct Shared {
     pub(crate) supervisor: Arc<Supervisor>,
 }
 
-impl Shared {
+impl StoreParts {
     /// The parts of a store without peers. `claims` and `next_snapshot` come from the restart.
     pub(crate) fn new(env: Env, claims: Claims, next_snapshot: u64) -> Result<Self, StoreError> {
         let env = Arc::new(env);
