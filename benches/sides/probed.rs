@@ -11,7 +11,7 @@ use bytes::Bytes;
 use embed::{Config, LocalNetwork, Store};
 use parking_lot::{Mutex, RwLock};
 use region::Role;
-use runtime::spawn::{Joinable, Spawner, ThreadSpawner};
+use runtime::spawn::{Spawner, Thread, ThreadSpawner};
 use store::{RegionView, StoreHandle};
 use types::{
     ColumnFamily, NewRegion, PeerId, RegionId, RequestError, RequestHeader, Responder, SplitPlan, StoreId, WriteResult,
@@ -193,7 +193,7 @@ impl Probed {
 pub struct Probe {
     stop: Arc<AtomicBool>,
     answered: Arc<Mutex<Vec<Instant>>>,
-    thread: Box<dyn Joinable>,
+    thread: Thread,
 }
 
 impl Probe {
@@ -203,7 +203,7 @@ impl Probe {
     /// When the probe panicked.
     pub fn longest_gap(self, since: Instant) -> Result<Duration, String> {
         self.stop.store(true, Ordering::Relaxed);
-        if !self.thread.join() {
+        if self.thread.join().is_err() {
             return Err("a probe panicked".to_owned());
         }
         let mut answered = self.answered.lock();

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::{Durability, Entry, Family, HardState, LogBatch, LogEngine, LogOp, StateBatch, StateEngine, WriterId};
-use runtime::spawn::{Joinable, Spawner, ThreadSpawner};
+use runtime::spawn::{Spawner, Thread, ThreadSpawner};
 use store::Engines;
 use types::{ColumnFamily, LogIndex, PeerId, RegionId, Round};
 
@@ -42,7 +42,7 @@ struct Replica {
     engines: Engines,
     /// `None` once it stops.
     queue: Option<Sender<Arc<Job>>>,
-    threads: Vec<Box<dyn Joinable>>,
+    threads: Vec<Thread>,
 }
 
 /// One write on its way through all replicas.
@@ -128,7 +128,7 @@ impl Drop for Replica {
     fn drop(&mut self) {
         self.queue = None;
         for thread in self.threads.drain(..) {
-            assert!(thread.join() || std::thread::panicking(), "a thread of the raw side panicked");
+            assert!(thread.join().is_ok() || std::thread::panicking(), "a thread of the raw side panicked");
         }
     }
 }

@@ -45,7 +45,7 @@ fn threads_count_in_two_regions_and_the_counts_survive_a_restart() {
         let work = move || (0..10).for_each(|_| store.transact(count).wait().unwrap());
         ThreadSpawner.spawn("counter", Box::new(work)).unwrap()
     });
-    assert!(threads.into_iter().all(|thread| thread.join()));
+    assert!(threads.into_iter().all(|thread| thread.join().is_ok()));
     stores[0].split(["c", "m"]).wait().unwrap();
     until("three regions", || stores[0].regions().len() == 3);
     drop(stores);

@@ -230,7 +230,7 @@ fn three_machines_lose_a_process_a_cable_and_a_disk() {
         Err(reason) => println!("skipped: {reason}"),
     };
     let inside = ThreadSpawner.spawn("in-namespaces", Box::new(work)).unwrap();
-    assert!(inside.join(), "the thread of the test has panicked");
+    assert!(inside.join().is_ok(), "the thread of the test has panicked");
 }
 
 async fn disturb(bridge: &Namespace) {

@@ -93,7 +93,7 @@ fn proxies() -> Result<Box<dyn Network>, String> {
 /// Runs a test on a thread that takes the namespace of the test with it when it ends.
 fn on_own_thread(test: impl FnOnce() + Send + 'static) {
     let inside = ThreadSpawner.spawn("in-namespaces", Box::new(test)).unwrap();
-    assert!(inside.join(), "the thread of the test has panicked");
+    assert!(inside.join().is_ok(), "the thread of the test has panicked");
 }
 
 /// One round, or as many as begin before the time that was asked for is over, each in a fresh network.

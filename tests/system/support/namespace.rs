@@ -85,7 +85,7 @@ fn new_namespace() -> io::Result<File> {
         let file = leave_namespace().and_then(|()| File::open("/proc/thread-self/ns/net"));
         let _ = sender.send(file);
     };
-    ThreadSpawner.spawn("namespace", Box::new(make))?.join();
+    let _ = ThreadSpawner.spawn("namespace", Box::new(make))?.join();
     made.recv().map_err(io::Error::other)?
 }
 

@@ -11,9 +11,10 @@
 //! This crate must never know RocksDB. `docs/internals/design/durability.md` has the rules `D1` to `D18` that the code cites.
 //!
 //! Reading order: [`log`] with [`marker`], [`state`], [`disk`], [`meta`], [`id_counter`], [`change`], [`split`],
-//! [`polling`], then [`memory`], and [`conformance`] for what every engine must do.
+//! [`polling`], then [`memory`], and `conformance` (behind the feature of this name) for what every engine must do.
 
 pub mod change;
+#[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod disk;
 pub mod error;

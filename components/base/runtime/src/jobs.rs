@@ -183,14 +183,14 @@ mod tests {
     use crossbeam_channel::{Receiver, Sender, bounded};
 
     use super::*;
-    use crate::spawn::{Joinable, Spawner, ThreadSpawner};
+    use crate::spawn::{Spawner, Thread, ThreadSpawner};
 
     fn jobs(capacity: usize) -> Arc<Jobs<u32>> {
         Arc::new(Jobs::new(capacity, QueueMetrics::unregistered()))
     }
 
     /// A thread that tells of each of its jobs, and waits for leave to end it.
-    fn thread(jobs: &Arc<Jobs<u32>>, began: &Sender<u32>, go_on: &Receiver<()>) -> Box<dyn Joinable> {
+    fn thread(jobs: &Arc<Jobs<u32>>, began: &Sender<u32>, go_on: &Receiver<()>) -> Thread {
         let (jobs, began, go_on) = (Arc::clone(jobs), began.clone(), go_on.clone());
         let work = move |job| {
             began.send(job).unwrap();
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(begun.recv(), Ok(3));
         jobs.stop();
         (0..2).for_each(|_| go_on.send(()).unwrap());
-        assert!(threads.into_iter().all(Joinable::join));
+        assert!(threads.into_iter().all(|thread| thread.join().is_ok()));
     }
 
     #[test]
@@ -238,7 +238,7 @@ mod tests {
         jobs.push(2).unwrap();
         jobs.stop();
         go_on.send(()).unwrap();
-        assert!(thread.join());
+        assert!(thread.join().is_ok());
         drop(began);
         assert!(begun.recv().is_err(), "the second job was never begun");
         assert_eq!((jobs.push(3), jobs.len(), jobs.is_stopped()), (Err(PushError::Stopped(3)), 0, true));

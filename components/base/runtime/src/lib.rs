@@ -35,5 +35,5 @@ pub use observe::{QueueMetrics, SystemMetrics};
 pub use clock::{Clock, ManualClock, ManualWallClock, MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 pub use jobs::{Jobs, PushError};
 pub use pool::Pool;
-pub use spawn::{Joinable, Spawner, ThreadSpawner};
+pub use spawn::{Spawner, Thread, ThreadSpawner};
 pub use system::{Actor, Handler, SendError, System, SystemConfig};

@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::spawn::{Joinable, Spawner};
+use crate::spawn::{Spawner, Thread};
 use crate::system::{Actor, Handler, System};
 
 /// Threads that poll a system, each with its own handler. Dropping a pool stops it.
 pub struct Pool<A: Actor> {
     system: Arc<System<A>>,
-    threads: Vec<Box<dyn Joinable>>,
+    threads: Vec<Thread>,
 }
 
 impl<A: Actor> Pool<A> {
@@ -43,7 +43,7 @@ impl<A: Actor> Pool<A> {
 
     fn join(&mut self) -> bool {
         self.system.stop();
-        let panicked = self.threads.drain(..).filter_map(|thread| (!thread.join()).then_some(())).count();
+        let panicked = self.threads.drain(..).filter_map(|thread| thread.join().err()).count();
         panicked == 0
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coordinator::member::Jobs;
 use crossbeam_channel::{Sender, bounded, select, unbounded};
-use runtime::spawn::{Joinable, Spawner};
+use runtime::spawn::{Spawner, Thread};
 use store::StoreError;
 use types::StoreId;
 
@@ -15,7 +15,7 @@ pub(crate) struct JobThread {
     /// Without a bound: each part of the member waits for its job before it gives the next one.
     jobs: Sender<Job>,
     stop: Option<Sender<()>>,
-    thread: Option<Box<dyn Joinable>>,
+    thread: Option<Thread>,
 }
 
 impl JobThread {
@@ -43,7 +43,7 @@ impl Drop for JobThread {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            thread.join();
+            let _ = thread.join();
         }
     }
 }

@@ -6,7 +6,7 @@ use futures::channel::oneshot;
 use futures::executor::block_on;
 use futures::future::select;
 use node::layers::Tasks;
-use runtime::spawn::{Joinable, Spawner};
+use runtime::spawn::{Spawner, Thread};
 use slog::{Logger, error};
 use store::StoreError;
 use types::StoreId;
@@ -14,7 +14,7 @@ use types::StoreId;
 /// Runs [`Tasks`]. When it is dropped, the tasks are dropped wherever they wait, and the thread ends.
 pub(crate) struct TaskThread {
     stop: Option<oneshot::Sender<()>>,
-    thread: Option<Box<dyn Joinable>>,
+    thread: Option<Thread>,
     /// The thread tells its id before it runs a task.
     id: oneshot::Receiver<ThreadId>,
 }
@@ -48,7 +48,7 @@ impl Drop for TaskThread {
         // A task may hold the last reference to its store. The thread then cannot wait for itself.
         let is_own = self.id.try_recv() == Ok(Some(thread::current().id()));
         if let Some(thread) = self.thread.take().filter(|_| !is_own) {
-            thread.join();
+            let _ = thread.join();
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
 use node::route::Timers;
 use runtime::clock::Clock;
-use runtime::spawn::{Joinable, Spawner};
+use runtime::spawn::{Spawner, Thread};
 use store::StoreError;
 use types::StoreId;
 
@@ -13,7 +13,7 @@ use types::StoreId;
 pub(crate) struct TimerThread {
     timers: Timers,
     stop: Option<Sender<()>>,
-    thread: Option<Box<dyn Joinable>>,
+    thread: Option<Thread>,
 }
 
 impl TimerThread {
@@ -47,7 +47,7 @@ impl Drop for TimerThread {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            thread.join();
+            let _ = thread.join();
         }
         self.timers.close();
     }

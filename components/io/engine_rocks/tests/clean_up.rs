@@ -36,7 +36,7 @@ fn clean_up_runs_beside_appends() {
         log.write(batch, Durability::Buffered).unwrap();
         appended.store(index, Ordering::Release);
     }
-    assert!(cleaner.join(), "the thread that cleans up panicked");
+    assert!(cleaner.join().is_ok(), "the thread that cleans up panicked");
     let bounds = Some((LogIndex(APPENDS - KEPT + 1), LogIndex(APPENDS)));
     assert_eq!(log.region(RegionId(1)).unwrap().unwrap().bounds, bounds);
     drop(log);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use runtime::clock::{Clock, MonotonicClock};
-use runtime::spawn::{Joinable, Spawner, ThreadSpawner};
+use runtime::spawn::{Spawner, Thread, ThreadSpawner};
 use sim::{Failure, Report, run};
 
 use crate::arguments::Arguments;
@@ -79,7 +79,7 @@ pub(crate) fn run_all(crew: &Crew) -> io::Result<Summary> {
         }
     }
     summary.real = clock.now().since(began);
-    threads.into_iter().map(Joinable::join).for_each(drop);
+    threads.into_iter().map(Thread::join).for_each(drop);
     Ok(summary)
 }
 

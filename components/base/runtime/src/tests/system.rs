@@ -409,7 +409,7 @@ fn no_lock_is_held_while_messages_are_dropped() {
 struct Narrow(AtomicUsize);
 
 impl crate::Spawner for Narrow {
-    fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> std::io::Result<Box<dyn crate::Joinable>> {
+    fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> std::io::Result<crate::Thread> {
         if self.0.fetch_add(1, Ordering::SeqCst) > 0 {
             return Err(std::io::ErrorKind::OutOfMemory.into());
         }

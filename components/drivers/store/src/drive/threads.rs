@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, after, bounded, never, select, unbounded};
 use region::{RegionStatus, Role};
 use runtime::pool::Pool;
-use runtime::spawn::{Joinable, Spawner};
+use runtime::spawn::{Spawner, Thread};
 use slog::{info, warn};
 use types::{PeerId, RegionId, Responder, StoreId};
 
@@ -47,7 +47,7 @@ pub struct RunningStore {
     apply: Option<Pool<ApplyActor>>,
     /// Dropping it ends the threads that wait for their next pass.
     stop: Option<Sender<()>>,
-    others: Vec<Box<dyn Joinable>>,
+    others: Vec<Thread>,
 }
 
 impl Store {
@@ -174,11 +174,7 @@ fn run_snapshots(
     }
 }
 
-fn spawn(
-    spawner: &dyn Spawner,
-    name: &str,
-    work: impl FnOnce() + Send + 'static,
-) -> Result<Box<dyn Joinable>, StoreError> {
+fn spawn(spawner: &dyn Spawner, name: &str, work: impl FnOnce() + Send + 'static) -> Result<Thread, StoreError> {
     spawner.spawn(name, Box::new(work)).map_err(StoreError::Thread)
 }
 
@@ -189,7 +185,7 @@ fn spawn_periodic(
     interval: Duration,
     stopped: Receiver<()>,
     mut work: impl FnMut() + Send + 'static,
-) -> Result<Box<dyn Joinable>, StoreError> {
+) -> Result<Thread, StoreError> {
     let run = move || {
         while stopped.recv_timeout(interval).is_err_and(|error| error.is_timeout()) {
             work();
@@ -311,7 +307,7 @@ impl RunningStore {
         let pools = [self.raft.take().map(Pool::stop), self.apply.take().map(Pool::stop)];
         self.parts.reads.stop();
         self.parts.layers.stop();
-        let others = self.others.drain(..).map(Joinable::join).filter(|ended_cleanly| !ended_cleanly).count();
+        let others = self.others.drain(..).filter_map(|thread| thread.join().err()).count();
         if others > 0 || pools.contains(&Some(false)) {
             warn!(self.parts.env.logger, "a thread of the store ended by a panic");
         }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bounds_of_memory;
+mod conformance;
 mod crash;
 mod faults;
 mod folder;

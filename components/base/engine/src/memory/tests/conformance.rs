@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use engine::conformance::{LogFixture, StateFixture, check_log, check_state};
-use engine::memory::{CrashPoint, MemDisk};
-use engine::{LogEngine, StateEngine};
 use types::seed::Rng;
+
+use crate::conformance::{LogFixture, StateFixture, check_log, check_state};
+use crate::memory::{CrashPoint, MemDisk};
+use crate::{LogEngine, StateEngine};
 
 /// How a fixture's crashes are chosen.
 #[derive(Clone, Copy)]
