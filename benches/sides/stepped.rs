@@ -69,7 +69,7 @@ impl Stepped {
             let engines = disks::open(&directory.join(format!("store-{store}")))?;
             let ident =
                 StoreIdent { cluster: ClusterId(1), store, instance: InstanceId(store.0), kind: ClusterKind::Raw };
-            let around = store::Surroundings {
+            let around = store::StoreEnv {
                 outbox: network.clone(),
                 observer: network.clone(),
                 carrier: Arc::new(store::NoCarrier),

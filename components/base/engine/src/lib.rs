@@ -33,8 +33,8 @@ pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};
 pub use id_counter::{ClosedCounter, IdCounter};
 pub use log::{
-    Birth, Durability, HardState, Invitation, Lifecycle, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog,
-    RegionLogState, StoreIdent, Told,
+    Birth, Durability, HardState, HeartbeatAnswer, Invitation, Lifecycle, LogBatch, LogEngine, LogOp, LogStatistics,
+    RegionLog, RegionLogState, StoreIdent,
 };
 pub use marker::SnapshotMarker;
 pub use meta::{ApplyState, Gone, WriterId};

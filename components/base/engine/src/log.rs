@@ -195,14 +195,14 @@ impl StoreIdent {
 /// The last state that the store got from the coordinator. If the coordinator's disk is lost, a new coordinator is made
 /// from these records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct HeartbeatAnswer {
     /// The bounds of the ids and timestamps that the coordinator gives before it sends the next bounds.
     pub bounds: Bounds,
     /// The store's state.
     pub state: StoreState,
 }
 
-impl Told {
+impl HeartbeatAnswer {
     /// The record's bytes: version, id bound, timestamp bound, state (0 up, 1 offline, 2 removed), checksum.
     pub fn encode(&self) -> Vec<u8> {
         Writer::record(LOG_FORMAT_VERSION)
@@ -302,7 +302,7 @@ pub enum LogOp {
         instance: InstanceId,
     },
     /// Replaces the last state from the coordinator.
-    PutTold(Told),
+    PutTold(HeartbeatAnswer),
     /// Replaces the roster (C7), whose bytes the engine does not interpret. Only after [`LogEngine::raise_format`].
     PutRoster(Bytes),
 }
@@ -381,7 +381,7 @@ pub trait LogEngine: Send + Sync + 'static {
     fn instances(&self) -> Result<Vec<(StoreId, InstanceId)>>;
 
     /// The last state from the coordinator; `None` before the first one.
-    fn told(&self) -> Result<Option<Told>>;
+    fn told(&self) -> Result<Option<HeartbeatAnswer>>;
 
     /// The roster; `None` unless the store's cluster has a hosted coordinator.
     fn roster(&self) -> Result<Option<Bytes>>;

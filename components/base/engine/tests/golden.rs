@@ -12,8 +12,8 @@ use engine::log::{IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION, decode_r
 use engine::marker::MARKER_VERSION;
 use engine::meta::{self, META_FORMAT_VERSION};
 use engine::{
-    ApplyState, Birth, ClosedCounter, Family, Gone, HardState, IdCounter, Invitation, Lifecycle, RegionLogState,
-    SnapshotMarker, StateBatch, StateOp, StoreIdent, Told, WriterId,
+    ApplyState, Birth, ClosedCounter, Family, Gone, HardState, HeartbeatAnswer, IdCounter, Invitation, Lifecycle,
+    RegionLogState, SnapshotMarker, StateBatch, StateOp, StoreIdent, WriterId,
 };
 use types::codec::DecodeError;
 use types::{
@@ -203,9 +203,14 @@ fn store_ident() {
 #[test]
 fn told() {
     let bounds = Bounds { ids: 2_000_000, timestamps_ms: 1_700_000_000_000 };
-    check("told", Told { bounds, state: StoreState::Offline }, Told::encode, Told::decode);
+    check(
+        "told",
+        HeartbeatAnswer { bounds, state: StoreState::Offline },
+        HeartbeatAnswer::encode,
+        HeartbeatAnswer::decode,
+    );
     let beyond = reseal(&golden("told"), 17, 3);
-    assert!(matches!(Told::decode(&beyond), Err(DecodeError::Value { field: "state", value: 3, .. })));
+    assert!(matches!(HeartbeatAnswer::decode(&beyond), Err(DecodeError::Value { field: "state", value: 3, .. })));
 }
 
 #[test]

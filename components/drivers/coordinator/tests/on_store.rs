@@ -53,7 +53,7 @@ impl Bench {
     fn start(&mut self) {
         let leadership = Arc::new(Leadership::new());
         let registry = Registry::new();
-        let around = store::Surroundings {
+        let around = store::StoreEnv {
             outbox: Arc::new(NoNetwork),
             carrier: Arc::new(store::NoCarrier),
             observer: Arc::clone(&leadership) as Arc<dyn store::StoreObserver>,

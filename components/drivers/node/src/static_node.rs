@@ -9,7 +9,7 @@ use observe::StoreMetrics;
 use region::Inconsistency;
 use runtime::clock::Clock;
 use slog::{Logger, o, warn};
-use store::{Engines, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, Surroundings};
+use store::{Engines, RegionView, Store, StoreConfig, StoreEnv, StoreError, StoreHandle, StoreObserver};
 use types::{InstanceId, Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::error::Error;
@@ -110,7 +110,7 @@ impl StaticNode {
         };
         let status = MemberStatus::new(coordination.as_ref());
         let outbox = Arc::new(SealingOutbox { network: Arc::clone(&network), from: ident });
-        let around = Surroundings {
+        let around = StoreEnv {
             outbox: outbox.clone(),
             carrier: outbox,
             observer: Arc::new(Observer { status: status.clone(), next: observer }),

@@ -76,7 +76,7 @@ pub use drive::threads::{self, RunningStore, StopProgress};
 pub use drive::{Bystanders, Stepper, Store};
 pub use env::carrier::{self, DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
 pub use env::ids::{SplitIds, SplitIdsAnswer};
-pub use env::{Engines, Outbox, RegionView, StoreObserver, StoreState, Surroundings};
+pub use env::{Engines, Outbox, RegionView, StoreEnv, StoreObserver, StoreState};
 pub use error::StoreError;
 pub use handle::{
     Backlog, CatchUp, LayerHandle, RegionEvent, RegionWatch, StoreCounts, StoreHandle, Vitals, WeakStoreHandle,
@@ -85,6 +85,6 @@ pub use lease::Signal;
 pub use peer::RebuildResponder;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
 pub use regions::flow::{RegionFlow, RegionSize};
-pub use regions::{Served, Trouble};
+pub use regions::{RegionProblem, Served};
 pub use restart::survey::{self, Survey, survey};
 pub use types::{RecordChanges, Records};

@@ -1,7 +1,7 @@
 //! What a store can tell a coordinator that is made anew.
 
 use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
-use engine::{Told, meta};
+use engine::{HeartbeatAnswer, meta};
 use store::{Engines, StoreState, Survey, survey};
 use types::{Bounds, InstanceId, MemberChange, PeerId, StoreId};
 
@@ -54,7 +54,7 @@ fn nobody_is_there_before_the_bootstrap() {
 #[test]
 fn what_the_coordinator_told_is_kept_and_its_bounds_only_grow() {
     let mut cluster = Cluster::new(1, 1);
-    let told = |ids, timestamps_ms, state| Told { bounds: Bounds { ids, timestamps_ms }, state };
+    let told = |ids, timestamps_ms, state| HeartbeatAnswer { bounds: Bounds { ids, timestamps_ms }, state };
     cluster.handle(0).remember_told(told(10, 5, types::StoreState::Up)).unwrap();
     cluster.handle(0).remember_told(told(9, 6, types::StoreState::Offline)).unwrap();
     cluster.kill(0);

@@ -14,8 +14,8 @@ use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
 use store::layout::static_regions;
 use store::{
-    Engines, Outbox, RegionView, RunningStore, StopProgress, Store, StoreConfig, StoreError, StoreHandle,
-    StoreObserver, StoreState, Surroundings,
+    Engines, Outbox, RegionView, RunningStore, StopProgress, Store, StoreConfig, StoreEnv, StoreError, StoreHandle,
+    StoreObserver, StoreState,
 };
 use types::{
     ClusterId, ClusterKind, ColumnFamily, InstanceId, RegionDescriptor, RequestHeader, Responder, StoreId, WriteResult,
@@ -80,7 +80,7 @@ impl Threaded {
 
     fn start(&mut self, at: usize) {
         let id = StoreId(at as u64 + 1);
-        let around = Surroundings {
+        let around = StoreEnv {
             outbox: Arc::new(self.hub.clone()),
             carrier: Arc::new(store::NoCarrier),
             observer: Arc::new(Silent),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::memory::{Fault, FaultPoint};
-use store::Trouble;
+use store::RegionProblem;
 use types::{RegionId, StoreId};
 
 use crate::support::moves::{ask_merge, cluster_of_neighbours, lead, wait_for_merge};
@@ -16,7 +16,7 @@ fn pass(cluster: &mut Cluster, seconds: u32) {
     (0..seconds * 20).for_each(|_| cluster.tick());
 }
 
-fn trouble(cluster: &Cluster, at: usize, region: RegionId) -> Option<Trouble> {
+fn problem(cluster: &Cluster, at: usize, region: RegionId) -> Option<RegionProblem> {
     cluster.handle(at).vitals().troubles.get(&region).copied()
 }
 
@@ -52,12 +52,12 @@ fn a_region_whose_write_is_not_applied_is_stalled() {
     cluster.slow.insert(leader);
     cluster.put(leader, LEFT, "waits");
     pass(&mut cluster, 2);
-    assert_eq!((trouble(&cluster, leader, region), gauges(&cluster, leader)), (Some(Trouble::Unproven), (0, 0)));
+    assert_eq!((problem(&cluster, leader, region), gauges(&cluster, leader)), (Some(RegionProblem::Unproven), (0, 0)));
     pass(&mut cluster, 4);
-    assert_eq!((trouble(&cluster, leader, region), gauges(&cluster, leader)), (Some(Trouble::Stalled), (0, 1)));
+    assert_eq!((problem(&cluster, leader, region), gauges(&cluster, leader)), (Some(RegionProblem::Stalled), (0, 1)));
     cluster.slow.clear();
     pass(&mut cluster, 1);
-    assert_eq!((trouble(&cluster, leader, region), gauges(&cluster, leader)), (None, (0, 0)));
+    assert_eq!((problem(&cluster, leader, region), gauges(&cluster, leader)), (None, (0, 0)));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_region_whose_messages_get_lost_while_the_stores_hear_each_other_does_not_co
     cluster.put(leader, LEFT, "waits");
     pass(&mut cluster, 6);
     for vitals in [0, 1, 2].map(|at| cluster.handle(at).vitals()) {
-        assert!(!vitals.led.contains(&region) || vitals.troubles[&region] == Trouble::Stalled, "{vitals:?}");
+        assert!(!vitals.led.contains(&region) || vitals.troubles[&region] == RegionProblem::Stalled, "{vitals:?}");
     }
 }
 
@@ -81,12 +81,12 @@ fn a_long_freeze_is_told_and_counted() {
     cluster.lost.insert(target);
     ask_merge(&cluster, RIGHT, LEFT);
     pass(&mut cluster, 1);
-    assert_eq!((trouble(&cluster, 0, source), gauges(&cluster, 0).0), (Some(Trouble::Unproven), 0));
+    assert_eq!((problem(&cluster, 0, source), gauges(&cluster, 0).0), (Some(RegionProblem::Unproven), 0));
     pass(&mut cluster, 5);
-    assert_eq!((trouble(&cluster, 0, source), gauges(&cluster, 0).0), (Some(Trouble::Frozen), 1));
+    assert_eq!((problem(&cluster, 0, source), gauges(&cluster, 0).0), (Some(RegionProblem::Frozen), 1));
     cluster.lost.clear();
     wait_for_merge(&mut cluster, source, target);
-    assert_eq!((trouble(&cluster, 0, source), gauges(&cluster, 0).0), (None, 0));
+    assert_eq!((problem(&cluster, 0, source), gauges(&cluster, 0).0), (None, 0));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use engine::Told;
+use engine::HeartbeatAnswer;
 use placement::{Members, RegionTable};
 use types::range::HexKey;
 use types::{
@@ -71,7 +71,7 @@ pub struct StoreSurvey {
     /// Its disk; `None` for a release that does not say.
     pub instance: Option<InstanceId>,
     /// What the lost coordinator told it last; `None` when nothing is known of that.
-    pub told: Option<Told>,
+    pub told: Option<HeartbeatAnswer>,
     /// The largest id of a store, a region or a peer that it ever met.
     pub largest_id: u64,
     /// The regions that it has a peer of.

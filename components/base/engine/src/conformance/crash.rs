@@ -9,7 +9,8 @@ use super::sample::{
 };
 use super::{LogCrashCheck, StateCrashCheck};
 use crate::{
-    Birth, Durability, Family, LogBatch, LogEngine, LogOp, RegionLogState, StateEngine, StoreIdent, Told, WriterId,
+    Birth, Durability, Family, HeartbeatAnswer, LogBatch, LogEngine, LogOp, RegionLogState, StateEngine, StoreIdent,
+    WriterId,
 };
 
 /// Of a log engine.
@@ -44,7 +45,8 @@ fn ident() -> StoreIdent {
     StoreIdent { cluster: ClusterId(1), store: StoreId(2), instance: InstanceId(3), kind: ClusterKind::Raw }
 }
 
-const TOLD: Told = Told { bounds: Bounds { ids: 4, timestamps_ms: 5 }, state: StoreState::Offline };
+const TOLD: HeartbeatAnswer =
+    HeartbeatAnswer { bounds: Bounds { ids: 4, timestamps_ms: 5 }, state: StoreState::Offline };
 
 fn write_synced(log: &dyn LogEngine) {
     write(

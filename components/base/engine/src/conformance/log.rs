@@ -7,8 +7,8 @@ use super::sample::{
     all_entries, append, bounds, entries, entry, entry_with, hard_state, lifecycle, marker, noise, read, term, write,
 };
 use crate::{
-    Birth, Durability, EngineError, HardState, Lifecycle, LogBatch, LogEngine, LogOp, RegionLog, RegionLogState,
-    StoreIdent, Told,
+    Birth, Durability, EngineError, HardState, HeartbeatAnswer, Lifecycle, LogBatch, LogEngine, LogOp, RegionLog,
+    RegionLogState, StoreIdent,
 };
 
 /// All of them.
@@ -273,7 +273,7 @@ fn ident(log: &dyn LogEngine) {
 
 fn told(log: &dyn LogEngine) {
     assert_eq!(log.told().unwrap(), None);
-    let told = |ids, state| Told { bounds: Bounds { ids, timestamps_ms: ids * 2 }, state };
+    let told = |ids, state| HeartbeatAnswer { bounds: Bounds { ids, timestamps_ms: ids * 2 }, state };
     write(log, vec![LogOp::PutTold(told(7, StoreState::Up))]);
     assert_eq!(log.told().unwrap(), Some(told(7, StoreState::Up)));
     write(log, vec![LogOp::PutTold(told(8, StoreState::Up)), LogOp::PutTold(told(9, StoreState::Offline))]);

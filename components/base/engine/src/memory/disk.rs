@@ -18,7 +18,8 @@ use super::space::Space;
 use super::state::MemStateEngine;
 use super::state_content::StateContent;
 use crate::{
-    Disk, DiskSpace, EngineError, Entry, Family, IngestFile, RegionLog, Result, SnapshotMarker, StoreIdent, Told,
+    Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog, Result, SnapshotMarker,
+    StoreIdent,
 };
 
 /// Bounds of the engines on a disk.
@@ -221,7 +222,7 @@ impl MemDisk {
     }
 
     /// What the log engine remembers of the coordinator's answers; as [`peek_log`](Self::peek_log).
-    pub fn peek_told(&self) -> Option<Told> {
+    pub fn peek_told(&self) -> Option<HeartbeatAnswer> {
         self.shared.log.lock().content().told()
     }
 

@@ -13,8 +13,8 @@ use super::log_content::{LogContent, Undo, op_bytes};
 use super::space::Space;
 use super::tail::{Tail, UnsyncedWrite};
 use crate::{
-    Durability, EngineError, Entry, LogBatch, LogEngine, LogStatistics, RegionLog, Result, SnapshotMarker, StoreIdent,
-    Told,
+    Durability, EngineError, Entry, HeartbeatAnswer, LogBatch, LogEngine, LogStatistics, RegionLog, Result,
+    SnapshotMarker, StoreIdent,
 };
 
 /// The log engine's part of a disk.
@@ -241,7 +241,7 @@ impl LogEngine for MemLogEngine {
         Ok(self.read()?.content.instances())
     }
 
-    fn told(&self) -> Result<Option<Told>> {
+    fn told(&self) -> Result<Option<HeartbeatAnswer>> {
         Ok(self.read()?.content.told())
     }
 

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 
 use crate::{
-    Birth, EngineError, Entry, Lifecycle, LogOp, RegionLog, RegionLogState, Result, SnapshotMarker, StoreIdent, Told,
+    Birth, EngineError, Entry, HeartbeatAnswer, Lifecycle, LogOp, RegionLog, RegionLogState, Result, SnapshotMarker,
+    StoreIdent,
 };
 
 /// What an entry costs on disk beside its data and context: region, index, term, type, checksum.
@@ -123,7 +124,7 @@ impl RegionRecord {
 pub(super) struct Undo {
     ident: Option<Option<StoreIdent>>,
     instances: BTreeMap<StoreId, Option<InstanceId>>,
-    told: Option<Option<Told>>,
+    told: Option<Option<HeartbeatAnswer>>,
     roster: Option<Option<Bytes>>,
     markers: BTreeMap<RegionId, Option<SnapshotMarker>>,
     regions: BTreeMap<RegionId, Option<Arc<RegionRecord>>>,
@@ -134,7 +135,7 @@ pub(super) struct Undo {
 pub(super) struct LogContent {
     ident: Option<StoreIdent>,
     instances: BTreeMap<StoreId, InstanceId>,
-    told: Option<Told>,
+    told: Option<HeartbeatAnswer>,
     roster: Option<Bytes>,
     markers: BTreeMap<RegionId, SnapshotMarker>,
     // Shared only with what an undo keeps, so a change copies a record only while a buffered write is outstanding.
@@ -163,7 +164,7 @@ impl LogContent {
         self.instances.iter().map(|(store, instance)| (*store, *instance)).collect()
     }
 
-    pub(super) fn told(&self) -> Option<Told> {
+    pub(super) fn told(&self) -> Option<HeartbeatAnswer> {
         self.told
     }
 

@@ -33,7 +33,7 @@ pub(super) struct Life {
     pub(super) seeds: Vec<StoreId>,
     pub(super) description: metapb::Store,
     pub(super) config: CoordinatorConfig,
-    pub(super) agent: (AgentConfig, agent::Surroundings),
+    pub(super) agent: (AgentConfig, agent::AgentEnv),
     pub(super) jobs: Jobs,
 }
 

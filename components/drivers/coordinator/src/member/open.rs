@@ -187,8 +187,7 @@ fn prepare(
         link.wire.store.get_or_init(|| store.downgrade());
         // A member serves no gRPC, so these figures stay off the program's page.
         let server_metrics = Arc::new(ServerMetrics::new(&Registry::new(), ident.store));
-        let agent =
-            (agent_config, agent::Surroundings { store, inbox, wall_clock, store_metrics, server_metrics, logger });
+        let agent = (agent_config, agent::AgentEnv { store, inbox, wall_clock, store_metrics, server_metrics, logger });
         let description = describe(ident, address, agent_config.started_unix_s);
         let life =
             Life { link: Arc::clone(&link), member, writer, ids, seeds, description, config: coordinator, agent, jobs };

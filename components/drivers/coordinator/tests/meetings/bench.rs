@@ -169,7 +169,7 @@ impl Bench {
     /// Opens and runs the store of a process.
     pub fn open(&mut self, disk: u64) {
         let process = self.processes.get_mut(&disk).unwrap();
-        let around = store::Surroundings {
+        let around = store::StoreEnv {
             outbox: self.world.clone(),
             carrier: Arc::new(store::NoCarrier),
             observer: process.hosted.observer(),

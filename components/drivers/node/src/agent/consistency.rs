@@ -6,7 +6,7 @@ use region::Role;
 use slog::debug;
 use types::{Instant, RegionId};
 
-use super::contract::Surroundings;
+use super::contract::AgentEnv;
 use super::timer::Timer;
 
 /// Has the replicas of one region compared in each interval. The regions that the store leads take turns.
@@ -25,14 +25,14 @@ impl ConsistencyChecks {
         self.timer.as_ref().map(Timer::deadline)
     }
 
-    pub(super) fn advance(&mut self, now: Instant, around: &Surroundings) {
+    pub(super) fn advance(&mut self, now: Instant, env: &AgentEnv) {
         if !self.timer.as_mut().is_some_and(|timer| timer.fire(now)) {
             return;
         }
-        let led = around.store.all_regions().into_iter().filter(|view| view.role == Role::Leader);
+        let led = env.store.all_regions().into_iter().filter(|view| view.role == Role::Leader);
         if let Some(region) = next(self.last, led.map(|view| view.descriptor.id)) {
-            debug!(around.logger, "a region's replicas are compared"; "region_id" => region.0);
-            around.store.check_consistency(region);
+            debug!(env.logger, "a region's replicas are compared"; "region_id" => region.0);
+            env.store.check_consistency(region);
             self.last = region;
         }
     }

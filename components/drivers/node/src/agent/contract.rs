@@ -72,7 +72,7 @@ pub(super) enum CoordinatorKind {
 }
 
 /// What an agent works with.
-pub struct Surroundings {
+pub struct AgentEnv {
     /// The store.
     pub store: StoreHandle,
     /// The inbox, which must get the events of the store's observer.
@@ -87,7 +87,7 @@ pub struct Surroundings {
     pub logger: Logger,
 }
 
-impl Surroundings {
+impl AgentEnv {
     pub(super) fn unix_seconds(&self) -> u64 {
         self.wall_clock.unix_ms() / 1000
     }

@@ -9,7 +9,7 @@ use types::{Instant, StoreId};
 use super::call::{CallId, Caller, Outcome};
 use super::config::AgentConfig;
 use super::consistency::ConsistencyChecks;
-use super::contract::{Input, Output, Surroundings};
+use super::contract::{AgentEnv, Input, Output};
 use super::inbox::{Event, News};
 use super::join::Registration;
 use super::kind::{KindQuestions, Kinds};
@@ -22,7 +22,7 @@ use super::splits::{IdCalls, SplitRequests};
 ///
 /// The driver calls [`step`](Self::step) with each input, at the [`deadline`](Self::deadline), and after the inbox has woken it.
 pub struct Agent {
-    around: Surroundings,
+    env: AgentEnv,
     registration: Registration,
     kind: KindQuestions,
     store_reports: StoreReports,
@@ -37,26 +37,26 @@ impl Agent {
     /// The agent of a store. From now on the store gets the ids for its splits through the agent.
     ///
     /// `unregistered` describes a store whose start has not reached the coordinator. The agent then registers the store.
-    pub fn new(now: Instant, config: AgentConfig, around: Surroundings, unregistered: Option<metapb::Store>) -> Self {
-        around.store.attach_split_ids(Arc::new(around.inbox.clone()));
+    pub fn new(now: Instant, config: AgentConfig, env: AgentEnv, unregistered: Option<metapb::Store>) -> Self {
+        env.store.attach_split_ids(Arc::new(env.inbox.clone()));
         let requests = SplitRequests::default();
         Self {
-            registration: Registration::new(now, unregistered, &around),
-            kind: KindQuestions::new(now, &around.store),
-            store_reports: StoreReports::new(now, config, &around.store),
+            registration: Registration::new(now, unregistered, &env),
+            kind: KindQuestions::new(now, &env.store),
+            store_reports: StoreReports::new(now, config, &env.store),
             region_reports: RegionReports::new(now, config),
             operators: Operators::new(config.election_timeout(), requests.clone()),
             id_calls: IdCalls::new(config.split, requests),
             orphans: Orphans::default(),
             consistency: ConsistencyChecks::new(now, config.consistency_interval),
-            around,
+            env,
         }
     }
 
     /// Gives the agent what the store says of itself, for a coordinator that has lost the store's record.
     #[must_use]
     pub fn with_description(mut self, description: metapb::Store) -> Self {
-        self.registration.describe(description, &self.around.store);
+        self.registration.describe(description, &self.env.store);
         self
     }
 
@@ -67,7 +67,7 @@ impl Agent {
 
     /// The way to the kind of the cluster, for the requests of clients.
     pub fn kinds(&self) -> Kinds {
-        Kinds::new(&self.around)
+        Kinds::new(&self.env)
     }
 
     /// When the agent needs its next step if nothing else happens.
@@ -88,37 +88,37 @@ impl Agent {
         match input {
             Input::Wake => {}
             Input::StreamOpened => {
-                self.registration.renew(now, &self.around.store);
-                self.region_reports.report_all(&self.around.store);
+                self.registration.renew(now, &self.env.store);
+                self.region_reports.report_all(&self.env.store);
             }
             Input::OperatorStep(message) => {
-                if let Some(message) = self.kind.hold(&self.around.store, *message) {
-                    self.operators.begin(&self.around, &message, out);
+                if let Some(message) = self.kind.hold(&self.env.store, *message) {
+                    self.operators.begin(&self.env, &message, out);
                 }
             }
             Input::Answer(id, outcome) => self.take_answer(now, id, outcome, out),
         }
-        let News { changed, orphans, events } = self.around.inbox.take();
+        let News { changed, orphans, events } = self.env.inbox.take();
         for event in events {
             self.take_event(now, event, out);
         }
         // After the answers and events: a part that they have freed begins its next work in this step.
-        let (around, coordinator) = (&self.around, self.store_reports.coordinator());
+        let (env, coordinator) = (&self.env, self.store_reports.coordinator());
         self.registration.advance(now, out);
-        for message in self.kind.advance(now, around, out) {
-            self.operators.begin(around, &message, out);
+        for message in self.kind.advance(now, env, out) {
+            self.operators.begin(env, &message, out);
         }
-        self.store_reports.advance(now, around, out);
-        self.operators.advance(now, around, coordinator, &changed);
-        self.region_reports.advance(now, around, coordinator, changed);
+        self.store_reports.advance(now, env, out);
+        self.operators.advance(now, env, coordinator, &changed);
+        self.region_reports.advance(now, env, coordinator, changed);
         self.orphans.advance(orphans, out);
-        self.consistency.advance(now, around);
+        self.consistency.advance(now, env);
     }
 
     fn take_answer(&mut self, now: Instant, CallId(caller): CallId, outcome: Outcome, out: &mut Vec<Output>) {
-        let around = &self.around;
+        let env = &self.env;
         if outcome.as_ref().is_err_and(|error| error.to_string().contains(WAS_BANNED)) {
-            let store = around.store.clone();
+            let store = env.store.clone();
             // A store with a roster hears of its ban at a meeting, which also shows whose ban it is (U11).
             out.push(Output::job(move || {
                 if matches!(store::stored_roster(store.engines()), Ok(None)) {
@@ -127,32 +127,32 @@ impl Agent {
             }));
         }
         match caller {
-            Caller::Registration => self.registration.answered(now, outcome, &around.logger),
-            Caller::Kind => self.kind.answered(now, around, outcome, out),
-            Caller::StoreReports => self.store_reports.answered(around, outcome, out),
-            Caller::Orphans(region) => self.orphans.answered(around, region, outcome),
-            Caller::Operators(region) => self.operators.answered(around, region, outcome, out),
-            Caller::SplitIds(number) => self.id_calls.answered(around, number, outcome),
+            Caller::Registration => self.registration.answered(now, outcome, &env.logger),
+            Caller::Kind => self.kind.answered(now, env, outcome, out),
+            Caller::StoreReports => self.store_reports.answered(env, outcome, out),
+            Caller::Orphans(region) => self.orphans.answered(env, region, outcome),
+            Caller::Operators(region) => self.operators.answered(env, region, outcome, out),
+            Caller::SplitIds(number) => self.id_calls.answered(env, number, outcome),
         }
     }
 
     fn take_event(&mut self, now: Instant, event: Event, out: &mut Vec<Output>) {
-        let around = &self.around;
+        let env = &self.env;
         match event {
-            Event::Inspected(statuses) => self.region_reports.inspected(now, around, statuses, out),
-            Event::Measured(sizes) => self.region_reports.measured(now, around, sizes, out),
+            Event::Inspected(statuses) => self.region_reports.inspected(now, env, statuses, out),
+            Event::Measured(sizes) => self.region_reports.measured(now, env, sizes, out),
             Event::EnginesRead(figures) => self.store_reports.engines_read(figures),
             Event::Remembered => self.store_reports.remembered(),
-            Event::Operator(region, progress) => self.operators.go_on(now, around, region, progress, out),
+            Event::Operator(region, progress) => self.operators.go_on(now, env, region, progress, out),
             Event::KindWanted(wish, responder) => self.kind.wanted(wish, responder),
-            Event::KindWritten(kind) => self.kind.end(now, around, kind),
-            Event::IdsWanted(request) => self.id_calls.ask(around, request, out),
+            Event::KindWritten(kind) => self.kind.end(now, env, kind),
+            Event::IdsWanted(request) => self.id_calls.ask(env, request, out),
         }
     }
 }
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        self.around.inbox.close();
+        self.env.inbox.close();
     }
 }

@@ -36,7 +36,7 @@ mod timer;
 
 pub use call::{Answer, Call, CallError, CallErrorKind, CallId, Outcome};
 pub use config::AgentConfig;
-pub use contract::{Input, Job, Output, Surroundings};
+pub use contract::{AgentEnv, Input, Job, Output};
 pub use differing::Differing;
 pub use inbox::Inbox;
 pub use join::{Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};

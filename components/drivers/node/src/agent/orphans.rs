@@ -6,7 +6,7 @@ use slog::{debug, info};
 use types::RegionId;
 
 use super::call::{Answer, Call, Caller, Outcome};
-use super::contract::{Output, Surroundings};
+use super::contract::{AgentEnv, Output};
 
 /// Asks the coordinator about one region at a time.
 #[derive(Default)]
@@ -32,14 +32,14 @@ impl Orphans {
         }
     }
 
-    pub(super) fn answered(&mut self, around: &Surroundings, region: RegionId, outcome: Outcome) {
+    pub(super) fn answered(&mut self, env: &AgentEnv, region: RegionId, outcome: Outcome) {
         self.is_asking = false;
-        let logger = &around.logger;
+        let logger = &env.logger;
         match outcome {
             Ok(Answer::Region(Some(known))) => {
                 info!(logger, "told a peer without a leader who the members are";
                     "region_id" => region.0, "conf_ver" => known.epoch.conf_ver, "members" => ?known.peers);
-                around.store.tell_members(region, known.epoch, known.peers);
+                env.store.tell_members(region, known.epoch, known.peers);
             }
             // The region may have been merged, or be about to report: the peer stays.
             Ok(Answer::Region(None)) => {

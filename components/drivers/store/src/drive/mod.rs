@@ -12,7 +12,7 @@ use region::Restored;
 use slog::{info, warn};
 
 use crate::config::StoreConfig;
-use crate::env::{Engines, Env, Surroundings};
+use crate::env::{Engines, Env, StoreEnv};
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
 use crate::lifecycle::Claims;
@@ -31,13 +31,13 @@ impl Store {
     ///
     /// # Errors
     /// When the store is not bootstrapped, when an engine fails, or when the engines contradict each other.
-    pub fn open(mut config: StoreConfig, engines: Engines, around: Surroundings) -> Result<Self, StoreError> {
+    pub fn open(mut config: StoreConfig, engines: Engines, outside: StoreEnv) -> Result<Self, StoreError> {
         if let Some(warning) = config.fit_to_transport() {
-            warn!(around.logger, "{}", warning);
+            warn!(outside.logger, "{}", warning);
         }
-        let Recovered { ident, peers, claims, ends, next_snapshot } = recover(&engines, &around.logger)?;
+        let Recovered { ident, peers, claims, ends, next_snapshot } = recover(&engines, &outside.logger)?;
         fail_point!("open-recovered");
-        let env = Env::new(ident, config, engines, around, replay_targets(&peers));
+        let env = Env::new(ident, config, engines, outside, replay_targets(&peers));
         let parts = StoreParts::new(env, Claims::new(claims).knowing(ends), next_snapshot)?;
         let env = &parts.env;
         // Before any region takes a write (D18).

@@ -7,9 +7,9 @@ mod engines;
 pub mod ids;
 mod kind;
 pub(crate) mod metrics;
+mod outside;
 mod panic;
 mod status;
-mod surroundings;
 mod watchers;
 
 use std::collections::BTreeMap;
@@ -30,9 +30,9 @@ use self::status::Status;
 use crate::config::StoreConfig;
 
 pub use self::engines::Engines;
+pub use self::outside::{Outbox, RegionView, StoreEnv, StoreObserver};
 pub(crate) use self::panic::catch;
 pub use self::status::StoreState;
-pub use self::surroundings::{Outbox, RegionView, StoreObserver, Surroundings};
 pub(crate) use self::watchers::{Watcher, Watchers};
 
 /// What all parts of a store use.
@@ -59,10 +59,10 @@ impl Env {
         ident: StoreIdent,
         config: StoreConfig,
         engines: Engines,
-        around: Surroundings,
+        outside: StoreEnv,
         replaying: BTreeMap<RegionId, LogIndex>,
     ) -> Self {
-        let Surroundings { outbox, observer, carrier, clock, metrics, logger } = around;
+        let StoreEnv { outbox, observer, carrier, clock, metrics, logger } = outside;
         let logger = logger.new(o!("store_id" => ident.store.0));
         let (status, split_ids) = (Status::new(replaying, Arc::clone(&metrics), logger.clone()), RwLock::new(None));
         Self {

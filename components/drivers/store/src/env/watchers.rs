@@ -7,7 +7,7 @@ use std::task::Waker;
 use parking_lot::Mutex;
 use types::RegionId;
 
-use super::surroundings::RegionView;
+use super::outside::RegionView;
 
 /// The state of one watcher.
 #[derive(Default)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use engine::{Durability, EngineError, LogBatch, LogOp, StoreIdent, Told};
+use engine::{Durability, EngineError, HeartbeatAnswer, LogBatch, LogOp, StoreIdent};
 use types::{ClusterKind, InstanceId, StoreId, planted};
 
 use super::StoreHandle;
@@ -49,7 +49,7 @@ impl StoreHandle {
     ///
     /// # Errors
     /// The log engine's.
-    pub fn told(&self) -> Result<Option<Told>, StoreError> {
+    pub fn told(&self) -> Result<Option<HeartbeatAnswer>, StoreError> {
         Ok(self.parts.env.engines.log.told()?)
     }
 
@@ -64,9 +64,9 @@ impl StoreHandle {
     ///
     /// # Errors
     /// The log engine's; the store fails by it as well.
-    pub fn remember_told(&self, told: Told) -> Result<(), StoreError> {
+    pub fn remember_told(&self, told: HeartbeatAnswer) -> Result<(), StoreError> {
         let known = self.told()?;
-        let told = Told { bounds: told.bounds.max(known.unwrap_or_default().bounds), ..told };
+        let told = HeartbeatAnswer { bounds: told.bounds.max(known.unwrap_or_default().bounds), ..told };
         if known == Some(told) {
             return Ok(());
         }

@@ -7,15 +7,15 @@ use types::{RegionId, StoreId};
 
 use super::StoreHandle;
 use crate::parts::StoreParts;
-use crate::regions::Trouble;
+use crate::regions::RegionProblem;
 
 /// The health of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vitals {
     /// The regions that the store leads.
     pub led: Vec<RegionId>,
-    /// The regions in trouble.
-    pub troubles: BTreeMap<RegionId, Trouble>,
+    /// The regions with a problem.
+    pub troubles: BTreeMap<RegionId, RegionProblem>,
     /// The other stores that have members of the store's regions, and for how long each has been silent. Zero for a store that is
     /// heard, or takes no liveness heartbeats.
     pub neighbours: BTreeMap<StoreId, Duration>,
@@ -26,9 +26,9 @@ pub struct Vitals {
 }
 
 impl Vitals {
-    /// The regions that are in this trouble.
-    pub fn regions(&self, trouble: Trouble) -> impl Iterator<Item = RegionId> {
-        self.troubles.iter().filter(move |(_, found)| **found == trouble).map(|(region, _)| *region)
+    /// The regions that have this problem.
+    pub fn regions(&self, problem: RegionProblem) -> impl Iterator<Item = RegionId> {
+        self.troubles.iter().filter(move |(_, found)| **found == problem).map(|(region, _)| *region)
     }
 }
 
@@ -40,7 +40,7 @@ impl StoreHandle {
         let others = regions.table().hosts().into_iter().filter(|store| *store != env.ident.store);
         Vitals {
             led: regions.table().led(),
-            troubles: regions.totals().troubles(),
+            troubles: regions.totals().problems(),
             neighbours: others.map(|store| (store, silence(store))).collect(),
             hangs_for: liveness.hangs_for(),
             log_write: liveness.log_write_mean(),

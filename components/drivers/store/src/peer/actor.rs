@@ -249,7 +249,7 @@ impl RaftActor {
                 cached_bytes: region.cached_bytes(),
                 is_awake: region.pace() != Pace::Asleep,
                 condition: region.condition(),
-                trouble: self.stopwatch.observe(region.waits(), now),
+                problem: self.stopwatch.observe(region.waits(), now),
             },
             Machine::Rests(_) => Share::default(),
         };

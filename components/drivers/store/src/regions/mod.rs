@@ -6,11 +6,11 @@
 //! - A split or a merge changes the table in one step, so a request never finds a key in two regions.
 
 pub mod flow;
+mod problem;
 mod samples;
 mod served;
 mod table;
 mod totals;
-mod trouble;
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ use self::flow::Flows;
 use self::totals::Totals;
 use crate::env::{Env, RegionView, metrics};
 
+pub use self::problem::RegionProblem;
+pub(crate) use self::problem::Stopwatch;
 pub(crate) use self::served::RequestKind;
 pub use self::served::Served;
 pub(crate) use self::table::{Leased, RegionTable};
 pub(crate) use self::totals::Share;
-pub(crate) use self::trouble::Stopwatch;
-pub use self::trouble::Trouble;
 
 /// The regions of a store, as other threads than the pollers see them.
 pub(crate) struct Regions {

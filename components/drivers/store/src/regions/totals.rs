@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use region::Condition;
 use types::RegionId;
 
-use super::trouble::Trouble;
+use super::problem::RegionProblem;
 
 /// What a region adds to the sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,14 +20,14 @@ pub(crate) struct Share {
     /// How the region does.
     pub(crate) condition: Condition,
     /// A wait that has lasted too long.
-    pub(crate) trouble: Option<Trouble>,
+    pub(crate) problem: Option<RegionProblem>,
 }
 
 /// What no gauge can hold. The metrics hold the rest.
 #[derive(Default)]
 pub(crate) struct Totals {
     leaderless: Mutex<BTreeSet<RegionId>>,
-    troubles: Mutex<BTreeMap<RegionId, Trouble>>,
+    problems: Mutex<BTreeMap<RegionId, RegionProblem>>,
 }
 
 impl Totals {
@@ -36,13 +36,13 @@ impl Totals {
         let difference = |old: u64, new: u64| new.cast_signed() - old.cast_signed();
         metrics.entry_cache_bytes.add(difference(old.cached_bytes, new.cached_bytes));
         metrics.awake_regions.add(difference(old.is_awake.into(), new.is_awake.into()));
-        if old.trouble != new.trouble {
-            let change = |trouble| i64::from(new.trouble == Some(trouble)) - i64::from(old.trouble == Some(trouble));
-            metrics.frozen_regions.add(change(Trouble::Frozen));
-            metrics.stalled_regions.add(change(Trouble::Stalled));
-            match new.trouble {
-                Some(trouble) => self.troubles.lock().insert(region, trouble),
-                None => self.troubles.lock().remove(&region),
+        if old.problem != new.problem {
+            let change = |problem| i64::from(new.problem == Some(problem)) - i64::from(old.problem == Some(problem));
+            metrics.frozen_regions.add(change(RegionProblem::Frozen));
+            metrics.stalled_regions.add(change(RegionProblem::Stalled));
+            match new.problem {
+                Some(problem) => self.problems.lock().insert(region, problem),
+                None => self.problems.lock().remove(&region),
             };
         }
         let (old, new) = (old.condition, new.condition);
@@ -60,9 +60,9 @@ impl Totals {
         }
     }
 
-    /// Regions in trouble.
-    pub(crate) fn troubles(&self) -> BTreeMap<RegionId, Trouble> {
-        self.troubles.lock().clone()
+    /// Regions with a problem.
+    pub(crate) fn problems(&self) -> BTreeMap<RegionId, RegionProblem> {
+        self.problems.lock().clone()
     }
 
     /// Regions without a leader.

@@ -1,6 +1,6 @@
 //! What a store tells a new coordinator that replaces one with a lost disk.
 
-use engine::{RegionLog, StoreIdent, Told, meta};
+use engine::{HeartbeatAnswer, RegionLog, StoreIdent, meta};
 use types::RegionDescriptor;
 
 use crate::env::Engines;
@@ -12,7 +12,7 @@ pub struct Survey {
     /// The store's identity.
     pub ident: StoreIdent,
     /// What the coordinator told it last.
-    pub told: Option<Told>,
+    pub told: Option<HeartbeatAnswer>,
     /// The largest id of a store, a region or a peer that its engines name, those included that are gone.
     pub largest_id: u64,
     /// Its regions, as far as their logs are applied, ordered by id.

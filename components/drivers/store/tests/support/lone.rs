@@ -9,8 +9,8 @@ use region::RegionMessage;
 use runtime::clock::MonotonicClock;
 use store::layout::static_regions;
 use store::{
-    Engines, NoCarrier, Outbox, Query, ReadAnswer, ReadRequest, RegionView, Scan, Store, StoreConfig, StoreError,
-    StoreHandle, StoreObserver, Surroundings,
+    Engines, NoCarrier, Outbox, Query, ReadAnswer, ReadRequest, RegionView, Scan, Store, StoreConfig, StoreEnv,
+    StoreError, StoreHandle, StoreObserver,
 };
 use types::{
     ClusterId, ClusterKind, ColumnFamily, InstanceId, KeyRange, RequestError, RequestHeader, Responder, StoreId,
@@ -46,7 +46,7 @@ pub fn lone(engines: Engines, config: StoreConfig) -> (Store, RequestHeader) {
 
 /// Opens a store that is bootstrapped.
 pub fn open(engines: Engines, config: StoreConfig) -> Store {
-    let around = Surroundings {
+    let around = StoreEnv {
         outbox: Arc::new(Silent),
         carrier: Arc::new(NoCarrier),
         observer: Arc::new(Silent),

@@ -18,7 +18,7 @@ use snapshot::{DeliveryStep, ReceptionStep};
 use store::layout::static_regions;
 use store::{
     Engines, Outbox, RegionView, RunningStore, Shipment, Signal, SnapshotCarrier, Stepper, Store, StoreConfig,
-    StoreError, StoreHandle, StoreObserver, StoreState, Surroundings,
+    StoreEnv, StoreError, StoreHandle, StoreObserver, StoreState,
 };
 use types::seed::Seed;
 use types::{
@@ -311,7 +311,7 @@ impl Cluster {
         let observer = Observer { store: id, trace: self.trace.clone(), failures: Arc::clone(&self.failures) };
         let metrics = Arc::new(StoreMetrics::new(&Registry::new(), id));
         self.nodes[at].metrics = Some(Arc::clone(&metrics));
-        let around = Surroundings {
+        let around = StoreEnv {
             outbox: Arc::new(self.network.clone()),
             carrier: Arc::new(self.network.clone()),
             observer: Arc::new(observer),

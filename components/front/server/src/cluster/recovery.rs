@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use client::store_report;
 use coordinator::api::convert::store_description;
-use engine::Told;
+use engine::HeartbeatAnswer;
 use futures::future::join_all;
 use metadata::StoreDescription;
 use metadata::rebuild::StoreSurvey;
@@ -107,7 +107,7 @@ fn survey(answer: TestifyResponse) -> Result<StoreSurvey, String> {
         kind: ClusterKind::from_field(&store.kind).ok_or("its answer has an unknown kind")?,
         description: store_description(store),
         instance: Some(answer.instance.into()),
-        told: answer.bounds.map(|bounds| Told { bounds: bounds.into(), state }),
+        told: answer.bounds.map(|bounds| HeartbeatAnswer { bounds: bounds.into(), state }),
         largest_id: answer.largest_id,
         regions: regions.collect::<Result<_, _>>().map_err(|error: proto::convert::ConvertError| error.to_string())?,
         others: answer.others.into_iter().map(store_description).collect::<Vec<StoreDescription>>(),

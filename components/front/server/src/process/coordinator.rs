@@ -19,7 +19,7 @@ use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
 use slog::{Logger, info, warn};
-use store::{Engines, Outbox, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState, Surroundings};
+use store::{Engines, Outbox, Store, StoreConfig, StoreEnv, StoreError, StoreHandle, StoreObserver, StoreState};
 use types::{ClusterId, ClusterKind, StoreId};
 
 use super::observer::NodeObserver;
@@ -130,7 +130,7 @@ async fn start(
     };
     let leadership = Arc::new(Leadership::new());
     let (observer, failed) = NodeObserver::new(vec![leadership.clone()], logger.clone());
-    let around = Surroundings {
+    let around = StoreEnv {
         outbox: Arc::new(Alone),
         carrier: Arc::new(store::NoCarrier),
         observer: observer.clone(),

@@ -13,7 +13,7 @@ use proto::metapb;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use slog::{Logger, info, o};
-use store::{StopProgress, Store, StoreConfig, StoreHandle, Surroundings};
+use store::{StopProgress, Store, StoreConfig, StoreEnv, StoreHandle};
 use tokio::sync::Notify;
 use transport::{
     AddressResolver, Collaborators, LocalStore, StoreIdentity, Transport, TransportConfig, TransportMetrics,
@@ -195,7 +195,7 @@ async fn start(
     });
     let (observer, failed) = NodeObserver::new(vec![hosted.observer(), Arc::new(inbox.clone())], logger.clone());
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
-    let around = Surroundings {
+    let around = StoreEnv {
         outbox: transport.clone(),
         carrier: transport.clone(),
         observer: observer.clone(),
@@ -234,7 +234,7 @@ async fn start(
     let running = store.start(&ThreadSpawner)?;
 
     let (metrics, differing) = (Arc::new(ServerMetrics::new(registry, ident.store)), inbox.differing().clone());
-    let around = node::agent::Surroundings {
+    let around = node::agent::AgentEnv {
         store: handle.clone(),
         inbox,
         wall_clock: Arc::new(SystemWallClock),

@@ -24,8 +24,8 @@ use server::kv::moves::{SplitRequests, Splits};
 use server::kv::{Forwarder, TikvService, Transactions};
 use store::layout::static_regions;
 use store::{
-    Engines, Outbox, RegionView, RunningStore, SplitIds, SplitIdsAnswer, Store, StoreConfig, StoreError, StoreHandle,
-    StoreObserver, Surroundings,
+    Engines, Outbox, RegionView, RunningStore, SplitIds, SplitIdsAnswer, Store, StoreConfig, StoreEnv, StoreError,
+    StoreHandle, StoreObserver,
 };
 use testkit::wait::eventually;
 use tokio::net::TcpListener;
@@ -144,7 +144,7 @@ impl TestStore {
         let registry = Registry::new();
         let (sender, mut changes) = watch::channel(());
         let clock = MonotonicClock::new();
-        let around = Surroundings {
+        let around = StoreEnv {
             outbox: Arc::new(NoOutbox),
             carrier: Arc::new(store::NoCarrier),
             observer: Arc::new(Changes(sender)),

@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use engine::log::decode_roster;
 use engine::{
-    Durability, EngineError, Entry, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog, Result, SnapshotMarker,
-    StoreIdent, Told,
+    Durability, EngineError, Entry, HeartbeatAnswer, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog, Result,
+    SnapshotMarker, StoreIdent,
 };
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::statistics::{Histogram, Ticker};
@@ -212,8 +212,8 @@ impl LogEngine for RocksLogEngine {
         Ok(instances)
     }
 
-    fn told(&self) -> Result<Option<Told>> {
-        self.get(&TOLD_KEY)?.map(|bytes| decoded(Told::decode(&bytes))).transpose()
+    fn told(&self) -> Result<Option<HeartbeatAnswer>> {
+        self.get(&TOLD_KEY)?.map(|bytes| decoded(HeartbeatAnswer::decode(&bytes))).transpose()
     }
 
     fn roster(&self) -> Result<Option<Bytes>> {

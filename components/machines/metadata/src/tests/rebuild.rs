@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::Told;
+use engine::HeartbeatAnswer;
 use placement::RegionReport;
 use types::{
     Bounds, ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, StoreState,
@@ -32,8 +32,8 @@ fn region(id: u64, range: (&'static str, &'static str), version: u64, stores: &[
     }
 }
 
-fn told(ids: u64, timestamps_ms: u64) -> Option<Told> {
-    Some(Told { bounds: Bounds { ids, timestamps_ms }, state: StoreState::Up })
+fn told(ids: u64, timestamps_ms: u64) -> Option<HeartbeatAnswer> {
+    Some(HeartbeatAnswer { bounds: Bounds { ids, timestamps_ms }, state: StoreState::Up })
 }
 
 /// Three stores with two regions on each, who were told so much.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::{
-    Birth, Entry, EntryType, HardState, Lifecycle, LogBatch, LogOp, RegionLog, RegionLogState, SnapshotMarker,
-    StoreIdent, Told,
+    Birth, Entry, EntryType, HardState, HeartbeatAnswer, Lifecycle, LogBatch, LogOp, RegionLog, RegionLogState,
+    SnapshotMarker, StoreIdent,
 };
 use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 
@@ -186,7 +186,7 @@ pub struct LogContent {
     /// Its regions.
     pub regions: BTreeMap<RegionId, LogAccount>,
     /// What the coordinator told the store.
-    pub told: Option<Told>,
+    pub told: Option<HeartbeatAnswer>,
     /// The snapshots that are being applied.
     pub markers: BTreeMap<RegionId, SnapshotMarker>,
 }

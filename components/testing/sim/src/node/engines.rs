@@ -7,9 +7,9 @@ use bytes::Bytes;
 use engine::disk::make_room;
 use engine::memory::{MemDisk, MemLogEngine, MemStateEngine};
 use engine::{
-    Durability, Entry, Family, FileReader, IngestFile, IterRange, LogBatch, LogEngine, LogStatistics, RegionLog,
-    Result, SnapshotMarker, SstWriter, StateBatch, StateEngine, StateIterator, StateRead, StateStatistics, StoreIdent,
-    Told, WriterId,
+    Durability, Entry, Family, FileReader, HeartbeatAnswer, IngestFile, IterRange, LogBatch, LogEngine, LogStatistics,
+    RegionLog, Result, SnapshotMarker, SstWriter, StateBatch, StateEngine, StateIterator, StateRead, StateStatistics,
+    StoreIdent, WriterId,
 };
 use snapshot::MemoryFiles;
 use store::Engines;
@@ -71,7 +71,7 @@ impl LogEngine for WatchedLog {
         self.inner.instances()
     }
 
-    fn told(&self) -> Result<Option<Told>> {
+    fn told(&self) -> Result<Option<HeartbeatAnswer>> {
         self.inner.told()
     }
 

@@ -33,7 +33,7 @@ use node::agent::Join;
 use observe::{CoordinatorMetrics, Registry, StoreMetrics};
 use region::Role;
 use runtime::clock::Clock;
-use store::{Engines, Stepper, Store, StoreConfig, StoreError, StoreObserver, Surroundings};
+use store::{Engines, Stepper, Store, StoreConfig, StoreEnv, StoreError, StoreObserver};
 use types::seed::Seed;
 use types::{InstanceId, Instant, RegionDescriptor, StoreId};
 
@@ -238,7 +238,7 @@ impl Node {
         let metrics = Arc::new(StoreMetrics::new(&registry, self.store));
         let (leadership, hosted) = (Arc::new(Leadership::new()), self.hosted().cloned());
         let listener = hosted.as_ref().map_or_else(|| leadership.clone() as Arc<dyn StoreObserver>, Hosted::observer);
-        let around = Surroundings {
+        let around = StoreEnv {
             outbox: Arc::new(life.clone()),
             carrier: Arc::new(life.clone()),
             observer: Arc::new(CoordinatorObserver { coordinator: listener, life: life.clone() }),

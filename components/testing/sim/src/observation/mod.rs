@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::memory::{CrashPoint, MemDisk};
-use engine::{Durability, Entry, Family, LogBatch, RegionLog, SnapshotMarker, StateBatch, StoreIdent, Told};
+use engine::{Durability, Entry, Family, HeartbeatAnswer, LogBatch, RegionLog, SnapshotMarker, StateBatch, StoreIdent};
 use lease::PromiseNumber;
 use proto::log::Command;
 use region::RegionMessage;
@@ -43,7 +43,7 @@ pub struct DiskContent {
     /// The other stores' lives that L remembers.
     pub instances: Vec<(StoreId, InstanceId)>,
     /// What L remembers of the coordinator's words.
-    pub told: Option<Told>,
+    pub told: Option<HeartbeatAnswer>,
     /// The snapshots that L says are being applied, ordered by region.
     pub markers: Vec<SnapshotMarker>,
     /// All that S holds, ordered by family and key.

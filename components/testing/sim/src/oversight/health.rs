@@ -13,7 +13,7 @@ use overview::problem::Kind;
 use overview::{Overview, PendingFindings, Poll};
 use placement::RegionInfo;
 use region::Role;
-use store::{StoreHandle, StoreState, Trouble};
+use store::{RegionProblem, StoreHandle, StoreState};
 use types::{Instant, LogIndex, RegionId};
 
 use crate::node::{Node, Running};
@@ -164,12 +164,12 @@ fn of_coordinator(view: View<'_>) -> Poll {
 /// What a store's status port would answer.
 fn of_store(store: &StoreHandle) -> StoreNow {
     let (vitals, leaderless) = (store.vitals(), store.leaderless());
-    let ids = |trouble| vitals.regions(trouble).map(|region| region.0).collect();
+    let ids = |problem| vitals.regions(problem).map(|region| region.0).collect();
     let vitals = Vitals {
         led: vitals.led.iter().map(|region| region.0).collect(),
-        unproven: ids(Trouble::Unproven),
-        frozen: ids(Trouble::Frozen),
-        stalled: ids(Trouble::Stalled),
+        unproven: ids(RegionProblem::Unproven),
+        frozen: ids(RegionProblem::Frozen),
+        stalled: ids(RegionProblem::Stalled),
         leaderless: leaderless.iter().map(|region| region.0).collect(),
         silence_ms: vitals.neighbours.iter().map(|(store, silence)| (store.0, silence.as_millis() as u64)).collect(),
         hangs_ms: vitals.hangs_for.as_millis() as u64,

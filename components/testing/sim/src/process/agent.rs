@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::discovery::Hosted;
-use node::agent::{Agent, CallError, CallErrorKind, Input, Outcome, Surroundings};
+use node::agent::{Agent, AgentEnv, CallError, CallErrorKind, Input, Outcome};
 use observe::{Registry, ServerMetrics};
 use proto::metapb;
 use types::{Instant, StoreId};
@@ -32,7 +32,7 @@ pub(super) fn start_agent(world: &mut World, at: usize, unregistered: Option<met
     let description = joining::description(world, at);
     let Some(running) = world.nodes[at].running_mut() else { return Ok(()) };
     let cell = &running.life.cell;
-    let around = Surroundings {
+    let around = AgentEnv {
         store: running.stepper.handle(),
         inbox: running.life.inbox.clone(),
         wall_clock: Arc::new(cell.wall_clock.clone()),

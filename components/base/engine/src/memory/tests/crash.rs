@@ -67,7 +67,7 @@ fn every_kind_of_unsynced_operation_is_taken_back() {
         LogOp::PutIdent(ident),
         LogOp::PutInstance { store: 9.into(), instance: 99.into() },
         LogOp::PutInstance { store: 9.into(), instance: 100.into() },
-        LogOp::PutTold(Told::default()),
+        LogOp::PutTold(HeartbeatAnswer::default()),
     ];
     log.write(LogBatch { ops: ops.clone() }, Durability::Buffered).unwrap();
     log.write(LogBatch { ops: ops[2..].to_vec() }, Durability::Buffered).unwrap();

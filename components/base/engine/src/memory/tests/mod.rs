@@ -22,8 +22,8 @@ use crate::conformance::sample::{
     DATA, LOCK, all_entries, append, batch, bounds, entries, entry_with, get, ingest, keys, put_all, write,
 };
 use crate::{
-    Durability, EngineError, Family, IngestFile, IterRange, LogBatch, LogEngine, LogOp, Result, StateEngine, StateRead,
-    Told, WriterId,
+    Durability, EngineError, Family, HeartbeatAnswer, IngestFile, IterRange, LogBatch, LogEngine, LogOp, Result,
+    StateEngine, StateRead, WriterId,
 };
 
 const WRITER: WriterId = WriterId::Apply(0);

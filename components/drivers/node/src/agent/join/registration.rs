@@ -9,7 +9,7 @@ use store::StoreHandle;
 use types::Instant;
 
 use crate::agent::call::{Call, CallErrorKind, Caller, Outcome};
-use crate::agent::contract::{Output, Surroundings};
+use crate::agent::contract::{AgentEnv, Output};
 
 /// How long one attempt waits for the coordinator. A start makes one attempt.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,10 +33,10 @@ pub(in crate::agent) struct Registration {
 }
 
 impl Registration {
-    pub(in crate::agent) fn new(now: Instant, unregistered: Option<metapb::Store>, around: &Surroundings) -> Self {
+    pub(in crate::agent) fn new(now: Instant, unregistered: Option<metapb::Store>, env: &AgentEnv) -> Self {
         // A store with a roster always starts before it registers (C7).
-        if unregistered.is_some() && !matches!(store::stored_roster(around.store.engines()), Ok(Some(_))) {
-            warn!(around.logger, "the store serves without a coordinator, and looks for it");
+        if unregistered.is_some() && !matches!(store::stored_roster(env.store.engines()), Ok(Some(_))) {
+            warn!(env.logger, "the store serves without a coordinator, and looks for it");
         }
         let next_attempt = unregistered.is_some().then_some(now);
         Self { store: unregistered.unwrap_or_default(), next_attempt, last_refusal: String::new() }

@@ -13,7 +13,7 @@ use types::{ClusterKind, Instant, Responder, planted};
 
 use super::purpose::Purpose;
 use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome};
-use crate::agent::contract::{Output, Surroundings};
+use crate::agent::contract::{AgentEnv, Output};
 use crate::agent::inbox::{Event, Inbox};
 
 /// The time from an answer to the next question, if no request asks earlier.
@@ -30,8 +30,8 @@ pub struct Kinds {
 }
 
 impl Kinds {
-    pub(in crate::agent) fn new(around: &Surroundings) -> Self {
-        Self { store: around.store.clone(), inbox: around.inbox.clone() }
+    pub(in crate::agent) fn new(env: &AgentEnv) -> Self {
+        Self { store: env.store.clone(), inbox: env.inbox.clone() }
     }
 
     /// Gives the kind for the [verdict](Purpose::verdict) on a request; at once, unless the store believes its cluster open.
@@ -107,16 +107,16 @@ impl KindQuestions {
     pub(in crate::agent) fn advance(
         &mut self,
         now: Instant,
-        around: &Surroundings,
+        env: &AgentEnv,
         out: &mut Vec<Output>,
     ) -> Vec<RegionHeartbeatResponse> {
         if self.current.is_none() && (self.next.len() > 0 || self.due.is_some_and(|due| due <= now)) {
-            let (wish, kind) = (self.next.wish(), around.store.kind());
+            let (wish, kind) = (self.next.wish(), env.store.kind());
             (self.current, self.due) = (Some(std::mem::take(&mut self.next)), None);
             if kind != ClusterKind::Open {
-                self.end(now, around, Some(kind));
+                self.end(now, env, Some(kind));
             } else if planted!("store-decides-kind") && wish != ClusterKind::Open {
-                write(around, wish, out);
+                write(env, wish, out);
             } else {
                 out.push(Output::call(Caller::Kind, Call::DecideKind(wish)));
             }
@@ -124,40 +124,34 @@ impl KindQuestions {
         std::mem::take(&mut self.released)
     }
 
-    pub(in crate::agent) fn answered(
-        &mut self,
-        now: Instant,
-        around: &Surroundings,
-        outcome: Outcome,
-        out: &mut Vec<Output>,
-    ) {
+    pub(in crate::agent) fn answered(&mut self, now: Instant, env: &AgentEnv, outcome: Outcome, out: &mut Vec<Output>) {
         match outcome {
-            Ok(Answer::Kind(ClusterKind::Open)) => self.end(now, around, Some(ClusterKind::Open)),
-            Ok(Answer::Kind(kind)) => write(around, kind, out),
+            Ok(Answer::Kind(ClusterKind::Open)) => self.end(now, env, Some(ClusterKind::Open)),
+            Ok(Answer::Kind(kind)) => write(env, kind, out),
             Ok(other) => other.unexpected(),
             Err(error) => {
                 if error.kind != CallErrorKind::Unreachable && error.to_string() != self.last_refusal {
                     self.last_refusal = error.to_string();
-                    error!(around.logger, "the coordinator does not tell the kind of the cluster, so this store serves no \
+                    error!(env.logger, "the coordinator does not tell the kind of the cluster, so this store serves no \
                         client"; "reason" => %error);
                 }
-                self.end(now, around, None);
+                self.end(now, env, None);
             }
         }
     }
 
     /// Ends the question that is under way, with the kind that the store has on disk.
-    pub(in crate::agent) fn end(&mut self, now: Instant, around: &Surroundings, kind: Option<ClusterKind>) {
+    pub(in crate::agent) fn end(&mut self, now: Instant, env: &AgentEnv, kind: Option<ClusterKind>) {
         let waiting = self.current.take().expect("a question has one end");
-        self.due = (around.store.kind() == ClusterKind::Open).then(|| now + INTERVAL);
+        self.due = (env.store.kind() == ClusterKind::Open).then(|| now + INTERVAL);
         self.released.extend(waiting.steps);
         waiting.requests.into_iter().for_each(|(_, responder)| responder.respond(kind));
     }
 }
 
-fn write(around: &Surroundings, kind: ClusterKind, out: &mut Vec<Output>) {
-    info!(around.logger, "the cluster has got its kind"; "kind" => %kind);
-    let (store, done) = (around.store.clone(), around.inbox.responder(Event::KindWritten));
+fn write(env: &AgentEnv, kind: ClusterKind, out: &mut Vec<Output>) {
+    info!(env.logger, "the cluster has got its kind"; "kind" => %kind);
+    let (store, done) = (env.store.clone(), env.inbox.responder(Event::KindWritten));
     // A store that cannot write fails by itself, and says why.
     out.push(Output::job(move || done.respond(store.decide_kind(kind).ok())));
 }

@@ -20,7 +20,7 @@ use types::{Instant, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, 
 
 use self::decode::{Step, decode};
 use super::call::{Call, CallErrorKind, Caller, Outcome};
-use super::contract::{CoordinatorKind, Output, Surroundings};
+use super::contract::{AgentEnv, CoordinatorKind, Output};
 use super::inbox::Event;
 use super::splits::{RequestedSplit, SplitRequests};
 
@@ -86,8 +86,8 @@ impl Operators {
     }
 
     /// Begins a step, unless it is stale, the region has a step already, or this build cannot do it.
-    pub(super) fn begin(&mut self, around: &Surroundings, message: &RegionHeartbeatResponse, out: &mut Vec<Output>) {
-        let (region, logger, counts) = (RegionId(message.region_id), &around.logger, &around.server_metrics.orders);
+    pub(super) fn begin(&mut self, env: &AgentEnv, message: &RegionHeartbeatResponse, out: &mut Vec<Output>) {
+        let (region, logger, counts) = (RegionId(message.region_id), &env.logger, &env.server_metrics.orders);
         if let Some(error) = message.header.as_ref().and_then(|header| header.error.as_ref()) {
             // The coordinator knows the region better, from its newer leader: nothing is lost.
             debug!(logger, "a region's heartbeat was refused"; "region_id" => region.0, "reason" => &error.message);
@@ -103,7 +103,7 @@ impl Operators {
                 return info!(logger, "an operator step is declined"; "region_id" => region.0, "reason" => reason);
             }
         };
-        let Some(descriptor) = addressed(&around.store, message) else {
+        let Some(descriptor) = addressed(&env.store, message) else {
             counts[OrderOutcome::Stale].inc();
             return info!(logger, "an operator step is stale"; "region_id" => region.0);
         };
@@ -113,21 +113,21 @@ impl Operators {
         }
         info!(logger, "an operator step begins"; "region_id" => region.0, "step" => ?step);
         self.running.insert(region, Arc::clone(&descriptor));
-        let (store, epoch) = (&around.store, descriptor.epoch);
+        let (store, epoch) = (&env.store, descriptor.epoch);
         match step {
             Step::TransferLeader(to) => {
                 let inspected = |status: Option<RegionStatus>| StepAnswer::Inspected(to, status.map(Box::new));
-                store.inspect(region, responder(around, region, inspected));
+                store.inspect(region, responder(env, region, inspected));
             }
             Step::ChangeMembers(changes) => {
-                let done = responder(around, region, |changed: Result<_, _>| StepAnswer::Done(changed.map(drop)));
+                let done = responder(env, region, |changed: Result<_, _>| StepAnswer::Done(changed.map(drop)));
                 store.change_members(region, epoch, changes, done);
             }
-            Step::Split(keys) if keys.is_empty() => out.push(find_middle(around, descriptor)),
-            Step::Split(keys) => self.split(around, region, keys),
+            Step::Split(keys) if keys.is_empty() => out.push(find_middle(env, descriptor)),
+            Step::Split(keys) => self.split(env, region, keys),
             Step::Merge(into) => {
                 let frozen = move |frozen: Result<_, _>| StepAnswer::Frozen(into, frozen.map(drop));
-                store.merge(region, epoch, into, responder(around, region, frozen));
+                store.merge(region, epoch, into, responder(env, region, frozen));
             }
         }
     }
@@ -136,32 +136,32 @@ impl Operators {
     pub(super) fn go_on(
         &mut self,
         now: Instant,
-        around: &Surroundings,
+        env: &AgentEnv,
         region: RegionId,
         progress: StepAnswer,
         out: &mut Vec<Output>,
     ) {
         match progress {
-            StepAnswer::Inspected(_, None) => self.end(around, region, Err("the region is gone".to_owned())),
+            StepAnswer::Inspected(_, None) => self.end(env, region, Err("the region is gone".to_owned())),
             StepAnswer::Inspected(to, Some(status)) => match next_leader(&to, &status.members) {
-                None => self.end(around, region, Err("the step names no peer".to_owned())),
+                None => self.end(env, region, Err("the step names no peer".to_owned())),
                 // A peer that began with a snapshot takes part in elections one timeout later. Before that it would not answer,
                 // and writes would wait for the transfer.
                 Some(to) if is_incoming(to, &status.members) => {
                     self.waits.insert(region, (now + self.election_timeout, Wait::Candidate(to)));
                 }
-                Some(to) => self.transfer(around, region, to),
+                Some(to) => self.transfer(env, region, to),
             },
-            StepAnswer::Middle(Ok(key)) => self.split(around, region, vec![key]),
-            StepAnswer::Middle(Err(reason)) => self.end(around, region, Err(reason)),
-            StepAnswer::Split(mut split, Ok(regions)) => match split.applied(regions, &around.logger) {
-                Some(_) => self.end(around, region, Ok(())),
-                None => propose_split(around, split),
+            StepAnswer::Middle(Ok(key)) => self.split(env, region, vec![key]),
+            StepAnswer::Middle(Err(reason)) => self.end(env, region, Err(reason)),
+            StepAnswer::Split(mut split, Ok(regions)) => match split.applied(regions, &env.logger) {
+                Some(_) => self.end(env, region, Ok(())),
+                None => propose_split(env, split),
             },
             // The step lasts until the region is gone, because the coordinator repeats it as long as the region reports.
             StepAnswer::Frozen(into, Ok(())) => {
                 self.waits.insert(region, (now + MERGE_TIMEOUT, Wait::Merge(into)));
-                self.check_wait(now, around, region);
+                self.check_wait(now, env, region);
             }
             // The refusal will not change soon, and pdpb has no message for it: pd-server would wait for half an hour.
             StepAnswer::Frozen(_, Err(refusal @ RequestError::Invalid { .. })) => {
@@ -172,21 +172,15 @@ impl Operators {
                 let call = Call::AskSplit { region: descriptor, count: 0, reason: SplitReason::Admin };
                 out.push(Output::call(Caller::Operators(region), call));
             }
-            StepAnswer::Done(Ok(())) => self.end(around, region, Ok(())),
+            StepAnswer::Done(Ok(())) => self.end(env, region, Ok(())),
             StepAnswer::Done(Err(error)) | StepAnswer::Split(_, Err(error)) | StepAnswer::Frozen(_, Err(error)) => {
-                self.end(around, region, Err(error.to_string()));
+                self.end(env, region, Err(error.to_string()));
             }
         }
     }
 
     /// The coordinator has answered a call that cancels a merge.
-    pub(super) fn answered(
-        &mut self,
-        around: &Surroundings,
-        region: RegionId,
-        outcome: Outcome,
-        out: &mut Vec<Output>,
-    ) {
+    pub(super) fn answered(&mut self, env: &AgentEnv, region: RegionId, outcome: Outcome, out: &mut Vec<Output>) {
         let cancellation = self.cancellations.get_mut(&region).expect("only a cancellation makes calls");
         // Our coordinator refuses a request for no ids, and must cancel the operator all the same.
         let is_answered = outcome.as_ref().err().is_none_or(|error| matches!(error.kind, CallErrorKind::Refused(_)));
@@ -199,34 +193,34 @@ impl Operators {
             Err(error) => error.to_string(),
         };
         let reason = format!("{}; {result}", cancellation.refusal);
-        self.end(around, region, Err(reason));
+        self.end(env, region, Err(reason));
     }
 
     /// Goes on with the steps whose deadlines have come, or whose regions have changed.
     pub(super) fn advance(
         &mut self,
         now: Instant,
-        around: &Surroundings,
+        env: &AgentEnv,
         coordinator: CoordinatorKind,
         changed: &BTreeSet<RegionId>,
     ) {
         self.coordinator = coordinator;
         let due = self.waits.iter().filter(|(region, (deadline, _))| *deadline <= now || changed.contains(region));
         for region in due.map(|(region, _)| *region).collect::<Vec<_>>() {
-            self.check_wait(now, around, region);
+            self.check_wait(now, env, region);
         }
     }
 
-    fn check_wait(&mut self, now: Instant, around: &Surroundings, region: RegionId) {
+    fn check_wait(&mut self, now: Instant, env: &AgentEnv, region: RegionId) {
         match self.waits[&region] {
             (deadline, Wait::Candidate(_)) if now < deadline => {}
             (_, Wait::Candidate(to)) => {
                 self.waits.remove(&region);
-                self.transfer(around, region, to);
+                self.transfer(env, region, to);
             }
             (deadline, Wait::Merge(into)) => {
                 // The store shows a frozen region with its old epoch until the neighbour has decided.
-                let result = match around.store.region(region) {
+                let result = match env.store.region(region) {
                     None => Ok(()),
                     Some(view) if view.descriptor.epoch != self.running[&region].epoch => {
                         Err(format!("region {into} has changed in another way"))
@@ -234,42 +228,42 @@ impl Operators {
                     Some(_) if now < deadline => return,
                     Some(_) => Err(format!("region {into} has not decided for {} s", MERGE_TIMEOUT.as_secs())),
                 };
-                self.end(around, region, result);
+                self.end(env, region, result);
             }
         }
     }
 
-    fn transfer(&self, around: &Surroundings, region: RegionId, to: StoreId) {
-        let done = responder(around, region, StepAnswer::Done);
+    fn transfer(&self, env: &AgentEnv, region: RegionId, to: StoreId) {
+        let done = responder(env, region, StepAnswer::Done);
         match self.coordinator {
             // The schedulers may not know yet that the target has died or has just started (B7).
-            CoordinatorKind::Ours => around.store.transfer_leader_when_caught_up(region, to, done),
-            CoordinatorKind::PdServer => around.store.transfer_leader(region, to, done),
+            CoordinatorKind::Ours => env.store.transfer_leader_when_caught_up(region, to, done),
+            CoordinatorKind::PdServer => env.store.transfer_leader(region, to, done),
         }
     }
 
-    fn split(&mut self, around: &Surroundings, region: RegionId, keys: Vec<Bytes>) {
+    fn split(&mut self, env: &AgentEnv, region: RegionId, keys: Vec<Bytes>) {
         match RequestedSplit::new(&self.running[&region], keys, &self.split_requests) {
-            Ok(split) => propose_split(around, Box::new(split)),
-            Err(error) => self.end(around, region, Err(error.to_string())),
+            Ok(split) => propose_split(env, Box::new(split)),
+            Err(error) => self.end(env, region, Err(error.to_string())),
         }
     }
 
-    fn end(&mut self, around: &Surroundings, region: RegionId, result: Result<(), String>) {
+    fn end(&mut self, env: &AgentEnv, region: RegionId, result: Result<(), String>) {
         assert!(self.running.remove(&region).is_some(), "an operator step of region {region} ends twice");
         self.waits.remove(&region);
         self.cancellations.remove(&region);
         let outcome = match result {
             Ok(()) => {
-                info!(around.logger, "an operator step is carried out"; "region_id" => region.0);
+                info!(env.logger, "an operator step is carried out"; "region_id" => region.0);
                 OrderOutcome::CarriedOut
             }
             Err(reason) => {
-                warn!(around.logger, "an operator step is not carried out"; "region_id" => region.0, "reason" => reason);
+                warn!(env.logger, "an operator step is not carried out"; "region_id" => region.0, "reason" => reason);
                 OrderOutcome::Failed
             }
         };
-        around.server_metrics.orders[outcome].inc();
+        env.server_metrics.orders[outcome].inc();
     }
 }
 
@@ -284,11 +278,11 @@ fn addressed(store: &StoreHandle, message: &RegionHeartbeatResponse) -> Option<A
 
 /// A responder that lets the step of a region go on.
 fn responder<T: Unanswered>(
-    around: &Surroundings,
+    env: &AgentEnv,
     region: RegionId,
     progress: impl FnOnce(T) -> StepAnswer + Send + 'static,
 ) -> Responder<T> {
-    around.inbox.responder(move |answer| Event::Operator(region, progress(answer)))
+    env.inbox.responder(move |answer| Event::Operator(region, progress(answer)))
 }
 
 /// The first of the named stores that has an active voter. A new leader has heard no member yet, so a silent voter comes next. If
@@ -305,15 +299,15 @@ fn is_incoming(store: StoreId, members: &[MemberStatus]) -> bool {
     members.iter().any(|member| member.peer.store_id == store && member.peer.role == PeerRole::IncomingVoter)
 }
 
-fn propose_split(around: &Surroundings, mut split: Box<RequestedSplit>) {
+fn propose_split(env: &AgentEnv, mut split: Box<RequestedSplit>) {
     let (region, epoch, keys) = split.next_command();
-    around.store.split_at(region, epoch, keys, responder(around, region, |result| StepAnswer::Split(split, result)));
+    env.store.split_at(region, epoch, keys, responder(env, region, |result| StepAnswer::Split(split, result)));
 }
 
 /// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan would.
-fn find_middle(around: &Surroundings, region: Arc<RegionDescriptor>) -> Output {
-    let (state, store) = (Arc::clone(&around.store.engines().state), around.store.downgrade());
-    let done = responder(around, region.id, |found: Option<Result<Bytes, String>>| {
+fn find_middle(env: &AgentEnv, region: Arc<RegionDescriptor>) -> Output {
+    let (state, store) = (Arc::clone(&env.store.engines().state), env.store.downgrade());
+    let done = responder(env, region.id, |found: Option<Result<Bytes, String>>| {
         StepAnswer::Middle(found.unwrap_or_else(|| Err("the search for the middle has not ended".to_owned())))
     });
     Output::job(move || {

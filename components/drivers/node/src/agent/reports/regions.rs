@@ -24,7 +24,7 @@ use super::health::{Health, Silence};
 use super::sizes::Measurements;
 use super::warm::WarmRegions;
 use crate::agent::config::AgentConfig;
-use crate::agent::contract::{CoordinatorKind, Output, Surroundings};
+use crate::agent::contract::{AgentEnv, CoordinatorKind, Output};
 use crate::agent::inbox::{Event, Inbox};
 use crate::agent::timer::Timer;
 
@@ -101,7 +101,7 @@ impl RegionReports {
     pub(in crate::agent) fn advance(
         &mut self,
         now: Instant,
-        around: &Surroundings,
+        env: &AgentEnv,
         coordinator: CoordinatorKind,
         changed: BTreeSet<RegionId>,
     ) {
@@ -111,7 +111,7 @@ impl RegionReports {
         if self.round.is_some() {
             return;
         }
-        let (store, mut due) = (&around.store, std::mem::take(&mut self.due));
+        let (store, mut due) = (&env.store, std::mem::take(&mut self.due));
         for region in self.turns.take(now, store) {
             if !planted!("size-measured-once") {
                 self.sizes.forget(region);
@@ -134,7 +134,7 @@ impl RegionReports {
             return;
         }
         self.round = Some(Round { due, statuses: Vec::new() });
-        let answers = Arc::new(Answers { inbox: around.inbox.clone(), statuses: Mutex::default() });
+        let answers = Arc::new(Answers { inbox: env.inbox.clone(), statuses: Mutex::default() });
         for region in asked {
             let answers = Arc::clone(&answers);
             store.inspect(region, Inspector::new(move |status| answers.statuses.lock().extend(status)));
@@ -145,7 +145,7 @@ impl RegionReports {
     pub(in crate::agent) fn inspected(
         &mut self,
         now: Instant,
-        around: &Surroundings,
+        env: &AgentEnv,
         mut statuses: Vec<RegionStatus>,
         out: &mut Vec<Output>,
     ) {
@@ -156,10 +156,10 @@ impl RegionReports {
         let missing = self.sizes.missing(&statuses);
         self.round.as_mut().expect("only a round inspects").statuses = statuses;
         if missing.is_empty() {
-            return self.end_round(now, around, out);
+            return self.end_round(now, env, out);
         }
-        let state = Arc::clone(&around.store.engines().state);
-        let done = around.inbox.responder(|sizes: Option<Measurements>| Event::Measured(sizes.unwrap_or_default()));
+        let state = Arc::clone(&env.store.engines().state);
+        let done = env.inbox.responder(|sizes: Option<Measurements>| Event::Measured(sizes.unwrap_or_default()));
         out.push(Output::job(move || done.respond(Some(Measurements::of(&*state, &missing)))));
     }
 
@@ -167,29 +167,29 @@ impl RegionReports {
     pub(in crate::agent) fn measured(
         &mut self,
         now: Instant,
-        around: &Surroundings,
+        env: &AgentEnv,
         sizes: Measurements,
         out: &mut Vec<Output>,
     ) {
         self.sizes.add(sizes);
-        self.end_round(now, around, out);
+        self.end_round(now, env, out);
     }
 
-    fn end_round(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
+    fn end_round(&mut self, now: Instant, env: &AgentEnv, out: &mut Vec<Output>) {
         let Round { due, statuses } = self.round.take().expect("a round ends once");
         for status in &statuses {
             let (region, health) = (status.descriptor.id, self.silence.health(status, &self.config, now));
             if due.contains(&region) || self.unhealthy.is_news(region, &health) {
-                out.push(Output::RegionHeartbeat(Box::new(self.heartbeat(around, status, &health))));
+                out.push(Output::RegionHeartbeat(Box::new(self.heartbeat(env, status, &health))));
                 self.unhealthy.reported(region, health);
             }
         }
     }
 
-    fn heartbeat(&mut self, around: &Surroundings, status: &RegionStatus, health: &Health) -> RegionHeartbeatRequest {
+    fn heartbeat(&mut self, env: &AgentEnv, status: &RegionStatus, health: &Health) -> RegionHeartbeatRequest {
         let region = status.descriptor.id;
         let size = self.sizes.get(region);
-        let (Traffic { flow, served }, interval) = self.take_traffic(around, status);
+        let (Traffic { flow, served }, interval) = self.take_traffic(env, status);
         RegionHeartbeatRequest {
             region: Some((&status.descriptor).into()),
             leader: Some(status.peer.into()),
@@ -211,9 +211,9 @@ impl RegionReports {
 
     /// The traffic that a heartbeat tells. Our coordinator moves regions by it, so it must have passed under one leadership and
     /// through the present range.
-    fn take_traffic(&mut self, around: &Surroundings, status: &RegionStatus) -> (Traffic, TimeInterval) {
+    fn take_traffic(&mut self, env: &AgentEnv, status: &RegionStatus) -> (Traffic, TimeInterval) {
         let (region, present) = (status.descriptor.id, (status.term, status.descriptor.epoch.version));
-        let (traffic, now) = (Traffic::of(&around.store, region), around.unix_seconds());
+        let (traffic, now) = (Traffic::of(&env.store, region), env.unix_seconds());
         let has_changed = self.reported.insert(region, present) != Some(present);
         if has_changed {
             self.warm.restart(region, traffic);

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use engine::Told;
+use engine::HeartbeatAnswer;
 use observe::metrics::SnapshotPhase;
 use observe::metrics::store::StoreSize;
 use proto::coordinator::Merges;
@@ -24,7 +24,7 @@ use super::slow::SlowScore;
 use super::slowness::Slowness;
 use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome};
 use crate::agent::config::AgentConfig;
-use crate::agent::contract::{CoordinatorKind, Output, Surroundings};
+use crate::agent::contract::{AgentEnv, CoordinatorKind, Output};
 use crate::agent::inbox::Event;
 use crate::agent::timer::Timer;
 
@@ -73,7 +73,7 @@ enum ReportCall {
     Refusing {
         stats: Box<StoreStats>,
         round: u32,
-        told: Option<Told>,
+        told: Option<HeartbeatAnswer>,
     },
 }
 
@@ -91,7 +91,7 @@ enum DiskWork {
 pub(in crate::agent) struct EngineFigures {
     used_bytes: u64,
     /// `None` when the record cannot be read.
-    told: Option<Told>,
+    told: Option<HeartbeatAnswer>,
 }
 
 impl EngineFigures {
@@ -156,47 +156,47 @@ impl StoreReports {
     }
 
     /// Begins or sends a heartbeat, if one is due.
-    pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
-        self.sample(now, around);
+    pub(in crate::agent) fn advance(&mut self, now: Instant, env: &AgentEnv, out: &mut Vec<Output>) {
+        self.sample(now, env);
         if !matches!(self.stage, ReportCall::Idle) {
             return;
         }
-        let (store, metrics) = (&around.store, &around.store_metrics);
+        let (store, metrics) = (&env.store, &env.store_metrics);
         if self.has_new_figures {
             self.has_new_figures = false;
             self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
-            self.send(now, around, out);
+            self.send(now, env, out);
         } else if self.may_send_news && self.has_news(store) {
-            self.send(now, around, out);
+            self.send(now, env, out);
         } else if self.is_idle() && self.timer.fire(now) {
             let store = store.clone();
-            let done = around.inbox.responder(|figures: Option<_>| Event::EnginesRead(figures.unwrap_or_default()));
+            let done = env.inbox.responder(|figures: Option<_>| Event::EnginesRead(figures.unwrap_or_default()));
             out.push(Output::job(move || done.respond(Some(EngineFigures::read(&store)))));
             self.disk_work = Some(DiskWork::Reading);
         }
     }
 
-    fn sample(&mut self, now: Instant, around: &Surroundings) {
+    fn sample(&mut self, now: Instant, env: &AgentEnv) {
         let was_slow = self.says_slow();
-        self.may_send_news |= self.slowness.sample(now, || around.store.take_longest_wait());
+        self.may_send_news |= self.slowness.sample(now, || env.store.take_longest_wait());
         match (was_slow, self.says_slow()) {
-            (false, true) => warn!(around.logger, "this store is slow: its writes wait long for the log or for apply"),
-            (true, false) => info!(around.logger, "this store is no longer slow"),
+            (false, true) => warn!(env.logger, "this store is slow: its writes wait long for the log or for apply"),
+            (true, false) => info!(env.logger, "this store is no longer slow"),
             _ => {}
         }
     }
 
     pub(in crate::agent) fn engines_read(&mut self, figures: EngineFigures) {
         assert_eq!(self.disk_work.take(), Some(DiskWork::Reading), "no heartbeat waited for the engines");
-        self.is_restart.get_or_insert(figures.told.is_some_and(|told| told != Told::default()));
+        self.is_restart.get_or_insert(figures.told.is_some_and(|told| told != HeartbeatAnswer::default()));
         (self.figures, self.has_new_figures) = (figures, true);
     }
 
-    fn send(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
-        let metrics = &around.store_metrics;
-        self.latest.unix_s = around.unix_seconds();
-        self.latest.regions.extend(new_traffic(&around.store));
-        let stats = Box::new(self.stats(now, around));
+    fn send(&mut self, now: Instant, env: &AgentEnv, out: &mut Vec<Output>) {
+        let metrics = &env.store_metrics;
+        self.latest.unix_s = env.unix_seconds();
+        self.latest.regions.extend(new_traffic(&env.store));
+        let stats = Box::new(self.stats(now, env));
         metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
@@ -204,8 +204,8 @@ impl StoreReports {
         out.push(Output::call(Caller::StoreReports, Call::StoreHeartbeat { stats, recovery: None }));
     }
 
-    pub(in crate::agent) fn answered(&mut self, around: &Surroundings, outcome: Outcome, out: &mut Vec<Output>) {
-        let logger = &around.logger;
+    pub(in crate::agent) fn answered(&mut self, env: &AgentEnv, outcome: Outcome, out: &mut Vec<Output>) {
+        let logger = &env.logger;
         let outcome = outcome.map(|answer| match answer {
             Answer::StoreHeartbeat(answer) => answer,
             other => other.unexpected(),
@@ -216,9 +216,9 @@ impl StoreReports {
                     if answer.bounds.is_some() { CoordinatorKind::Ours } else { CoordinatorKind::PdServer };
                 self.has_said_slow = stats.is_slow;
                 self.has_said_silent.clone_from(&stats.silent_stores);
-                self.delivered(&around.store);
+                self.delivered(&env.store);
                 self.log_answer(&answer, logger);
-                let told = told(&around.store, &answer);
+                let told = told(&env.store, &answer);
                 match &answer.recovery_plan {
                     Some(plan) => {
                         error!(logger, "the coordinator wants to recover regions by force, which this build refuses: regions \
@@ -226,7 +226,7 @@ impl StoreReports {
                         out.push(refuse_recovery(&stats, plan.step));
                         self.stage = ReportCall::Refusing { stats, round: 1, told };
                     }
-                    None => self.remember(around, told, out),
+                    None => self.remember(env, told, out),
                 }
             }
             // For good: a store that has left never comes back under its id.
@@ -237,7 +237,11 @@ impl StoreReports {
             {
                 self.has_left = true;
                 warn!(logger, "this store has left the cluster and holds nothing of it: it may be stopped for good");
-                self.remember(around, Some(Told { state: types::StoreState::Tombstone, ..Told::default() }), out);
+                self.remember(
+                    env,
+                    Some(HeartbeatAnswer { state: types::StoreState::Tombstone, ..HeartbeatAnswer::default() }),
+                    out,
+                );
             }
             (ReportCall::Sent(_), Err(error)) => debug!(logger, "store heartbeat not delivered"; "reason" => %error),
             (ReportCall::Refusing { stats, round, told }, Ok(answer)) => match &answer.recovery_plan {
@@ -245,20 +249,20 @@ impl StoreReports {
                     out.push(refuse_recovery(&stats, plan.step));
                     self.stage = ReportCall::Refusing { stats, round: round + 1, told };
                 }
-                _ => self.remember(around, told, out),
+                _ => self.remember(env, told, out),
             },
             (ReportCall::Refusing { told, .. }, Err(error)) => {
                 warn!(logger, "the refusal is not delivered"; "reason" => %error);
-                self.remember(around, told, out);
+                self.remember(env, told, out);
             }
             (ReportCall::Idle, _) => unreachable!("a call has one outcome"),
         }
     }
 
     /// Writes an answer, unless the disk has other work of a heartbeat. The next answer says the same, or something newer.
-    fn remember(&mut self, around: &Surroundings, told: Option<Told>, out: &mut Vec<Output>) {
+    fn remember(&mut self, env: &AgentEnv, told: Option<HeartbeatAnswer>, out: &mut Vec<Output>) {
         let Some(told) = told.filter(|_| self.disk_work.is_none()) else { return };
-        let (store, done) = (around.store.clone(), around.inbox.responder(|_: Option<()>| Event::Remembered));
+        let (store, done) = (env.store.clone(), env.inbox.responder(|_: Option<()>| Event::Remembered));
         // A store that cannot write fails by itself, and says why.
         out.push(Output::job(move || done.respond(store.remember_told(told).ok())));
         self.disk_work = Some(DiskWork::Remembering);
@@ -281,8 +285,8 @@ impl StoreReports {
         }
     }
 
-    fn stats(&self, now: Instant, around: &Surroundings) -> StoreStats {
-        let (store, split) = (&around.store, &self.config.split);
+    fn stats(&self, now: Instant, env: &AgentEnv) -> StoreStats {
+        let (store, split) = (&env.store, &self.config.split);
         // The reserved space is not for data: a full disk has nothing left, and gets no replica.
         let DiskStatus { capacity, available, .. } = store.disk();
         let state = store.state();
@@ -327,7 +331,7 @@ impl StoreReports {
             keys_read: sum(|traffic| traffic.flow.read_keys),
             query_stats: Some(queries(&served)),
             peer_stats: busiest(passed),
-            damaged_regions_id: around.inbox.differing().findings().iter().map(|found| found.descriptor.id.0).collect(),
+            damaged_regions_id: env.inbox.differing().findings().iter().map(|found| found.descriptor.id.0).collect(),
             interval: Some(interval(self.reported.unix_s, self.latest.unix_s)),
             known_bounds: self.figures.told.map(|told| told.bounds.into()),
             merges: Some(Merges {
@@ -364,12 +368,12 @@ fn new_traffic(store: &StoreHandle) -> impl Iterator<Item = (RegionId, Traffic)>
 }
 
 /// The part of an answer that the store keeps, for a new coordinator that is made from the stores.
-fn told(store: &StoreHandle, answer: &StoreHeartbeatResponse) -> Option<Told> {
+fn told(store: &StoreHandle, answer: &StoreHeartbeatResponse) -> Option<HeartbeatAnswer> {
     let state = life_state(answer.state());
     match answer.bounds {
-        Some(bounds) => Some(Told { bounds: bounds.into(), state }),
+        Some(bounds) => Some(HeartbeatAnswer { bounds: bounds.into(), state }),
         // pd-server gives no bounds. Its answer counts only if it has taken a removed store back.
-        None => store.is_removed().then_some(Told { state, ..Told::default() }),
+        None => store.is_removed().then_some(HeartbeatAnswer { state, ..HeartbeatAnswer::default() }),
     }
 }
 

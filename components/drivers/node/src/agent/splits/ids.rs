@@ -9,7 +9,7 @@ use types::{RegionDescriptor, RegionId, Responder};
 
 use super::requested::SplitRequests;
 use crate::agent::call::{Answer, Call, Caller, Outcome};
-use crate::agent::contract::{Output, Surroundings};
+use crate::agent::contract::{AgentEnv, Output};
 
 /// Most calls under way at a time. A further split is told that there are no ids now.
 const MAX_CALLS: usize = 64;
@@ -38,24 +38,24 @@ impl IdCalls {
         &self.requests
     }
 
-    pub(in crate::agent) fn ask(&mut self, around: &Surroundings, request: IdRequest, out: &mut Vec<Output>) {
+    pub(in crate::agent) fn ask(&mut self, env: &AgentEnv, request: IdRequest, out: &mut Vec<Output>) {
         let IdRequest { region, count, responder } = request;
         let Some(count) = u32::try_from(count).ok().filter(|_| self.open.len() < MAX_CALLS) else {
             return responder.respond(None);
         };
         self.last_number += 1;
         self.open.insert(self.last_number, (region.id, responder));
-        let reason = self.reason(&around.store, region.id);
+        let reason = self.reason(&env.store, region.id);
         out.push(Output::call(Caller::SplitIds(self.last_number), Call::AskSplit { region, count, reason }));
     }
 
-    pub(in crate::agent) fn answered(&mut self, around: &Surroundings, number: u64, outcome: Outcome) {
+    pub(in crate::agent) fn answered(&mut self, env: &AgentEnv, number: u64, outcome: Outcome) {
         let (region, responder) = self.open.remove(&number).expect("a call has one outcome");
         match outcome {
             Ok(Answer::SplitIds(ids)) => responder.respond(Some(ids)),
             Ok(other) => other.unexpected(),
             Err(error) => {
-                info!(around.logger, "no ids for new regions"; "region_id" => region.0, "reason" => %error);
+                info!(env.logger, "no ids for new regions"; "region_id" => region.0, "reason" => %error);
                 responder.respond(None);
             }
         }

@@ -85,7 +85,7 @@ impl Bench {
             split: config.split,
             started_unix_s: START_UNIX_MS / 1000,
         };
-        let outside = store::Surroundings {
+        let outside = store::StoreEnv {
             outbox: Arc::new(NoNetwork),
             observer: Arc::new(inbox.clone()),
             carrier: Arc::new(NoCarrier),
@@ -94,7 +94,7 @@ impl Bench {
             logger: observe::discard_logger(),
         };
         let stepper = Store::open(config, engines, outside).unwrap().into_stepper().unwrap();
-        let around = Surroundings {
+        let env = AgentEnv {
             store: stepper.handle(),
             inbox: inbox.clone(),
             wall_clock: Arc::new(wall_clock.clone()),
@@ -104,7 +104,7 @@ impl Bench {
         };
         let mut bench = Self {
             stepper,
-            agent: Agent::new(clock.now(), agent_config, around, None),
+            agent: Agent::new(clock.now(), agent_config, env, None),
             inbox,
             clock,
             wall_clock,

@@ -5,7 +5,7 @@ use observe::Registry;
 use overview::answers::Vitals;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use store::{StoreHandle, StoreState, Trouble};
+use store::{RegionProblem, StoreHandle, StoreState};
 use types::RegionId;
 
 use super::collection::CollectionStatus;
@@ -81,14 +81,14 @@ impl StatusSource for StoreStatus {
 
     fn vitals(&self) -> Option<Vitals> {
         let vitals = self.store.vitals();
-        let ids = |trouble| vitals.regions(trouble).map(|region| region.0).collect();
+        let ids = |problem| vitals.regions(problem).map(|region| region.0).collect();
         Some(Vitals {
             led: vitals.led.iter().map(|region| region.0).collect(),
-            unproven: ids(Trouble::Unproven),
-            frozen: ids(Trouble::Frozen),
-            stalled: ids(Trouble::Stalled),
-            lagging: ids(Trouble::Lagging),
-            behind: ids(Trouble::Behind),
+            unproven: ids(RegionProblem::Unproven),
+            frozen: ids(RegionProblem::Frozen),
+            stalled: ids(RegionProblem::Stalled),
+            lagging: ids(RegionProblem::Lagging),
+            behind: ids(RegionProblem::Behind),
             leaderless: self.store.leaderless().iter().map(|region| region.0).collect(),
             silence_ms: vitals
                 .neighbours

@@ -12,7 +12,7 @@ use proto::kvrpcpb::{Context as RegionContext, RawGetRequest, RawPutRequest};
 use region::{RegionMessage, Role};
 use runtime::clock::ManualClock;
 use store::layout::static_regions;
-use store::{Engines, Outbox, RegionView, Stepper, Store, StoreConfig, StoreError, StoreObserver, Surroundings};
+use store::{Engines, Outbox, RegionView, Stepper, Store, StoreConfig, StoreEnv, StoreError, StoreObserver};
 use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use super::*;
@@ -50,7 +50,7 @@ fn store_with(config: StoreConfig) -> (Stepper, RegionContext) {
     let ident =
         StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(1), kind: ClusterKind::Raw };
     store::bootstrap(&engines, ident, &regions).unwrap();
-    let around = Surroundings {
+    let around = StoreEnv {
         outbox: Arc::new(Discard),
         carrier: Arc::new(store::NoCarrier),
         observer: Arc::new(Discard),

@@ -14,7 +14,7 @@ use crate::error::StoreError;
 
 /// What a store needs from outside.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct StoreEnv {
     /// Carries messages to other stores.
     pub outbox: Arc<dyn Outbox>,
     /// Told of what happens.

@@ -16,7 +16,7 @@ const LAGS_AFTER: Duration = Duration::from_secs(30);
 
 /// What is wrong with a region, as one peer sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum RegionProblem {
     /// The peer leads and does not serve at this moment: it is new, frozen, or has applied nothing for a second. This is normal
     /// for a short time.
     Unproven,
@@ -47,19 +47,19 @@ pub(crate) struct Stopwatch {
 
 impl Stopwatch {
     /// Takes the waits at the end of a round. A peer that waits is awake, so it has a round at each tick.
-    pub(crate) fn observe(&mut self, waits: Waits, now: Instant) -> Option<Trouble> {
+    pub(crate) fn observe(&mut self, waits: Waits, now: Instant) -> Option<RegionProblem> {
         let halt = if waits.is_frozen { Some(Halt::Frozen) } else { waits.applied_so_far.map(Halt::At) };
         self.halt = halt.map(|halt| self.halt.filter(|(known, _)| *known == halt).unwrap_or((halt, now)));
         self.lag = waits.has_lagging_voter.then(|| self.lag.unwrap_or(now));
         let halted = self.halt.map_or(Duration::ZERO, |(_, since)| now.since(since));
         if !waits.leads {
-            (!waits.is_frozen && halted >= STANDS_STILL_AFTER).then_some(Trouble::Behind)
+            (!waits.is_frozen && halted >= STANDS_STILL_AFTER).then_some(RegionProblem::Behind)
         } else if halted >= STANDS_STILL_AFTER {
-            Some(if waits.is_frozen { Trouble::Frozen } else { Trouble::Stalled })
+            Some(if waits.is_frozen { RegionProblem::Frozen } else { RegionProblem::Stalled })
         } else if waits.is_frozen || waits.is_new_in_term || halted >= UNPROVEN_AFTER {
-            Some(Trouble::Unproven)
+            Some(RegionProblem::Unproven)
         } else {
-            self.lag.is_some_and(|since| now.since(since) >= LAGS_AFTER).then_some(Trouble::Lagging)
+            self.lag.is_some_and(|since| now.since(since) >= LAGS_AFTER).then_some(RegionProblem::Lagging)
         }
     }
 }
@@ -68,8 +68,8 @@ impl Stopwatch {
 mod tests {
     use super::*;
 
-    /// The troubles of one peer at these seconds.
-    fn troubles<const N: usize>(rounds: [(u64, Waits); N]) -> [Option<Trouble>; N] {
+    /// The problems of one peer at these seconds.
+    fn problems<const N: usize>(rounds: [(u64, Waits); N]) -> [Option<RegionProblem>; N] {
         let mut stopwatch = Stopwatch::default();
         rounds.map(|(second, waits)| stopwatch.observe(waits, Instant::ORIGIN + Duration::from_secs(second)))
     }
@@ -79,20 +79,23 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_applies_is_in_no_trouble_however_long_writes_wait() {
-        assert_eq!(troubles([0, 10, 20].map(|second| (second, waiting(true, second)))), [None; 3]);
+    fn a_leader_that_applies_has_no_problem_however_long_writes_wait() {
+        assert_eq!(problems([0, 10, 20].map(|second| (second, waiting(true, second)))), [None; 3]);
     }
 
     #[test]
     fn elections_do_not_hide_a_halt() {
         let rounds = [(0, waiting(true, 7)), (2, waiting(true, 7)), (5, waiting(false, 7)), (6, waiting(true, 7))];
-        assert_eq!(troubles(rounds), [None, Some(Trouble::Unproven), Some(Trouble::Behind), Some(Trouble::Stalled)]);
+        assert_eq!(
+            problems(rounds),
+            [None, Some(RegionProblem::Unproven), Some(RegionProblem::Behind), Some(RegionProblem::Stalled)]
+        );
     }
 
     #[test]
     fn a_voter_lags_when_it_never_catches_up() {
         let lag = |second: u64, has_lagging_voter| (second, Waits { has_lagging_voter, ..waiting(true, second) });
         let rounds = [lag(0, true), lag(29, false), lag(30, true), lag(59, true), lag(60, true)];
-        assert_eq!(troubles(rounds), [None, None, None, None, Some(Trouble::Lagging)]);
+        assert_eq!(problems(rounds), [None, None, None, None, Some(RegionProblem::Lagging)]);
     }
 }
