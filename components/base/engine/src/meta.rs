@@ -4,7 +4,7 @@ use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
 use types::{
-    Cordons, End, EndedRegion, Freeze, Gap, KeyRange, KeySet, LogIndex, PeerId, RangeChanges, Records,
+    End, EndedRegion, Freeze, Gap, KeyRange, KeySet, LogIndex, PeerId, RangeChanges, Records, RecoveryFences,
     RegionDescriptor, RegionEpoch, RegionId, Term,
 };
 
@@ -22,7 +22,7 @@ const IDENT_TAG: u8 = 0x04;
 const GAP_TAG: u8 = 0x05;
 const END_TAG: u8 = 0x06;
 const RECORD_TAG: u8 = 0x07;
-const CORDONS_TAG: u8 = 0x08;
+const RECOVERY_FENCES_TAG: u8 = 0x08;
 
 const DESCRIPTOR_SUFFIX: u8 = 0x01;
 const APPLY_STATE_SUFFIX: u8 = 0x02;
@@ -103,31 +103,31 @@ pub fn record_keys(region: RegionId) -> KeyRange {
     KeyRange::new(record_key(region, &[]), behind.unwrap_or(Bytes::from_static(&[RECORD_TAG + 1])))
 }
 
-/// The key of the store's cordons: `08`.
-pub fn cordons_key() -> Bytes {
-    Bytes::from_static(&[CORDONS_TAG])
+/// The key of the store's recovery fences: `08`.
+pub fn recovery_fences_key() -> Bytes {
+    Bytes::from_static(&[RECOVERY_FENCES_TAG])
 }
 
-/// Cordons as a record: version, the number of ranges, then the cordon's version, start and end of each range, checksum.
-pub fn encode_cordons(cordons: &Cordons) -> Bytes {
-    let ranges = || cordons.iter().flat_map(|(version, keys)| keys.ranges().map(move |range| (version, range)));
+/// Recovery fences as a record: version, the number of ranges, then the recovery fence's version, start and end of each range, checksum.
+pub fn encode_recovery_fences(recovery_fences: &RecoveryFences) -> Bytes {
+    let ranges = || recovery_fences.iter().flat_map(|(version, keys)| keys.ranges().map(move |range| (version, range)));
     let head = Writer::record(META_FORMAT_VERSION).u64(ranges().count() as u64);
     let record =
         ranges().fold(head, |record, (version, range)| record.u64(version).bytes(&range.start).bytes(&range.end));
     record.seal(crc32fast::hash).into()
 }
 
-/// Reads what [`encode_cordons`] wrote.
-pub fn decode_cordons(bytes: &[u8]) -> std::result::Result<Cordons, DecodeError> {
-    let (_, mut reader) = Reader::open("cordons", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
-    let mut cordons = Cordons::default();
+/// Reads what [`encode_recovery_fences`] wrote.
+pub fn decode_recovery_fences(bytes: &[u8]) -> std::result::Result<RecoveryFences, DecodeError> {
+    let (_, mut reader) = Reader::open("recovery fences", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
+    let mut recovery_fences = RecoveryFences::default();
     for _ in 0..reader.u64()? {
         let version = reader.u64()?;
         let range = KeyRange::new(reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
-        cordons.add(version, &KeySet::from_iter([range]));
+        recovery_fences.add(version, &KeySet::from_iter([range]));
     }
     reader.finish()?;
-    Ok(cordons)
+    Ok(recovery_fences)
 }
 
 /// A descriptor as a record: version, descriptor, checksum.
@@ -507,12 +507,12 @@ pub fn read_freeze(state: &dyn StateRead, region: RegionId) -> Result<Option<Fre
     read_one(state, &freeze_key(region), decode_freeze)
 }
 
-/// The store's cordons (U4).
+/// The store's recovery fences (U4).
 ///
 /// # Errors
 /// `Record` when the record does not read.
-pub fn read_cordons(state: &dyn StateRead) -> Result<Cordons> {
-    Ok(read_one(state, &cordons_key(), decode_cordons)?.unwrap_or_default())
+pub fn read_recovery_fences(state: &dyn StateRead) -> Result<RecoveryFences> {
+    Ok(read_one(state, &recovery_fences_key(), decode_recovery_fences)?.unwrap_or_default())
 }
 
 /// S's copy of the store ident, by which a directory of another store is noticed.

@@ -17,8 +17,8 @@ use engine::{
 };
 use types::codec::DecodeError;
 use types::{
-    Bounds, ClusterId, ClusterKind, Cordons, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer,
-    PeerId, PeerRole, RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
+    Bounds, ClusterId, ClusterKind, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer, PeerId,
+    PeerRole, RangeChanges, RecoveryFences, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
 };
 
 fn folder() -> PathBuf {
@@ -267,11 +267,16 @@ fn gone() {
 }
 
 #[test]
-fn cordons() {
-    let mut cordons = Cordons::default();
-    cordons.add(1_000_000, &[KeyRange::new("a", "g")].into_iter().collect());
-    cordons.add(2_000_000, &[KeyRange::new("m", ""), KeyRange::system()].into_iter().collect());
-    check("cordons", cordons, |value| meta::encode_cordons(value).to_vec(), meta::decode_cordons);
+fn recovery_fences() {
+    let mut recovery_fences = RecoveryFences::default();
+    recovery_fences.add(1_000_000, &[KeyRange::new("a", "g")].into_iter().collect());
+    recovery_fences.add(2_000_000, &[KeyRange::new("m", ""), KeyRange::system()].into_iter().collect());
+    check(
+        "cordons",
+        recovery_fences,
+        |value| meta::encode_recovery_fences(value).to_vec(),
+        meta::decode_recovery_fences,
+    );
 }
 
 #[test]
@@ -285,7 +290,7 @@ fn keys() {
     assert_eq!(meta::end_key(RegionId(258)), golden("end_key"));
     assert_eq!(meta::record_key(RegionId(258), b"ab"), golden("record_key"));
     assert!(meta::record_keys(RegionId(u64::MAX)).contains(&meta::record_key(RegionId(u64::MAX), b"\xFF")));
-    assert_eq!(meta::cordons_key(), golden("cordons_key"));
+    assert_eq!(meta::recovery_fences_key(), golden("cordons_key"));
     assert_eq!(meta::ident_key(), golden("ident_key"));
     assert_eq!(WriterId::Bootstrap.key(), golden("round_bootstrap_key"));
     assert_eq!(WriterId::Lifecycle.key(), golden("round_lifecycle_key"));

@@ -10,7 +10,7 @@ use observe::metrics::store::Queue;
 use slog::{debug, info};
 use types::{Instant, planted};
 
-use crate::disk::{DiskWatch, Watermark, fence};
+use crate::disk::{DiskWatch, Watermark, flush_fence};
 use crate::env::Env;
 use crate::error::StoreError;
 use crate::lifecycle::Lifecycle;
@@ -83,11 +83,11 @@ impl Upkeep {
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {
-        // Before the flush: the fence waits only for rounds that are written by now (D4).
+        // Before the flush: the flush fence waits only for rounds that are written by now (D4).
         let (written, log_bytes) = (self.watermark.written(), self.env.engines.log.statistics().bytes_written);
         let started = self.env.clock.now();
         fail_point!("upkeep-begun");
-        fence(&*self.env.engines.state, &written)?;
+        flush_fence(&*self.env.engines.state, &written)?;
         fail_point!("upkeep-flushed");
         self.log_bytes_at_flush = log_bytes;
         self.env.metrics.forced_flushes.inc();

@@ -9,7 +9,7 @@ use placement::{
     AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
     Slowness, SplitPolicy, StoreLoad, StoreMerges,
 };
-use types::cordon::CORDON_STEP;
+use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
 
 use crate::allocate::ids::{self, IdAllocator};
@@ -319,7 +319,7 @@ impl Leader {
 
     /// The terms of a system region's successor begin at its version (U7).
     fn is_recovered(&self) -> bool {
-        self.admission.is_some() && self.term.0 >= CORDON_STEP
+        self.admission.is_some() && self.term.0 >= RECOVERY_FENCE_STEP
     }
 
     /// Regions merge while every store of the cluster has said that it understands merges.

@@ -36,7 +36,7 @@
 //! | `range` | splits, merges, the range guard | `Range` | `LeaderRange` |
 //! | `members` | changes of members, removal | `Members` | `LeaderMembers` |
 //! | `consistency` | comparing the replicas | `Consistency` | |
-//! | `recovery` | cordoned and stranded peers | `Recovery` | |
+//! | `recovery` | recovery-fenced and stranded peers | `Recovery` | |
 //! | `lease` | fortification and the read lease | `Lease` | `LeaderLease` |
 //! | `requests` | writes and reads that wait | `Requests` | `LeaderRequests` |
 //! | `sleep` | which ticks the peer needs | `Sleep` | |

@@ -199,25 +199,25 @@ scenes! {
     // A store takes a ban, and an earlier release can still start on its disk (U3).
     a_split_is_never_committed: 0;
     // The longest log wins, although a child has the keys at a later version (U6).
-    // A repeated command leaves the cordoned peers, because all keys are served (U9).
+    // A repeated command leaves the recovery-fenced peers, because all keys are served (U9).
     a_parent_has_the_longer_log: 0;
-    // A store carries out an order of an older cordon (U8).
+    // A store carries out an order of an older recovery fence (U8).
     a_winner_fails_too: 0;
-    // The winners are chosen by the reports from before the cordon (U6).
-    a_write_comes_before_the_cordon: 0;
-    // A cordoned parent applies a split, and the store refuses the child and clears its keys (U4).
-    a_cordoned_parent_splits: 0;
-    // The plan has only the keys of the cordon, although a neighbour has absorbed them and is cordoned too (U6).
+    // The winners are chosen by the reports from before the recovery fence (U6).
+    a_write_comes_before_the_recovery_fence: 0;
+    // A recovery-fenced parent applies a split, and the store refuses the child and clears its keys (U4).
+    a_recovery_fenced_parent_splits: 0;
+    // The plan has only the keys of the recovery fence, although a neighbour has absorbed them and is recovery-fenced too (U6).
     a_neighbour_absorbs_lost_keys: 0;
-    // A healthy region freezes for a cordoned neighbour (U4).
-    a_merge_names_a_cordoned_target: 0;
-    // The removal of a healthy target ends a cordoned source, the last copy of lost keys (U4).
+    // A healthy region freezes for a recovery-fenced neighbour (U4).
+    a_merge_names_a_recovery_fenced_target: 0;
+    // The removal of a healthy target ends a recovery-fenced source, the last copy of lost keys (U4).
     a_target_leaves_its_source: 0;
     // A lagging target waits for a source that a recovery has ended (U10).
     a_target_outlives_its_source: 0;
     // The driver wants all keys to be served in one look (U2).
     each_look_finds_a_gap: 0;
-    // A restart forgets bans and cordons (U3, U4).
+    // A restart forgets bans and recovery fences (U3, U4).
     a_failed_store_returns: 0;
     // A successor starts while the lease of a failed store still rests on a survivor (U3).
     a_failed_store_has_a_lease: 0;

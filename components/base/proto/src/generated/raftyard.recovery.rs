@@ -21,7 +21,7 @@ pub mod request {
         #[prost(message, tag = "4")]
         Ban(super::Ban),
         #[prost(message, tag = "5")]
-        Cordon(super::Cordon),
+        RecoveryFence(super::RecoveryFence),
         #[prost(message, tag = "6")]
         Orders(super::Orders),
         /// Gives `records`: the applied records of the store's peer of this system region.
@@ -85,7 +85,7 @@ pub struct Report {
     #[prost(message, repeated, tag = "6")]
     pub neighbours: ::prost::alloc::vec::Vec<Neighbour>,
     #[prost(message, repeated, tag = "7")]
-    pub cordons: ::prost::alloc::vec::Vec<Cordon>,
+    pub recovery_fences: ::prost::alloc::vec::Vec<RecoveryFence>,
     /// The largest id and the largest bound of timestamps that the store has met or was told.
     #[prost(uint64, tag = "8")]
     pub largest_id: u64,
@@ -101,7 +101,7 @@ pub struct Report {
     /// The regions with keys of the survey whose leaders here have confirmed a read (U2).
     #[prost(message, repeated, tag = "13")]
     pub served: ::prost::alloc::vec::Vec<super::super::metapb::Region>,
-    /// The peers with keys of the survey, and all cordoned peers.
+    /// The peers with keys of the survey, and all recovery-fenced peers.
     #[prost(message, repeated, tag = "14")]
     pub replicas: ::prost::alloc::vec::Vec<Replica>,
     /// Uninitialized peers without a leader.
@@ -150,7 +150,7 @@ pub struct Ban {
     pub stores: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Cordon {
+pub struct RecoveryFence {
     #[prost(uint64, tag = "1")]
     pub version: u64,
     #[prost(message, repeated, tag = "2")]
@@ -158,9 +158,9 @@ pub struct Cordon {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Orders {
-    /// The newest cordon that the driver has seen. It is also the version of the successors.
+    /// The newest recovery fence that the driver has seen. It is also the version of the successors.
     #[prost(uint64, tag = "1")]
-    pub cordon: u64,
+    pub recovery_fence: u64,
     #[prost(message, repeated, tag = "2")]
     pub orders: ::prost::alloc::vec::Vec<Order>,
 }

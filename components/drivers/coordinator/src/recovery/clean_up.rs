@@ -26,10 +26,10 @@ pub(super) async fn clean_up(stores: &Stores, survey: &Survey, newcomers: &[Memb
     // The region of an earlier newcomer would be among the served ones, if it still had keys.
     let orphans = survey.reports.values().flat_map(|report| &report.newcomers);
     let orphans = orphans.filter(|peer| !served.contains_key(&peer.region_id.into()) && newcomers.contains(peer));
-    let orders: Vec<_> = survey.cordoned().map(removal).chain(orphans.map(dismissal)).collect();
+    let orders: Vec<_> = survey.recovery_fenced().map(removal).chain(orphans.map(dismissal)).collect();
     if !orders.is_empty() {
         stores.tell("removing the old replicas");
-        return send(stores, survey.cordons.newest(), orders).await.map(|()| true);
+        return send(stores, survey.recovery_fences.newest(), orders).await.map(|()| true);
     }
     let mut changes = gone_members(stores, &served).await?;
     if changes.is_empty() && stores.directory().is_none() {
@@ -54,7 +54,7 @@ fn dismissal(peer: &Member) -> (StoreId, Order) {
     )
 }
 
-/// A lagging member of a served region was cordoned if it had lost keys too. Its region would wait long for it.
+/// A lagging member of a served region was recovery-fenced if it had lost keys too. Its region would wait long for it.
 async fn gone_members(stores: &Stores, served: &Served<'_>) -> Result<Vec<(StoreId, Kind)>, RecoverError> {
     let mut changes = Vec::new();
     for store in stores.survivors().collect::<Vec<_>>() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use layer::BoxFuture;
 use proto::recovery::request::Kind;
-use proto::recovery::{Ban, Cordon, Member};
+use proto::recovery::{Ban, Member, RecoveryFence};
 use types::{ClusterKind, KeyRange, KeySet, StoreId, planted};
 
 use super::clean_up::clean_up;
@@ -36,7 +36,7 @@ pub fn recover(
         is_checked: false,
         has_banned: false,
         given_up: KeySet::default(),
-        cordon: None,
+        recovery_fence: None,
         newcomers: Vec::new(),
         parts: Vec::new(),
         voters: 0,
@@ -57,8 +57,8 @@ struct Driver {
     has_banned: bool,
     /// The lost keys of the last survey, until their successors are ordered.
     given_up: KeySet,
-    /// This driver's cordon, while all survivors have accepted it and it has no plan.
-    cordon: Option<(u64, KeySet)>,
+    /// This driver's recovery fence, while all survivors have accepted it and it has no plan.
+    recovery_fence: Option<(u64, KeySet)>,
     /// The uninitialized peers without a leader in the last survey.
     newcomers: Vec<Member>,
     /// The parts of all plans that this driver has begun.
@@ -114,7 +114,7 @@ impl Driver {
         }
         let parts = survey.plan();
         let planned = self.describe(&survey, &parts);
-        if self.cordon.is_none() {
+        if self.recovery_fence.is_none() {
             rehearse(&self.stores, &survey, &parts).await?;
         }
         if self.accept.is_none() || !planned.is_needed {
@@ -132,11 +132,11 @@ impl Driver {
                 return Ok(Some(self.describe(&survey, &self.parts)));
             }
         } else {
-            // Taken out before the first order: a cordon has one plan.
-            let (version, parts) = match self.cordon.take() {
+            // Taken out before the first order: a recovery fence has one plan.
+            let (version, parts) = match self.recovery_fence.take() {
                 Some((version, keys)) if is_cut_off(&survey, version, &keys) => (version, parts),
                 _ => {
-                    self.cordon = Some((self.cordon(&survey).await?, survey.lost));
+                    self.recovery_fence = Some((self.recovery_fence(&survey).await?, survey.lost));
                     return Ok(None);
                 }
             };
@@ -209,12 +209,15 @@ impl Driver {
         Ok(())
     }
 
-    /// Cordons the lost keys at all survivors, and gives the version (U4).
-    async fn cordon(&self, survey: &Survey) -> Result<u64, RecoverError> {
+    /// Fences off the lost keys at all survivors, and gives the version (U4).
+    async fn recovery_fence(&self, survey: &Survey) -> Result<u64, RecoverError> {
         self.stores.tell("stopping the replicas of the lost keys");
         let version = survey.next_version();
         self.stores
-            .ask_all(Kind::Cordon(Cordon { version, keys: survey.lost.ranges().map(Into::into).collect() }))
+            .ask_all(Kind::RecoveryFence(RecoveryFence {
+                version,
+                keys: survey.lost.ranges().map(Into::into).collect(),
+            }))
             .await?;
         Ok(version)
     }
@@ -230,9 +233,14 @@ impl Driver {
             }
             goes_on
         });
-        let cordoned: KeySet =
-            survey.cordons.iter().flat_map(|(_, keys)| keys.ranges()).filter(|range| !range.is_system()).collect();
-        let has_begun = survey.cordoned().next().is_some() || self.named.iter().all(|store| survey.bans_of(*store) > 0);
+        let recovery_fenced: KeySet = survey
+            .recovery_fences
+            .iter()
+            .flat_map(|(_, keys)| keys.ranges())
+            .filter(|range| !range.is_system())
+            .collect();
+        let has_begun =
+            survey.recovery_fenced().next().is_some() || self.named.iter().all(|store| survey.bans_of(*store) > 0);
         // After an interruption, no region may show how many voters it had.
         let voters = self.voters.max((survivors + self.named.len()).min(3));
         // A new member of a static cluster waits for all members but the one that it replaces, and the banned ones (D14).
@@ -243,16 +251,19 @@ impl Driver {
             silence: self.named.iter().filter_map(|store| survey.silence_of(*store)).min(),
             coordinator,
             lost: lost.into_iter().map(|lost| LostRange { range: plain(kind, lost.range), ..lost }).collect(),
-            recovered: cordoned.ranges().map(|range| plain(kind, range)).collect(),
+            recovered: recovery_fenced.ranges().map(|range| plain(kind, range)).collect(),
             stores_to_add: voters.saturating_sub(survivors),
         }
     }
 }
 
-/// Whether a cordon is the newest one at each survivor, and has cut off all replicas of the lost keys.
+/// Whether a recovery fence is the newest one at each survivor, and has cut off all replicas of the lost keys.
 fn is_cut_off(survey: &Survey, version: u64, keys: &KeySet) -> bool {
     keys.encloses(&survey.lost)
-        && survey.reports.values().all(|report| report.cordons.last().is_some_and(|cordon| cordon.version == version))
+        && survey
+            .reports
+            .values()
+            .all(|report| report.recovery_fences.last().is_some_and(|recovery_fence| recovery_fence.version == version))
 }
 
 /// The ranges of the parts in the order of their keys. A key in several parts has its worst loss, and then its last store.

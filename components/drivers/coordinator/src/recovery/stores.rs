@@ -54,7 +54,7 @@ pub(super) struct Stores {
     pub(super) around: RecoveryEnv,
     /// The stores that people have named as failed, and those that a survivor has banned.
     pub(super) failed: BTreeSet<StoreId>,
-    /// Whether a whole survey has ended. Cordons that come later have hidden no survivor from this driver.
+    /// Whether a whole survey has ended. Recovery fences that come later have hidden no survivor from this driver.
     pub(super) is_surveyed: bool,
     /// The rosters of all survivors, merged.
     pub(super) roster: Option<Roster>,
@@ -211,7 +211,7 @@ impl Stores {
         // A removed peer is in no table of its store, but its descriptor may name the only store with a newer replica.
         let members = report.replicas.iter().flat_map(|replica| &replica.region).flat_map(|region| &region.peers);
         // In a static cluster only descriptors name the members, and an interrupted recovery has removed some of them.
-        let needs_all = self.directory().is_none() && !self.is_surveyed && !report.cordons.is_empty();
+        let needs_all = self.directory().is_none() && !self.is_surveyed && !report.recovery_fences.is_empty();
         let hosts = others().filter(|other| other.is_host || needs_all).map(|other| other.store_id);
         for named in hosts.chain(members.map(|peer| peer.store_id)).chain([store.0]) {
             self.named.entry(named.into()).or_default();

@@ -22,7 +22,7 @@ use super::survey::Survey;
 const BATCH: usize = 256;
 /// A request ends with the order that passes this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// New ids begin so many times the cordon's version above the known ones: billions, and further with each cordon.
+/// New ids begin so many times the recovery fence's version above the known ones: billions, and further with each recovery fence.
 const IDS_PER_VERSION: u64 = 1000;
 
 /// Makes the order for the region that gives ids, and does not send it. So its refusals come before the first change.
@@ -45,7 +45,8 @@ pub(super) async fn start_successors(
     mut parts: Vec<Part>,
 ) -> Result<(), RecoverError> {
     // First: a fenced peer has no data, but it keeps its keys from a hole's successor.
-    send(stores, version, survey.cordoned().filter(|replica| replica.told.is_fenced).map(removal).collect()).await?;
+    send(stores, version, survey.recovery_fenced().filter(|replica| replica.told.is_fenced).map(removal).collect())
+        .await?;
 
     let survivors: Vec<StoreId> = survey.reports.keys().copied().collect();
     // By chance: a store may refuse a hole, because a peer there has not released the keys.
@@ -168,23 +169,32 @@ pub(super) async fn give_up_stores(stores: &Stores) -> Result<(), RecoverError> 
 }
 
 /// Sends each order once. All stores work at the same time.
-pub(super) async fn send(stores: &Stores, cordon: u64, orders: Vec<(StoreId, Order)>) -> Result<(), RecoverError> {
+pub(super) async fn send(
+    stores: &Stores,
+    recovery_fence: u64,
+    orders: Vec<(StoreId, Order)>,
+) -> Result<(), RecoverError> {
     let mut by_store: BTreeMap<StoreId, Vec<Order>> = BTreeMap::new();
     orders.into_iter().for_each(|(store, order)| by_store.entry(store).or_default().push(order));
-    join_all(by_store.into_iter().map(|(store, orders)| send_to(stores, store, cordon, orders)))
+    join_all(by_store.into_iter().map(|(store, orders)| send_to(stores, store, recovery_fence, orders)))
         .await
         .into_iter()
         .collect()
 }
 
-async fn send_to(stores: &Stores, store: StoreId, cordon: u64, mut left: Vec<Order>) -> Result<(), RecoverError> {
+async fn send_to(
+    stores: &Stores,
+    store: StoreId,
+    recovery_fence: u64,
+    mut left: Vec<Order>,
+) -> Result<(), RecoverError> {
     while !left.is_empty() {
         let (mut orders, mut bytes) = (Vec::new(), 0);
         while let Some(order) = left.pop_if(|_| orders.len() < BATCH && bytes < BATCH_BYTES) {
             bytes += order.encoded_len();
             orders.push(order);
         }
-        stores.ask(store, Kind::Orders(Orders { cordon, orders })).await?;
+        stores.ask(store, Kind::Orders(Orders { recovery_fence, orders })).await?;
     }
     Ok(())
 }

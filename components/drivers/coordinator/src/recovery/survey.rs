@@ -6,8 +6,8 @@ use std::time::Duration;
 use metadata::rebuild::agreed_time_ms;
 use placement::Members;
 use proto::recovery::{Neighbour, Report};
-use types::cordon::CORDON_STEP;
-use types::{ClusterKind, Cordons, KeyRange, KeySet, RegionDescriptor, RegionId, StoreId};
+use types::recovery_fence::RECOVERY_FENCE_STEP;
+use types::{ClusterKind, KeyRange, KeySet, RecoveryFences, RegionDescriptor, RegionId, StoreId};
 
 use super::directory::Directory;
 use super::error::RecoverError;
@@ -17,7 +17,7 @@ use crate::discovery::MAX_MESSAGE_BYTES;
 
 /// A store that replays its logs has so many times the patience.
 const REPLAY_FACTOR: u32 = 30;
-/// The bound of all cordons and lost ranges. Each report has all cordons, beside a page of regions.
+/// The bound of all recovery fences and lost ranges. Each report has all recovery fences, beside a page of regions.
 const MAX_RANGE_BYTES: usize = MAX_MESSAGE_BYTES / 2;
 const RANGE_FRAME_BYTES: usize = 12;
 
@@ -26,12 +26,12 @@ const RANGE_FRAME_BYTES: usize = 12;
 pub(super) struct Survey {
     /// The last report of each survivor, without its regions.
     pub(super) reports: BTreeMap<StoreId, Report>,
-    /// The cordons of all survivors.
-    pub(super) cordons: Cordons,
+    /// The recovery fences of all survivors.
+    pub(super) recovery_fences: RecoveryFences,
     /// The regions that have confirmed a read, by id and version, each with the store of its leader.
     pub(super) served: BTreeMap<(RegionId, u64), (StoreId, RegionDescriptor)>,
     pub(super) lost: KeySet,
-    /// The replicas of the lost keys, and all cordoned ones.
+    /// The replicas of the lost keys, and all recovery-fenced ones.
     pub(super) replicas: Vec<Replica>,
     /// What the coordinator and the rosters say about the lost keys.
     routes: Vec<RegionDescriptor>,
@@ -63,7 +63,7 @@ impl Survey {
                 Some(Report { store_id, .. }) => {
                     stores.tell(&format!("waiting for store {store_id} to apply its logs"))
                 }
-                // Another driver's cordon has added keys, whose replicas the reports lack.
+                // Another driver's recovery fence has added keys, whose replicas the reports lack.
                 None if !asked.encloses(&survey.lost) => {}
                 None if survey.may_serve(given_up) && !is_late => {
                     stores.tell("waiting for regions that have enough surviving voters")
@@ -82,8 +82,8 @@ impl Survey {
         (self.reports, self.replicas) = (reports, Vec::new());
         for (&store, report) in &mut self.reports {
             let read = |region| RegionDescriptor::try_from(region).map_err(|_| senseless(store));
-            for cordon in &report.cordons {
-                self.cordons.add(cordon.version, &cordon.keys.iter().cloned().collect());
+            for recovery_fence in &report.recovery_fences {
+                self.recovery_fences.add(recovery_fence.version, &recovery_fence.keys.iter().cloned().collect());
             }
             for region in report.served.drain(..) {
                 let region = read(region)?;
@@ -93,13 +93,13 @@ impl Survey {
                 self.replicas.push(Replica { store, region: read(told.region.clone().unwrap_or_default())?, told });
             }
         }
-        self.served.retain(|_, (_, region)| !self.cordons.cover(region));
+        self.served.retain(|_, (_, region)| !self.recovery_fences.cover(region));
         self.lost = all_keys(is_hosted);
         self.served.values().for_each(|(_, region)| self.lost.remove(&region.range));
-        // As the stores will keep them, so that the next cordon does not change the verdict.
-        let mut cordons = self.cordons.clone();
-        cordons.add(u64::MAX, &self.lost);
-        let ranges = cordons.iter().flat_map(|(_, keys)| keys.ranges());
+        // As the stores will keep them, so that the next recovery fence does not change the verdict.
+        let mut recovery_fences = self.recovery_fences.clone();
+        recovery_fences.add(u64::MAX, &self.lost);
+        let ranges = recovery_fences.iter().flat_map(|(_, keys)| keys.ranges());
         if ranges.map(|range| range.start.len() + range.end.len() + RANGE_FRAME_BYTES).sum::<usize>() > MAX_RANGE_BYTES
         {
             return Err(RecoverError::Usage(format!(
@@ -113,7 +113,7 @@ impl Survey {
     /// Whether a region with unserved keys has a quorum of survivors. The other regions are not worth a wait.
     fn may_serve(&self, given_up: &KeySet) -> bool {
         self.replicas.iter().any(|Replica { region, .. }| {
-            !self.cordons.cover(region)
+            !self.recovery_fences.cover(region)
                 && !given_up.encloses(&self.lost.within(&region.range).collect())
                 && Members::of(region).has_quorum(|peer| self.reports.contains_key(&peer.store_id))
         })
@@ -139,13 +139,14 @@ impl Survey {
         self.replicas.iter().map(|replica| &replica.region).chain(served).chain(&self.routes)
     }
 
-    /// The version of the next cordon (U4).
+    /// The version of the next recovery fence (U4).
     pub(super) fn next_version(&self) -> u64 {
         let versions = self.descriptors().map(|region| region.epoch.version);
         // The terms of a new system region begin at its version.
         let system = self.replicas.iter().filter(|replica| replica.region.is_system());
         let terms = system.map(|replica| replica.told.last_term);
-        (versions.chain(terms).fold(self.cordons.newest(), u64::max) + CORDON_STEP).next_multiple_of(CORDON_STEP)
+        (versions.chain(terms).fold(self.recovery_fences.newest(), u64::max) + RECOVERY_FENCE_STEP)
+            .next_multiple_of(RECOVERY_FENCE_STEP)
     }
 
     /// The largest id of a region or a peer that a survivor has met, or was told of.
@@ -154,9 +155,9 @@ impl Survey {
         self.descriptors().map(|region| region.id.0).fold(self.largest(|report| report.largest_id), u64::max)
     }
 
-    /// The cordoned replicas.
-    pub(super) fn cordoned(&self) -> impl Iterator<Item = &Replica> {
-        self.replicas.iter().filter(|replica| self.cordons.cover(&replica.region))
+    /// The recovery-fenced replicas.
+    pub(super) fn recovery_fenced(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(|replica| self.recovery_fences.cover(&replica.region))
     }
 
     /// What each survivor says about another store.
@@ -201,7 +202,8 @@ impl Survey {
     /// Whether the descriptors show how many replicas the cluster keeps. Unknown keys may have had more, and a successor begins
     /// with one.
     pub(super) fn shows_replicas(&self) -> bool {
-        let regions = self.descriptors().filter(|region| !region.is_system() && region.epoch.version < CORDON_STEP);
+        let regions =
+            self.descriptors().filter(|region| !region.is_system() && region.epoch.version < RECOVERY_FENCE_STEP);
         regions.map(|region| region.range.clone()).collect::<KeySet>().encloses(&all_keys(false))
     }
 }

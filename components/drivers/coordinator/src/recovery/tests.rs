@@ -16,7 +16,7 @@ use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Question, question};
 use proto::log::RecordChange;
 use proto::recovery::request::Kind;
-use proto::recovery::{Cordon, Neighbour, Replica, Report, Response};
+use proto::recovery::{Neighbour, RecoveryFence, Replica, Report, Response};
 use types::{
     Instant, KeyRange, KeySet, Peer, PeerId, RegionDescriptor, RegionEpoch, RequestError, StoreId, StoreState,
 };
@@ -171,7 +171,7 @@ fn an_unknown_store_may_be_named_only_if_the_coordinator_is_lost() {
     assert_usage(&refusal_of(vec![answer(report(1, &[]))], &[2, 3, 1009], false), "knows no store 1009");
 }
 
-/// The report of store 1, which serves all keys but so many ranges with long borders. An interrupted run has cordoned these.
+/// The report of store 1, which serves all keys but so many ranges with long borders. An interrupted run has fenced off these.
 fn with_gaps(count: u32) -> Report {
     let border = |number: u32| Bytes::from([&number.to_be_bytes()[..], &[0; 8000]].concat());
     let lost: KeySet = (0..count).map(|at| KeyRange::new(border(2 * at), border(2 * at + 1))).collect();
@@ -181,18 +181,18 @@ fn with_gaps(count: u32) -> Report {
         let peers = vec![Peer::voter(PeerId(1), StoreId(1))];
         (&RegionDescriptor { id: id.into(), range, epoch: RegionEpoch::INITIAL, peers }).into()
     };
-    let cordons = vec![Cordon { version: 2_000_000, keys: lost.ranges().map(Into::into).collect() }];
-    Report { cordons, served: (100..).zip(served.ranges()).map(region).collect(), ..report(1, &[2, 3]) }
+    let recovery_fences = vec![RecoveryFence { version: 2_000_000, keys: lost.ranges().map(Into::into).collect() }];
+    Report { recovery_fences, served: (100..).zip(served.ranges()).map(region).collect(), ..report(1, &[2, 3]) }
 }
 
 #[test]
-fn cordons_that_would_not_fit_a_report_are_refused() {
+fn recovery_fences_that_would_not_fit_a_report_are_refused() {
     assert_usage(&refusal_of(vec![answer(with_gaps(300))], &[2, 3], false), "more than 4 MiB");
 }
 
 /// Counted twice, the borders would be too many.
 #[test]
-fn a_recovery_is_not_refused_for_its_own_cordon() {
+fn a_recovery_is_not_refused_for_its_own_recovery_fence() {
     assert_eq!(outcome(vec![answer(with_gaps(200))], &[2, 3], false, None).unwrap().lost.len(), 200);
 }
 
@@ -262,8 +262,8 @@ fn a_member_without_regions_does_not_recover_itself() {
 /// Store 3 may have the successor of the keys that store 1 lacks.
 #[test]
 fn after_an_interruption_a_static_member_asks_all_stores_that_it_has_met() {
-    let cordons = vec![Cordon { version: 1, keys: vec![KeyRange::all().into()] }];
-    let emptied = Report { replicas: Vec::new(), cordons, ..report(1, &[2]) };
+    let recovery_fences = vec![RecoveryFence { version: 1, keys: vec![KeyRange::all().into()] }];
+    let emptied = Report { replicas: Vec::new(), recovery_fences, ..report(1, &[2]) };
     let error = refusal_of(vec![answer(emptied)], &[2], false);
     assert!(matches!(error, RecoverError::Survivor { store: StoreId(3), .. }), "{error}");
 }

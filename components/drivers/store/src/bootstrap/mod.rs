@@ -1,6 +1,6 @@
 //! A store's first start: its identity and its first regions. A crash is harmless at each step (D14).
 //!
-//! The order is: one batch of the state engine, a fence, one synced batch of the log engine that ends with the ident.
+//! The order is: one batch of the state engine, a flush fence, one synced batch of the log engine that ends with the ident.
 //! If the log engine has no ident, the next start begins again. If it has one, the store is complete.
 
 pub mod layout;
@@ -10,7 +10,7 @@ use engine::{ApplyState, Durability, Family, IterRange, LogBatch, LogOp, StateBa
 use types::system::check_birth;
 use types::{ColumnFamily, KeyRange, PeerId, RegionDescriptor, RegionId, Round, StoreId, planted};
 
-use crate::disk::{fence, read_round};
+use crate::disk::{flush_fence, read_round};
 use crate::env::Engines;
 use crate::error::StoreError;
 use crate::lifecycle::birth_records;
@@ -116,10 +116,10 @@ fn make(
     let round = write_state(engines, ident, regions, content)?;
     fail_point!("bootstrap-state-written");
     if !planted!("bootstrap-unfenced") {
-        fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
+        flush_fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
     }
     fail_point!("bootstrap-fenced");
-    // After the fence: with the identity in L the store counts as complete, so S must not lose its regions any more (D14).
+    // After the flush fence: with the identity in L the store counts as complete, so S must not lose its regions any more (D14).
     engines.log.write(log_batch, Durability::Synced)?;
     fail_point!("bootstrap-log-written");
     Ok(())

@@ -34,7 +34,7 @@ impl Instances {
     /// Replaces the disks of these stores by one that no store has (U3). Durable when it returns.
     pub(crate) fn ban(&self, stores: &[StoreId], log: &dyn LogEngine) -> engine::Result<()> {
         let _writing = self.writing.lock();
-        // Before the ban: an earlier release would know nothing of the cordons that follow.
+        // Before the ban: an earlier release would know nothing of the recovery fences that follow.
         if !planted!("format-not-raised") {
             log.raise_format()?;
         }

@@ -111,7 +111,7 @@ impl Watermark {
     }
 }
 
-/// How often a fence flushes before it takes a watermark that does not move for damage.
+/// How often a flush fence flushes before it takes a watermark that does not move for damage.
 const FENCE_FLUSHES: usize = 100;
 
 /// Waits until the rounds are durable (D4): flushes and reads the watermark, until each writer's is there.
@@ -122,7 +122,7 @@ const FENCE_FLUSHES: usize = 100;
 ///
 /// # Errors
 /// The engine's, or `Corruption` when flushes do not move the watermark.
-pub(crate) fn fence(state: &dyn StateEngine, rounds: &[(WriterId, Round)]) -> Result<(), StoreError> {
+pub(crate) fn flush_fence(state: &dyn StateEngine, rounds: &[(WriterId, Round)]) -> Result<(), StoreError> {
     fence_by(|| state.flush(), |writer| state.persisted_round(writer), rounds)
 }
 

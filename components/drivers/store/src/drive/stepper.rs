@@ -108,13 +108,13 @@ impl Stepper {
         self.parts.reads.step(|error| self.parts.supervisor.fail(error))
     }
 
-    /// Whether anything waits for the lifecycle's queue or is on its way through it. It may have to wait for a fence, see
+    /// Whether anything waits for the lifecycle's queue or is on its way through it. It may have to wait for a flush fence, see
     /// [`lifecycle_due`](Self::lifecycle_due), or for another poller.
     pub fn has_lifecycle_work(&self) -> bool {
         self.lifecycle.has_work()
     }
 
-    /// When a step of the lifecycle has something to do although nothing new came to it: a fence.
+    /// When a step of the lifecycle has something to do although nothing new came to it: a flush fence.
     pub fn lifecycle_due(&self) -> Option<Instant> {
         self.lifecycle.due()
     }

@@ -238,9 +238,9 @@ impl StoreHandle {
         let Some(target) = self.region(into) else {
             return responder.respond(Err(RequestError::RegionNotFound { region: into }));
         };
-        if self.parts.lifecycle.cordons().cover(&target.descriptor) {
+        if self.parts.lifecycle.recovery_fences().cover(&target.descriptor) {
             return responder
-                .respond(Err(RequestError::ServerIsBusy { reason: "a recovery has cordoned the neighbour" }));
+                .respond(Err(RequestError::ServerIsBusy { reason: "a recovery has fenced off the neighbour" }));
         }
         let stores = target
             .descriptor

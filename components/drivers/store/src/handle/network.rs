@@ -23,9 +23,9 @@ impl StoreHandle {
         // A store that replays its logs, stops or hangs wants no leadership (B7). Its other pollers would still say yes.
         let unwanted =
             message.is_pre_transfer() && (self.state() != StoreState::Serving || self.parts.liveness.hangs());
-        // A connection may be older than the ban, and a request to absorb older than the cordon (U3, U4).
+        // A connection may be older than the ban, and a request to absorb older than the recovery fence (U3, U4).
         let is_barred = self.is_banned(message.from.store_id)
-            || matches!(&message.note, Some(Note::Absorb(source)) if self.parts.lifecycle.cordons().cover(&source.descriptor));
+            || matches!(&message.note, Some(Note::Absorb(source)) if self.parts.lifecycle.recovery_fences().cover(&source.descriptor));
         let is_delivered = if !here || bare_snapshot || unwanted || is_barred { false } else { self.deliver(message) };
         if !is_delivered {
             metrics.messages_dropped[kind].inc();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use engine::meta;
 use proto::log::RecordChange;
 use proto::recovery::request::Kind;
-use proto::recovery::{Ban, Cordon, Member, Members, Neighbour, Report, Request, Response, Survey};
+use proto::recovery::{Ban, Member, Members, Neighbour, RecoveryFence, Report, Request, Response, Survey};
 use slog::warn;
 use types::{
     InstanceId, KeyRange, KeySet, MemberChange, Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId,
@@ -22,7 +22,7 @@ use crate::restart::survey::largest_id;
 /// Most regions for which one request takes ids.
 const MAX_NEW_REGIONS: u32 = 1 << 16;
 /// Above any version that a region reaches. A system region's terms begin at its version.
-const MAX_CORDON: u64 = 1 << 48;
+const MAX_RECOVERY_FENCE: u64 = 1 << 48;
 
 fn invalid(reason: impl Into<String>) -> Result<Response, RequestError> {
     Err(RequestError::Invalid { reason: reason.into() })
@@ -51,9 +51,11 @@ impl StoreHandle {
                     Ok(Response::default())
                 });
             }
-            // Only a ban keeps earlier releases away, which know no cordon.
-            Some(Kind::Cordon(Cordon { version, keys })) if version < MAX_CORDON && !self.banned().is_empty() => {
-                lifecycle.recover(RecoveryTask::Cordon(version, KeySet::from_iter(keys)), responder);
+            // Only a ban keeps earlier releases away, which know no recovery fence.
+            Some(Kind::RecoveryFence(RecoveryFence { version, keys }))
+                if version < MAX_RECOVERY_FENCE && !self.banned().is_empty() =>
+            {
+                lifecycle.recover(RecoveryTask::RecoveryFence(version, KeySet::from_iter(keys)), responder);
             }
             Some(Kind::Orders(orders)) => lifecycle.recover(RecoveryTask::Orders(orders), responder),
             Some(Kind::ReadRecords(region)) => {
@@ -112,13 +114,13 @@ impl StoreHandle {
 
     /// Whether the store has taken part in a recovery of the system region (U7). Does not block.
     pub fn has_recovered_coordinator(&self) -> bool {
-        self.parts.lifecycle.cordons().cover_range(&KeyRange::system(), 0)
+        self.parts.lifecycle.recovery_fences().cover_range(&KeyRange::system(), 0)
     }
 
-    /// How many of the store's regions a recovery has cordoned, and not ended yet (U4). Walks over all regions after a recovery.
+    /// How many of the store's regions a recovery has fenced off, and not ended yet (U4). Walks over all regions after a recovery.
     pub fn cordoned(&self) -> usize {
         // A store whose engines cannot be read has a graver problem, and says so itself.
-        self.parts.lifecycle.cordoned().unwrap_or(0)
+        self.parts.lifecycle.recovery_fenced().unwrap_or(0)
     }
 
     fn run_job(
@@ -155,8 +157,8 @@ impl StoreHandle {
             silent_ms: neighbours.since_heartbeat(store).map(|time| time.as_millis() as u64),
         };
         let known: BTreeSet<StoreId> = self.instances().into_keys().chain(hosts.iter().copied()).collect();
-        let cordon =
-            |(version, keys): (u64, &KeySet)| Cordon { version, keys: keys.ranges().map(Into::into).collect() };
+        let recovery_fence =
+            |(version, keys): (u64, &KeySet)| RecoveryFence { version, keys: keys.ranges().map(Into::into).collect() };
         let regions: Vec<_> = self.all_regions().iter().map(|view| RegionDescriptor::clone(&view.descriptor)).collect();
         let told = self.told()?.unwrap_or_default().bounds;
         Ok(Report {
@@ -166,7 +168,7 @@ impl StoreHandle {
             kind: self.kind().to_string(),
             roster: self.engines().log.roster()?,
             neighbours: known.into_iter().filter(|store| *store != ident.store).map(neighbour).collect(),
-            cordons: self.parts.lifecycle.cordons().iter().map(cordon).collect(),
+            recovery_fences: self.parts.lifecycle.recovery_fences().iter().map(recovery_fence).collect(),
             largest_id: largest_id(self.engines(), &regions)?.max(told.ids),
             timestamp_bound_ms: told.timestamps_ms,
             promise_ms: neighbours.timing().promise().as_millis() as u64,

@@ -32,7 +32,7 @@ impl Lifecycle {
 
     /// Has the source's peer end, because the target's log has come to the merge.
     pub(super) fn drain(&self, Drain { region, ended, merged }: Drain) {
-        if self.claims.has_left(ended.region) && self.cordons().newest() > 0 {
+        if self.claims.has_left(ended.region) && self.recovery_fences().newest() > 0 {
             // The target has nothing more to replay, so the store's start must not wait for it.
             self.env.status.removed(region);
             self.claims.strand(region);

@@ -11,7 +11,7 @@
 //! The first peers of the system region come from a decision outside the store ([`system`]). So do the steps of a
 //! [`recovery`] after a lost quorum.
 //!
-//! Several operations can be under way at once, and those that wait for a fence (D4) share one flush. Each operation
+//! Several operations can be under way at once, and those that wait for a flush fence (D4) share one flush. Each operation
 //! reserves its key ranges from beginning to end, so two operations never touch the same keys.
 //!
 //! Invariants:
@@ -42,7 +42,7 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use engine::meta;
 use parking_lot::{Mutex, RwLock};
 use region::{ApplySnapshot, ConsistencyEffect, Destroy, Input, RangeEffect, RangeInput, RegionConfig, RegionMessage};
-use types::{Cordons, KeyRange, PeerId, RegionId};
+use types::{KeyRange, PeerId, RecoveryFences, RegionId};
 
 use self::early::EarlyVotes;
 use crate::disk::Watermark;
@@ -102,7 +102,7 @@ pub(crate) struct Lifecycle {
     /// Held while a system peer is created, because a writer of S writes one batch at a time (D3).
     creation: Mutex<()>,
     /// Only the worker changes them.
-    cordons: RwLock<Arc<Cordons>>,
+    recovery_fences: RwLock<Arc<RecoveryFences>>,
     /// The requests of a recovery whose orders may be under way.
     receipts: Mutex<Vec<Weak<Receipt>>>,
 }
@@ -118,7 +118,7 @@ impl Lifecycle {
         claims: Claims,
     ) -> Result<Self, StoreError> {
         let (tasks, queue) = unbounded();
-        let cordons = meta::read_cordons(&*env.engines.state)?;
+        let recovery_fences = meta::read_recovery_fences(&*env.engines.state)?;
         Ok(Self {
             env: Arc::clone(env),
             regions: Arc::clone(regions),
@@ -132,7 +132,7 @@ impl Lifecycle {
             queue,
             early: EarlyVotes::new(env.config.region.capacities.early_votes),
             creation: Mutex::default(),
-            cordons: RwLock::new(Arc::new(cordons)),
+            recovery_fences: RwLock::new(Arc::new(recovery_fences)),
             receipts: Mutex::default(),
         })
     }
@@ -179,7 +179,7 @@ impl Lifecycle {
         let may_end = match &ending {
             // A snapshot claims the peer together with its keys, in its first step (D10).
             Ending::Replace(_) => true,
-            Ending::Remove(destroy) if self.cordons().cover(&destroy.descriptor) => false,
+            Ending::Remove(destroy) if self.recovery_fences().cover(&destroy.descriptor) => false,
             Ending::Remove(destroy) => self.claims.leaves(destroy.descriptor.id),
             Ending::Retire(_) => unreachable!("no effect of a machine retires its peer"),
             Ending::Yield(yielded) => self.claims.yields(yielded.region),

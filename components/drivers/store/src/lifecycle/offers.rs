@@ -40,9 +40,9 @@ impl Lifecycle {
             return Err(refusal(RefusalKind::Unwanted, "it is older than a merge whose source may be gone here"));
         }
         let ended = &self.claims.sources(message.region, descriptor.epoch.version, message.range_changes.ended());
-        let is_cordoned = |region| self.is_cordoned_source(region).unwrap_or(false);
-        if self.cordons().cover(&descriptor) || ended.iter().any(|source| is_cordoned(source.region)) {
-            return Err(refusal(RefusalKind::Later, "a recovery has cordoned its keys here"));
+        let is_recovery_fenced = |region| self.is_recovery_fenced_source(region).unwrap_or(false);
+        if self.recovery_fences().cover(&descriptor) || ended.iter().any(|source| is_recovery_fenced(source.region)) {
+            return Err(refusal(RefusalKind::Later, "a recovery has fenced off its keys here"));
         }
         if !self.claims.is_free_for(message.region, message.to.id, &descriptor.range, ended) {
             self.contest(message, &descriptor.range, ended);

@@ -3,11 +3,11 @@
 //! | step | durable after the step | after a crash before the next step |
 //! |---|---|---|
 //! | S: records deleted, `gone` written | nothing yet | the peer exists as before, and is told to go again |
-//! | fence | S has only the note `gone` | the restart continues with L |
+//! | flush fence | S has only the note `gone` | the restart continues with L |
 //! | L: log and records deleted | L has only the smallest id for a future peer | the restart clears the data |
 //! | S: data cleared | nothing more | the restart clears the data again |
 //!
-//! A peer whose region has ended in a neighbour takes the same steps from the fence on, but its keys stay: apply has
+//! A peer whose region has ended in a neighbour takes the same steps from the flush fence on, but its keys stay: apply has
 //! written `gone` in one batch with the neighbour's new range.
 
 use engine::{Durability, Family, LogBatch, LogOp, StateBatch, StateRead, meta};
@@ -19,7 +19,7 @@ use super::worker::{Context, Step};
 use super::{Lifecycle, clear};
 use crate::error::StoreError;
 
-/// Deletes a peer from L, after the fence. A fenced peer also has a snapshot marker.
+/// Deletes a peer from L, after the flush fence. A fenced peer also has a snapshot marker.
 pub(crate) fn forget(region: RegionId, next_peer: PeerId) -> [LogOp; 2] {
     [LogOp::Remove { region, next_peer }, LogOp::DropMarker { region }]
 }
@@ -123,7 +123,7 @@ impl Removal {
 
     fn begin(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let lifecycle = context.lifecycle;
-        self.sources.spare_cordoned(lifecycle)?;
+        self.sources.spare_recovery_fenced(lifecycle)?;
         let Some(sources) = self.sources.gather(lifecycle, self.region) else { return Ok(Step::Blocked) };
         // The children of these peers' splits must exist first (D9): without the parent's log, no replay could create
         // them.
@@ -154,11 +154,11 @@ impl Removal {
         }
         let has_records = self.leavers.iter().any(|leaver| !matches!(leaver.had, Had::Nothing));
         planted!("removal-unfenced", has_records = false);
-        Ok(if has_records { Step::Fence } else { Step::Done })
+        Ok(if has_records { Step::FlushFence } else { Step::Done })
     }
 
     fn forget(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
-        // After the fence: if L lost the log first, and a crash then undid the note in S, S would have a region without
+        // After the flush fence: if L lost the log first, and a crash then undid the note in S, S would have a region without
         // a log, and the store would not start (D8).
         let mut batch = LogBatch::default();
         for leaver in &self.leavers {

@@ -2,10 +2,10 @@
 //!
 //! | step | durable after the step | after a crash before the next step |
 //! |---|---|---|
-//! | reserve the keys, first fence | all earlier changes of ownership of the keys | the peer exists as before, and gets another snapshot |
+//! | reserve the keys, first flush fence | all earlier changes of ownership of the keys | the peer exists as before, and gets another snapshot |
 //! | mark | L has the marker and an empty log; the files are kept | the restart installs the snapshot |
 //! | install | the files | the restart installs the snapshot again, from the clearing on |
-//! | second fence | S has the region | the same |
+//! | second flush fence | S has the region | the same |
 //! | unmark | nothing more | |
 
 use engine::{Birth, Durability, LogBatch, LogOp, SnapshotMarker, StateBatch};
@@ -73,12 +73,12 @@ impl Replacement {
 
     fn reserve(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let (lifecycle, region) = (context.lifecycle, self.apply.descriptor.id);
-        let cordons = lifecycle.cordons();
-        let is_covered = cordons.cover(&self.apply.old) || cordons.cover(&self.apply.descriptor);
-        let must_give_up = if is_covered { true } else { self.sources.spare_cordoned(lifecycle)? };
+        let recovery_fences = lifecycle.recovery_fences();
+        let is_covered = recovery_fences.cover(&self.apply.old) || recovery_fences.cover(&self.apply.descriptor);
+        let must_give_up = if is_covered { true } else { self.sources.spare_recovery_fenced(lifecycle)? };
         if must_give_up {
             lifecycle.snapshots.forget(region);
-            return Ok(self.give_up(lifecycle, "a recovery has cordoned its keys"));
+            return Ok(self.give_up(lifecycle, "a recovery has fenced off its keys"));
         }
         if planted!("merged-end-apart") {
             self.sources = Sources::new(Vec::new());
@@ -118,10 +118,10 @@ impl Replacement {
         if planted!("snapshot-unfenced") {
             return Ok(Step::Done);
         }
-        // The reservation comes before the fence. So no other operation can change the keys after the fence, and the
-        // fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
+        // The reservation comes before the flush fence. So no other operation can change the keys after the flush fence, and the
+        // flush fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
         // files (D6).
-        Ok(Step::Fence)
+        Ok(Step::FlushFence)
     }
 
     /// Ends the operation before it has changed anything. Dropping the operation deletes the received files.
@@ -183,19 +183,19 @@ impl Replacement {
         let claim = context.lifecycle.claims.state(marker.region());
         assert_eq!(claim, (PeerState::Replacing, Some(marker.peer)), "no machine runs while files are ingested (D6)");
         install(context.writer, marker, received)?;
-        // Before the fence: the fence waits only for rounds that the watermark knows (D4).
+        // Before the flush fence: the flush fence waits only for rounds that the watermark knows (D4).
         context.note();
         self.stage = ReplacementStep::Unmark;
         if planted!("marker-dropped-early") {
             return Ok(Step::Done);
         }
-        Ok(Step::Fence)
+        Ok(Step::FlushFence)
     }
 
     fn unmark(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let ApplySnapshot { peer, descriptor, apply_state, .. } = &self.apply;
         let (lifecycle, region) = (context.lifecycle, descriptor.id);
-        // After the second fence: without the marker, nothing would repeat an installation that a crash has undone in S
+        // After the second flush fence: without the marker, nothing would repeat an installation that a crash has undone in S
         // (D10).
         let batch = LogBatch { ops: vec![LogOp::DropMarker { region }] };
         lifecycle.env.engines.log.write(batch, Durability::Synced)?;

@@ -33,11 +33,11 @@ impl Sources {
         Self { ended, asked_at: None }
     }
 
-    /// Leaves the cordoned peers to the recovery (U4). Returns whether there was one.
-    pub(super) fn spare_cordoned(&mut self, lifecycle: &Lifecycle) -> Result<bool, StoreError> {
+    /// Leaves the recovery-fenced peers to the recovery (U4). Returns whether there was one.
+    pub(super) fn spare_recovery_fenced(&mut self, lifecycle: &Lifecycle) -> Result<bool, StoreError> {
         let all = std::mem::take(&mut self.ended);
         for ended in &all {
-            if !lifecycle.is_cordoned_source(ended.region)? {
+            if !lifecycle.is_recovery_fenced_source(ended.region)? {
                 self.ended.push(*ended);
             }
         }

@@ -112,7 +112,7 @@ impl PendingSplit {
 /// Apply asks the claims before it creates the child of a split (D11).
 impl Arbiter for Lifecycle {
     fn claim(&self, birth: arbiter::Birth<'_>) -> bool {
-        // No cordon refuses a child, because the keys of a refused child are cleared (U4).
+        // No recovery fence refuses a child, because the keys of a refused child are cleared (U4).
         self.claims.claim(birth)
     }
 }

@@ -91,8 +91,8 @@ impl Lifecycle {
         if self.claims.is_quarantined(id) {
             region.begin_in_quarantine();
         }
-        if self.cordons().cover(region.descriptor()) {
-            region.begin_cordoned();
+        if self.recovery_fences().cover(region.descriptor()) {
+            region.begin_recovery_fenced();
         }
         region.join(Arc::clone(self.liveness.neighbours()), fortification);
         let descriptor = Arc::clone(region.descriptor());

@@ -8,7 +8,7 @@ use engine::{
 use snapshot::Received;
 use types::{ColumnFamily, KeyRange, PeerId, RegionDescriptor, Round, Term};
 
-use crate::disk::{fence, read_round};
+use crate::disk::{flush_fence, read_round};
 use crate::error::StoreError;
 
 /// Writes to S with the lifecycle's own numbers (D3).
@@ -39,8 +39,8 @@ impl StateWriter {
     }
 
     /// Waits until all written batches are durable.
-    pub(crate) fn fence(&self) -> Result<(), StoreError> {
-        fence(&*self.state, &[(WriterId::Lifecycle, self.written)])
+    pub(crate) fn flush_fence(&self) -> Result<(), StoreError> {
+        flush_fence(&*self.state, &[(WriterId::Lifecycle, self.written)])
     }
 }
 

@@ -3,8 +3,8 @@
 //! | step | durable after the step | after a crash before the next step |
 //! |---|---|---|
 //! | claim, raise the format | the format | the store has no peer, and takes the decision again |
-//! | S: descriptor, apply state and records | nothing yet | the same, or as after the fence |
-//! | fence | S has the region | the restart writes the records of L (D8) |
+//! | S: descriptor, apply state and records | nothing yet | the same, or as after the flush fence |
+//! | flush fence | S has the region | the restart writes the records of L (D8) |
 //! | L: lifecycle and hard state | all | the peer starts like any other |
 //!
 //! The region has no keys, so no step can meet another operation of the lifecycle. So the caller's thread does the steps.
@@ -15,7 +15,7 @@ use slog::info;
 use types::RegionDescriptor;
 
 use super::Lifecycle;
-use crate::disk::{fence, read_round};
+use crate::disk::{flush_fence, read_round};
 use crate::error::StoreError;
 
 impl Lifecycle {
@@ -29,7 +29,7 @@ impl Lifecycle {
         let Some(peer) = descriptor.peer_on(self.env.ident.store).map(|peer| peer.id) else { return Ok(()) };
         // Before the claim: a repetition then returns only when the peer is durable.
         let _one_writer = self.creation.lock();
-        if self.cordons().cover(&descriptor) {
+        if self.recovery_fences().cover(&descriptor) {
             return Ok(());
         }
         if !self.claims.creates(region, peer) {
@@ -46,7 +46,7 @@ impl Lifecycle {
         meta::replace_records(&mut batch, region, records);
         batch.set_round(WriterId::Bootstrap, round);
         engines.state.write(&batch)?;
-        fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
+        flush_fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
         info!(self.env.logger, "peer of the system region made"; "region_id" => region.0, "peer_id" => peer.0);
         self.start_newborn(&descriptor, peer)
     }

@@ -29,7 +29,7 @@ impl Lifecycle {
         let possible = to.id.0 > 0 && to.id.0 < u64::MAX && region.0 > 0;
         if !possible
             || message.from.store_id == to.store_id
-            || self.cordons().cover_range(&range, message.epoch.version)
+            || self.recovery_fences().cover_range(&range, message.epoch.version)
         {
             return Ok(());
         }

@@ -8,13 +8,13 @@ use engine::{StateBatch, WriterId};
 use slog::debug;
 use types::{Instant, RequestError, Round};
 
-use super::recovery::Cordoning;
+use super::recovery::RecoveryFencing;
 use super::recovery::succession::Succession;
 use super::recovery::survey::Survey;
 use super::removal::Removal;
 use super::replacement::Replacement;
 use super::{Lifecycle, RecoveryTask, StateWriter, Task, clear};
-use crate::disk::fence;
+use crate::disk::flush_fence;
 use crate::error::StoreError;
 use crate::peer::RecoveryResponder;
 
@@ -25,8 +25,8 @@ const MAX_SURVEYS: usize = 16;
 pub(super) enum Step {
     /// The step is done, and the next one may follow.
     Done,
-    /// The step is done, and the next one must wait for a fence (D4).
-    Fence,
+    /// The step is done, and the next one must wait for a flush fence (D4).
+    FlushFence,
     /// The operation waits for something else. The worker tries the step again later.
     Blocked,
     /// The operation is complete.
@@ -58,7 +58,7 @@ enum Kind {
     Removal(Removal),
     Replacement(Replacement),
     Survey(Survey),
-    Cordoning(Cordoning),
+    RecoveryFencing(RecoveryFencing),
     Succession(Succession),
 }
 
@@ -73,8 +73,8 @@ pub(crate) struct LifecycleWorker {
     writer: StateWriter,
     /// In the order of their arrival.
     operations: VecDeque<Operation>,
-    /// When the next fence is due: a short time after the first operation began to wait, so that others can share the
-    /// fence (D4).
+    /// When the next flush fence is due: a short time after the first operation began to wait, so that others can share the
+    /// flush fence (D4).
     fence_at: Option<Instant>,
 }
 
@@ -94,12 +94,12 @@ impl LifecycleWorker {
         !self.operations.is_empty() || self.lifecycle.waiting() > 0
     }
 
-    /// When the next fence is due. The worker must step then, even without a new task.
+    /// When the next flush fence is due. The worker must step then, even without a new task.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.fence_at
     }
 
-    /// Takes a task, does one step of an operation, or makes a fence. False when there is nothing to do now.
+    /// Takes a task, does one step of an operation, or makes a flush fence. False when there is nothing to do now.
     pub(crate) fn step(&mut self) -> Result<bool, StoreError> {
         if let Ok(task) = self.lifecycle.queue.try_recv() {
             self.take(task)?;
@@ -113,7 +113,7 @@ impl LifecycleWorker {
                 return Ok(true);
             }
         }
-        self.fence()
+        self.flush_fence()
     }
 
     /// Takes a task. Short tasks are done at once.
@@ -156,8 +156,8 @@ impl LifecycleWorker {
             RecoveryTask::Survey(asked) => {
                 return Ok(Some(Kind::Survey(Survey::new(asked, responder, self.lifecycle.env.clock.now()))));
             }
-            RecoveryTask::Cordon(version, keys) => {
-                return Ok(Cordoning::begin(&mut context, version, keys, responder)?.map(Kind::Cordoning));
+            RecoveryTask::RecoveryFence(version, keys) => {
+                return Ok(RecoveryFencing::begin(&mut context, version, keys, responder)?.map(Kind::RecoveryFencing));
             }
             RecoveryTask::Orders(orders) => self.lifecycle.take_orders(orders, responder)?,
             RecoveryTask::Job(job) => responder.respond(Ok(job()?)),
@@ -172,13 +172,13 @@ impl LifecycleWorker {
             Kind::Removal(removal) => removal.step(&mut context)?,
             Kind::Replacement(replacement) => replacement.step(&mut context)?,
             Kind::Survey(survey) => survey.step(&self.lifecycle)?,
-            Kind::Cordoning(cordoning) => cordoning.step(&self.lifecycle),
+            Kind::RecoveryFencing(recovery_fencing) => recovery_fencing.step(&self.lifecycle),
             Kind::Succession(succession) => succession.step(&mut context)?,
         };
         match step {
             Step::Done => {}
             Step::Blocked => return Ok(false),
-            Step::Fence => {
+            Step::FlushFence => {
                 self.operations[at].waits = true;
                 let wait = self.lifecycle.env.config.fence_wait;
                 self.fence_at.get_or_insert(self.lifecycle.env.clock.now() + wait);
@@ -191,12 +191,12 @@ impl LifecycleWorker {
     }
 
     /// Makes all earlier writes to S durable, for all operations that wait.
-    fn fence(&mut self) -> Result<bool, StoreError> {
+    fn flush_fence(&mut self) -> Result<bool, StoreError> {
         let is_awaited = self.operations.iter().any(|operation| operation.waits);
         assert_eq!(
             is_awaited,
             self.fence_at.is_some(),
-            "a fence is planned exactly while an operation waits for it (D4)"
+            "a flush fence is planned exactly while an operation waits for it (D4)"
         );
         let Some(at) = self.fence_at else { return Ok(false) };
         if self.lifecycle.env.clock.now() < at {
@@ -205,7 +205,7 @@ impl LifecycleWorker {
         self.fence_at = None;
         // The newest rounds of all writers, read now: this thread has written the steps of all waiting operations
         // before (D4).
-        fence(&*self.lifecycle.env.engines.state, &self.lifecycle.watermark.written())?;
+        flush_fence(&*self.lifecycle.env.engines.state, &self.lifecycle.watermark.written())?;
         self.operations.iter_mut().for_each(|operation| operation.waits = false);
         Ok(true)
     }

@@ -117,16 +117,17 @@ impl RaftPoller {
                 self.take_from_mailbox(actor, input)?;
             }
             RaftMessage::Input(input) => {
-                // Each start and each cordon is followed by an inspection.
-                let may_change_cordon = match &input {
+                // Each start and each recovery fence is followed by an inspection.
+                let may_change_recovery_fence = match &input {
                     Input::Completed(_, Completion::Applied { changes, .. }) => !changes.is_empty(),
                     other => matches!(other, Input::Inspect(_)),
                 };
                 self.take_from_mailbox(actor, input)?;
-                // Before the next input: a peer that has absorbed cordoned keys must not serve them (U4).
-                let is_outdated =
-                    |region: &Region| self.lifecycle.cordons().cover(region.descriptor()) != region.is_cordoned();
-                if may_change_cordon && actor.running().is_some_and(is_outdated) {
+                // Before the next input: a peer that has absorbed recovery-fenced keys must not serve them (U4).
+                let is_outdated = |region: &Region| {
+                    self.lifecycle.recovery_fences().cover(region.descriptor()) != region.is_recovery_fenced()
+                };
+                if may_change_recovery_fence && actor.running().is_some_and(is_outdated) {
                     actor.rest(self.regions.table(), &mut self.effects).plan(Next::Renew);
                 }
             }

@@ -67,8 +67,8 @@ fn finish_snapshots(
         }
     }
     if !done.is_empty() {
-        writer.fence()?;
-        // After the fence: without its marker, nothing would repeat an installation that a crash has undone in S (D10).
+        writer.flush_fence()?;
+        // After the flush fence: without its marker, nothing would repeat an installation that a crash has undone in S (D10).
         let drops = done.iter().map(|(region, _)| LogOp::DropMarker { region: *region });
         engines.log.write(LogBatch { ops: drops.collect() }, Durability::Synced)?;
         // After the markers are gone: a restart that finds a marker without its files must fence the peer (D10).
@@ -96,7 +96,7 @@ fn reopen(engines: &Engines, marker: &SnapshotMarker) -> Result<Received, String
     }
 }
 
-/// Goes on with removals behind their fence: what S holds when it is opened is durable.
+/// Goes on with removals behind their flush fence: what S holds when it is opened is durable.
 fn finish_removals(
     engines: &Engines,
     gone: &[Gone],

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use types::Peer;
-use types::cordon::CORDON_STEP;
+use types::recovery_fence::RECOVERY_FENCE_STEP;
 
 use crate::plan::candidates::{Context, Unfit};
 use crate::plan::rules::check_labels;
@@ -27,7 +27,7 @@ impl Context<'_> {
     /// Whether a region's repairs wait neither for limits nor for the reports of other regions.
     pub(crate) fn is_urgent(&self, region: &RegionReport) -> bool {
         // The successor of a recovery has the last copy of its keys (U9).
-        let is_last_copy = region.descriptor.epoch.version >= CORDON_STEP
+        let is_last_copy = region.descriptor.epoch.version >= RECOVERY_FENCE_STEP
             && region.voters().count() == 1
             && self.replicas(&region.descriptor.range) > 1;
         region.is_system() || self.policy.is_founding || is_last_copy

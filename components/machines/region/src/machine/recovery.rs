@@ -7,14 +7,14 @@ use crate::contract::{Effect, Finding, RegionError};
 
 impl Region {
     /// Cuts a machine off before its first input (U4).
-    pub fn begin_cordoned(&mut self) {
-        self.recovery.cordon();
+    pub fn begin_recovery_fenced(&mut self) {
+        self.recovery.recovery_fence();
         self.range.end_guard();
     }
 
-    /// Whether the machine has [begun cordoned](Self::begin_cordoned).
-    pub fn is_cordoned(&self) -> bool {
-        self.recovery.is_cordoned()
+    /// Whether the machine has [begun recovery-fenced](Self::begin_recovery_fenced).
+    pub fn is_recovery_fenced(&self) -> bool {
+        self.recovery.is_recovery_fenced()
     }
 
     /// Commits the next change of range if the peer's log proves it, and says how the peer stands (U2, U5). The driver must end the
@@ -25,7 +25,7 @@ impl Region {
     pub fn examine(&mut self) -> Result<Finding, RegionError> {
         let applies = !self.core.is_removed() && !self.recovery.is_stranded();
         let has_change = applies && self.core.prove_next_change()?;
-        if has_change || self.members.end_reason().is_some() || self.is_cordoned() && self.is_behind_its_log() {
+        if has_change || self.members.end_reason().is_some() || self.is_recovery_fenced() && self.is_behind_its_log() {
             return Ok(Finding::Unsettled);
         }
         Ok(match &self.leader {

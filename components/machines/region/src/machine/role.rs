@@ -75,7 +75,7 @@ impl Region {
     /// Whether the peer may campaign now. A peer whose state is missing, or differs from most others, never campaigns.
     pub(super) fn may_campaign(&self) -> bool {
         let trusted = !self.election.is_fenced() && !self.consistency.is_quarantined();
-        let can_serve = !self.recovery.is_cordoned() && !self.recovery.is_stranded();
+        let can_serve = !self.recovery.is_recovery_fenced() && !self.recovery.is_stranded();
         trusted && can_serve && (self.core.raft().state == StateRole::Leader || self.log.allows_campaign(&self.core))
     }
 

@@ -1,7 +1,7 @@
-//! What a recovery after a lost quorum does to a peer: the peer is cordoned (U4), or stranded (U10).
+//! What a recovery after a lost quorum does to a peer: the peer is recovery-fenced (U4), or stranded (U10).
 //!
 //! Invariants:
-//! - A machine is cordoned for its whole life, or never. The driver starts a new machine when that must change.
+//! - A machine is recovery-fenced for its whole life, or never. The driver starts a new machine when that must change.
 //! - A stranded peer stays so until a snapshot or a removal ends its machine.
 
 use crate::contract::{Effect, Input, RangeEffect, RangeInput};
@@ -10,24 +10,24 @@ use crate::core::Core;
 /// A peer's part in a recovery.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
-    is_cordoned: bool,
+    is_recovery_fenced: bool,
     /// Ticks for which the peer has been stranded.
     stranded_ticks: Option<u32>,
 }
 
 impl Recovery {
-    pub(crate) fn cordon(&mut self) {
-        self.is_cordoned = true;
+    pub(crate) fn recovery_fence(&mut self) {
+        self.is_recovery_fenced = true;
     }
 
-    pub(crate) fn is_cordoned(&self) -> bool {
-        self.is_cordoned
+    pub(crate) fn is_recovery_fenced(&self) -> bool {
+        self.is_recovery_fenced
     }
 
-    /// Whether the peer takes an input. A cordoned peer only applies its log, and lets a target on its store absorb it.
+    /// Whether the peer takes an input. A recovery-fenced peer only applies its log, and lets a target on its store absorb it.
     pub(crate) fn admits(&self, input: &Input) -> bool {
         use RangeInput::{Drained, Quarantine, SourceGone, Yield};
-        !self.is_cordoned
+        !self.is_recovery_fenced
             || match input {
                 Input::Completed(..) | Input::Tick | Input::SlowTick | Input::Store(_) | Input::Inspect(_) => true,
                 Input::Range(input) => matches!(input, Yield { .. } | Drained { .. } | SourceGone | Quarantine),
@@ -35,9 +35,9 @@ impl Recovery {
             }
     }
 
-    /// Drops the effects by which a cordoned peer would speak.
+    /// Drops the effects by which a recovery-fenced peer would speak.
     pub(crate) fn silence(&self, effects: &mut Vec<Effect>) {
-        if self.is_cordoned {
+        if self.is_recovery_fenced {
             effects.retain(|effect| {
                 !matches!(effect, Effect::Send(_) | Effect::Lease(_) | Effect::Range(RangeEffect::AskToAbsorb(_)))
             });

@@ -56,7 +56,9 @@ fn check_records(
         return Err(Violation::new(NAME, format!("region {region} has ended in another one, and serves again")));
     };
     // A crash may bring a child's birth again. The checker `peers` decides whether the peer may exist.
-    let Some(before) = before.filter(|before| !ledger.cordons().cover(&before.descriptor)) else { return Ok(()) };
+    let Some(before) = before.filter(|before| !ledger.recovery_fences().cover(&before.descriptor)) else {
+        return Ok(());
+    };
     let is_member = truth.replay().descriptor.peer_on(store).is_some();
     let applied = before.apply_state.applied;
     ensure(NAME, ledger.state(store, region).is_some() || !is_member || applied.next() >= freeze, || {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use region::Role;
-use types::{Cordons, KeySet, RegionDescriptor, StoreId};
+use types::{KeySet, RecoveryFences, RegionDescriptor, StoreId};
 
 use super::{Checker, Violation, ensure};
 use crate::ledger::Ledger;
@@ -16,7 +16,7 @@ const NAME: &str = "owners";
 #[derive(Debug, Default)]
 pub struct Owners {
     /// The keys of all successors, by their versions.
-    taken: Cordons,
+    taken: RecoveryFences,
     /// Each survivor with each store that it has banned.
     bans: BTreeSet<(StoreId, StoreId)>,
     /// The failed stores that reach each other.
@@ -29,7 +29,7 @@ impl Owners {
         self.taken.add(successor.epoch.version, &keys);
         let mut living = ledger.living_regions().map(|(_, truth)| &*truth.replay().descriptor);
         let rival = living.find(|other| other.id != successor.id && keys.overlaps(&other.range));
-        ensure(NAME, rival.is_none() || ledger.cordons().cover(successor), || {
+        ensure(NAME, rival.is_none() || ledger.recovery_fences().cover(successor), || {
             format!("{successor:?} is born beside {rival:?}")
         })
     }

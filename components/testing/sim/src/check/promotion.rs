@@ -57,8 +57,8 @@ impl Checker for Promotion {
             let checked = self.checked.entry(change.region).or_insert_with(|| truth.origin());
             let from = std::mem::replace(checked, truth.frontier());
             // A failed store may promote a learner that a recovery has ended.
-            let is_cordoned = ledger.cordons().cover(&truth.replay().descriptor);
-            if is_cordoned { Ok(()) } else { check(change.region, from, truth, ledger) }
+            let is_recovery_fenced = ledger.recovery_fences().cover(&truth.replay().descriptor);
+            if is_recovery_fenced { Ok(()) } else { check(change.region, from, truth, ledger) }
         })
     }
 }

@@ -81,13 +81,13 @@ impl Regions {
         }
         self.forget_ended(ledger);
         // Lost keys have no region for a while. The checker `owners` looks for overlaps then.
-        self.are_complete &= ledger.cordons().newest() == 0;
+        self.are_complete &= ledger.recovery_fences().newest() == 0;
         let tiles = self.check_tiles();
         self.are_complete |= tiles.is_ok();
         if self.are_complete { tiles } else { Ok(()) }
     }
 
-    /// A store that lags still reports regions that have been merged or cordoned.
+    /// A store that lags still reports regions that have been merged or recovery-fenced.
     fn forget_ended(&mut self, ledger: &Ledger) {
         let living: BTreeSet<RegionId> = ledger.living_regions().map(|(region, _)| region).collect();
         self.newest.retain(|region, _| living.contains(region));
@@ -139,10 +139,10 @@ impl Regions {
     }
 }
 
-/// Whether a region serves no request: it waits to end in another one, or has ended, or is cordoned.
+/// Whether a region serves no request: it waits to end in another one, or has ended, or is recovery-fenced.
 fn is_frozen(region: RegionId, ledger: &Ledger) -> bool {
     let replay = ledger.region(region).map(|truth| truth.replay());
-    replay.is_some_and(|replay| replay.frozen.is_some() || ledger.cordons().cover(&replay.descriptor))
+    replay.is_some_and(|replay| replay.frozen.is_some() || ledger.recovery_fences().cover(&replay.descriptor))
 }
 
 /// Whether a store has applied all that is known to be committed: a leader that has not may not know of a split yet.

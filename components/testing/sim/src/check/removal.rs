@@ -18,8 +18,8 @@ pub struct Removal {
     at_start: BTreeMap<(StoreId, RegionId), LogIndex>,
     /// The peer of each region on each store, as written to the log engines.
     peers: BTreeMap<(StoreId, RegionId), PeerId>,
-    /// The peers that were cordoned when their records left S. A recovery ends them, although their regions may count on them (U9).
-    cordoned: BTreeSet<PeerId>,
+    /// The peers that were recovery-fenced when their records left S. A recovery ends them, although their regions may count on them (U9).
+    recovery_fenced: BTreeSet<PeerId>,
 }
 
 /// How far a member durably knows the log to be committed.
@@ -63,8 +63,8 @@ impl Removal {
     /// A region's records leave the state engine.
     fn on_gone(&mut self, store: StoreId, before: &StateAccount, ledger: &Ledger) -> Result<(), Violation> {
         let (region, applied) = (before.descriptor.id, before.apply_state.applied);
-        if ledger.cordons().cover(&before.descriptor) {
-            self.cordoned.extend(self.peers.get(&(store, region)));
+        if ledger.recovery_fences().cover(&before.descriptor) {
+            self.recovery_fenced.extend(self.peers.get(&(store, region)));
             return Ok(());
         }
         let committed = self.at_start.get(&(store, region)).copied().unwrap_or_default();
@@ -85,8 +85,9 @@ impl Removal {
             return Ok(());
         };
         // The checker `merges` checks the peers of a region that has been merged.
-        let is_cordoned = self.cordoned.contains(&peer) || ledger.cordons().cover(&truth.replay().descriptor);
-        if !truth.has_ended && !is_cordoned && truth.counts_on(peer, account.instance()) {
+        let is_recovery_fenced =
+            self.recovery_fenced.contains(&peer) || ledger.recovery_fences().cover(&truth.replay().descriptor);
+        if !truth.has_ended && !is_recovery_fenced && truth.counts_on(peer, account.instance()) {
             check_dispensable(store, region, peer, truth, ledger)?;
         }
         Ok(())

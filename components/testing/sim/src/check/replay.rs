@@ -117,7 +117,8 @@ impl Checker for Replayed {
     }
 
     fn finish(&mut self, ledger: &Ledger) -> Result<(), Violation> {
-        for (region, truth) in ledger.regions().filter(|(_, truth)| !ledger.cordons().cover(&truth.replay().descriptor))
+        for (region, truth) in
+            ledger.regions().filter(|(_, truth)| !ledger.recovery_fences().cover(&truth.replay().descriptor))
         {
             for peer in &truth.replay().descriptor.peers {
                 let (store, frontier) = (peer.store_id, truth.frontier());

@@ -1,6 +1,6 @@
 //! A successor has each committed write that a survivor had in its data or its log, once, and no other data (U5, U6, U8).
 //!
-//! The checker asks the ledger and no report. A survivor's replicas count from its first complete report under a cordon.
+//! The checker asks the ledger and no report. A survivor's replicas count from its first complete report under a recovery fence.
 
 use std::collections::BTreeMap;
 
@@ -31,9 +31,9 @@ struct Holding {
 /// Compares each successor with the replicas of all survivors.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    /// What the survivors had when they reported under a cordon, by store and cordon.
+    /// What the survivors had when they reported under a recovery fence, by store and recovery fence.
     reported: BTreeMap<(StoreId, u64), Vec<Holding>>,
-    /// The newest cordon at the last loss of a store, or with its report. Its plan may clear keys that the lost store has won.
+    /// The newest recovery fence at the last loss of a store, or with its report. Its plan may clear keys that the lost store has won.
     outdated: u64,
     has_successors: bool,
 }
@@ -155,19 +155,19 @@ impl Checker for Salvage {
         let store = observation.store;
         match &observation.event {
             // A lost store has come back, and a driver that began before its loss takes it for a survivor.
-            Event::Recovery(RecoveryEvent::Reported { cordon }) if ledger.is_given_up(store) => {
-                self.outdated = self.outdated.max(*cordon);
-                self.reported.retain(|(_, cordon), _| *cordon > self.outdated);
+            Event::Recovery(RecoveryEvent::Reported { recovery_fence }) if ledger.is_given_up(store) => {
+                self.outdated = self.outdated.max(*recovery_fence);
+                self.reported.retain(|(_, recovery_fence), _| *recovery_fence > self.outdated);
             }
-            Event::Recovery(RecoveryEvent::Reported { cordon }) if *cordon > self.outdated => {
+            Event::Recovery(RecoveryEvent::Reported { recovery_fence }) if *recovery_fence > self.outdated => {
                 let Some(account) = ledger.store(store) else { return Ok(()) };
                 let mut now = self.holdings(store, account, ledger);
                 // The other replicas may still move away.
-                now.retain(|holding| account.state.cordons().cover_range(&holding.range, holding.version));
-                self.reported.entry((store, *cordon)).or_insert(now);
+                now.retain(|holding| account.state.recovery_fences().cover_range(&holding.range, holding.version));
+                self.reported.entry((store, *recovery_fence)).or_insert(now);
             }
             Event::Recovery(RecoveryEvent::GivenUp) => {
-                (self.reported, self.outdated) = (BTreeMap::new(), ledger.cordons().newest());
+                (self.reported, self.outdated) = (BTreeMap::new(), ledger.recovery_fences().newest());
             }
             Event::StateWritten { .. } if !ledger.successors().is_empty() => {
                 ledger.successors().iter().try_for_each(|successor| self.on_birth(store, successor, ledger))?;

@@ -121,8 +121,8 @@ impl Checker for Splits {
             Event::LogWritten { batch, .. } => self.on_batch(store, batch, ledger),
             Event::StateWritten { .. } => ledger.changes().iter().try_for_each(|change| {
                 let gone = change.before.as_ref().filter(|_| ledger.state(store, change.region).is_none());
-                // The checker `salvage` judges the end of a cordoned peer.
-                let gone = gone.filter(|gone| !ledger.cordons().cover(&gone.descriptor));
+                // The checker `salvage` judges the end of a recovery-fenced peer.
+                let gone = gone.filter(|gone| !ledger.recovery_fences().cover(&gone.descriptor));
                 gone.map_or(Ok(()), |gone| self.check(store, change.region, gone.apply_state.applied, ledger))
             }),
             Event::Opened { content } => {

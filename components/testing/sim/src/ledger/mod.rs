@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use engine::{Durability, LogBatch, LogOp, StateBatch};
 use layer::Mutation;
-use types::{Cordons, InstanceId, LogIndex, PeerId, RegionDescriptor, RegionId, StoreId};
+use types::{InstanceId, LogIndex, PeerId, RecoveryFences, RegionDescriptor, RegionId, StoreId};
 
 pub use self::log::{LogAccount, LogContent, LogLedger, Slot};
 pub use self::region::{Committed, RegionTruth};
@@ -99,7 +99,7 @@ pub struct Ledger {
     commands: Vec<CommittedCommand>,
     writes: Vec<Vec<Mutation>>,
     successors: Vec<RegionDescriptor>,
-    cordons: Cordons,
+    recovery_fences: RecoveryFences,
 }
 
 impl Ledger {
@@ -123,14 +123,14 @@ impl Ledger {
         self.regions.iter().map(|(id, region)| (*id, region))
     }
 
-    /// The regions that have keys, or the coordinator's records: they have not ended in a merge, and are not cordoned.
+    /// The regions that have keys, or the coordinator's records: they have not ended in a merge, and are not recovery-fenced.
     pub fn living_regions(&self) -> impl Iterator<Item = (RegionId, &RegionTruth)> {
-        self.regions().filter(|(_, truth)| !truth.has_ended && !self.cordons.cover(&truth.replay().descriptor))
+        self.regions().filter(|(_, truth)| !truth.has_ended && !self.recovery_fences.cover(&truth.replay().descriptor))
     }
 
-    /// The durable cordons of all survivors (U4).
-    pub fn cordons(&self) -> &Cordons {
-        &self.cordons
+    /// The durable recovery fences of all survivors (U4).
+    pub fn recovery_fences(&self) -> &RecoveryFences {
+        &self.recovery_fences
     }
 
     /// The successors that the last observation, a batch of S, has made (U8).
@@ -138,11 +138,12 @@ impl Ledger {
         &self.successors
     }
 
-    /// Whether a peer's committed log leads to keys that its store has cordoned. The peer may never get past that merge (U10).
+    /// Whether a peer's committed log leads to keys that its store has fenced off. The peer may never get past that merge (U10).
     pub fn is_stranded(&self, store: StoreId, region: RegionId, applied: LogIndex) -> bool {
         let (Some(account), Some(truth)) = (self.store(store), self.region(region)) else { return false };
         let mut later = (applied.0 + 1..=truth.frontier().0).filter_map(|index| truth.committed(LogIndex(index)));
-        account.state.cordons().newest() > 0 && later.any(|entry| account.state.cordons().cover(&entry.descriptor))
+        account.state.recovery_fences().newest() > 0
+            && later.any(|entry| account.state.recovery_fences().cover(&entry.descriptor))
     }
 
     /// Whether a recovery goes on without a store.
@@ -218,12 +219,12 @@ impl Ledger {
             Event::StateFlushed => {
                 self.store_mut(store).state.flush();
                 self.forget_settled();
-                self.read_cordons();
+                self.read_recovery_fences();
                 Ok(())
             }
             Event::Recovery(RecoveryEvent::GivenUp) => {
                 self.store_mut(store).is_given_up = true;
-                self.read_cordons();
+                self.read_recovery_fences();
                 Ok(())
             }
             Event::Opened { content } => self.opened(store, content),
@@ -245,10 +246,10 @@ impl Ledger {
         self.stores.entry(store).or_default()
     }
 
-    fn read_cordons(&mut self) {
-        self.cordons = Cordons::default();
+    fn read_recovery_fences(&mut self) {
+        self.recovery_fences = RecoveryFences::default();
         for account in self.stores.values().filter(|account| !account.is_given_up) {
-            account.state.cordons().iter().for_each(|(version, keys)| self.cordons.add(version, keys));
+            account.state.recovery_fences().iter().for_each(|(version, keys)| self.recovery_fences.add(version, keys));
         }
     }
 
@@ -337,7 +338,7 @@ impl Ledger {
             truth.see(peer, instance, log, first).map_err(|cause| format!("region {region}: {cause}"))?;
         }
         self.forget_settled();
-        self.read_cordons();
+        self.read_recovery_fences();
         Ok(())
     }
 

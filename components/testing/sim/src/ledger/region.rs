@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use engine::ApplyState;
-use types::cordon::CORDON_STEP;
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
+use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{InstanceId, LogIndex, Peer, PeerId, PeerRole, RegionDescriptor, StoreId, Term};
 
 use super::log::{LogAccount, Slot};
@@ -95,7 +95,7 @@ impl RegionTruth {
     /// `salvage` judges the data of a successor.
     pub fn new(account: &StateAccount, state: &StateLedger) -> Result<Self, String> {
         let ApplyState { applied, applied_term, truncated, truncated_term } = account.apply_state;
-        let is_successor = account.descriptor.epoch.version >= CORDON_STEP;
+        let is_successor = account.descriptor.epoch.version >= RECOVERY_FENCE_STEP;
         if account.digest != 0 && !account.descriptor.is_system() && !is_successor {
             return Err(format!("region {} appears with data, and out of nothing", account.descriptor.id));
         }

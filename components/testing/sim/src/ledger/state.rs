@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use engine::{ApplyState, Family, StateBatch, StateOp, meta};
 use types::codec::DecodeError;
-use types::{Cordons, KeyRange, PeerId, RegionDescriptor, RegionId};
+use types::{KeyRange, PeerId, RecoveryFences, RegionDescriptor, RegionId};
 
 use crate::observation::DiskContent;
 use crate::observation::digest::pair_hash;
@@ -79,8 +79,8 @@ pub struct StateLedger {
     starts: BTreeMap<Bytes, RegionId>,
     cuts: VecDeque<Cut>,
     durable: BTreeMap<RegionId, StateAccount>,
-    /// The cordons that no crash can take.
-    cordons: Cordons,
+    /// The recovery fences that no crash can take.
+    recovery_fences: RecoveryFences,
     /// Ranges whose files were changed since the last flush: what a crash leaves of them is no part of any cut (D6).
     torn: Vec<KeyRange>,
     /// Bytes of keys and values that no flush has made durable.
@@ -98,9 +98,9 @@ impl StateLedger {
         &self.durable
     }
 
-    /// The cordons that no crash can take.
-    pub fn cordons(&self) -> &Cordons {
-        &self.cordons
+    /// The recovery fences that no crash can take.
+    pub fn recovery_fences(&self) -> &RecoveryFences {
+        &self.recovery_fences
     }
 
     /// The users' pairs of a range as they were before the last batch.
@@ -190,12 +190,13 @@ impl StateLedger {
         if self.durable != self.regions {
             self.durable.clone_from(&self.regions);
         }
-        self.read_cordons();
+        self.read_recovery_fences();
     }
 
-    fn read_cordons(&mut self) {
-        if let Some(held) = self.pairs.get(&(Family::Meta, meta::cordons_key())) {
-            self.cordons = meta::decode_cordons(&held.value).expect("the store has written its cordons");
+    fn read_recovery_fences(&mut self) {
+        if let Some(held) = self.pairs.get(&(Family::Meta, meta::recovery_fences_key())) {
+            self.recovery_fences =
+                meta::decode_recovery_fences(&held.value).expect("the store has written its recovery fences");
         }
     }
 
@@ -244,7 +245,7 @@ impl StateLedger {
         self.unflushed_bytes = 0;
         self.read_regions()?;
         self.durable.clone_from(&self.regions);
-        self.read_cordons();
+        self.read_recovery_fences();
         Ok(())
     }
 

@@ -75,8 +75,8 @@ pub enum RecoveryEvent {
     Banned(Vec<StoreId>),
     /// It has told a driver of all its replicas (U5).
     Reported {
-        /// The version of its newest cordon.
-        cordon: u64,
+        /// The version of its newest recovery fence.
+        recovery_fence: u64,
     },
 }
 

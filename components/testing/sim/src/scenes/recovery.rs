@@ -19,8 +19,8 @@ const THREE: &[usize] = &[0, 1, 2];
 /// Long enough for an election, or for a message that is sent again.
 const A_WHILE: Duration = Duration::from_secs(3);
 
-fn is_cordon(kind: &Kind) -> bool {
-    matches!(kind, Kind::Cordon(_))
+fn is_recovery_fence(kind: &Kind) -> bool {
+    matches!(kind, Kind::RecoveryFence(_))
 }
 
 /// The survivor has a write, a split and another write in its log, and knows of no commit.
@@ -94,7 +94,7 @@ pub(super) fn a_parent_has_the_longer_log(stage: &mut StagedCluster<'_>) -> Play
     stage.recover(&["a", "h"])
 }
 
-/// The orders of the first plan arrive after the second cordon. They would clear the child's keys in the parent.
+/// The orders of the first plan arrive after the second recovery fence. They would clear the child's keys in the parent.
 pub(super) fn a_winner_fails_too(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(ALL)?;
     stage.put("h")?;
@@ -114,26 +114,26 @@ pub(super) fn a_winner_fails_too(stage: &mut StagedCluster<'_>) -> Played {
     stage.recover(&["h"])
 }
 
-/// The first region looks lost, and works again before the cordon arrives. Node 0, which would have won, hears nothing.
-fn serve_before_the_cordon(stage: &mut StagedCluster<'_>) -> Played {
+/// The first region looks lost, and works again before the recovery fence arrives. Node 0, which would have won, hears nothing.
+fn serve_before_the_recovery_fence(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(&[1, 0, 2])?;
     stage.pass(MOMENT)?;
     stage.deafen("a", THREE)?;
     stage.lose(&[4]);
-    stage.hold(is_cordon)?;
+    stage.hold(is_recovery_fence)?;
     let region = stage.simulation.world.stores_watch.ledger().living_regions().next().map(|(region, _)| region);
     stage.sift(move |message| Some(message.region) != region || message.to.store_id != store(0));
     stage.put("h")
 }
 
-pub(super) fn a_write_comes_before_the_cordon(stage: &mut StagedCluster<'_>) -> Played {
-    serve_before_the_cordon(stage)?;
+pub(super) fn a_write_comes_before_the_recovery_fence(stage: &mut StagedCluster<'_>) -> Played {
+    serve_before_the_recovery_fence(stage)?;
     stage.recover(&["h"])
 }
 
-/// A split is committed before the cordon, and applied after it.
-pub(super) fn a_cordoned_parent_splits(stage: &mut StagedCluster<'_>) -> Played {
-    serve_before_the_cordon(stage)?;
+/// A split is committed before the recovery fence, and applied after it.
+pub(super) fn a_recovery_fenced_parent_splits(stage: &mut StagedCluster<'_>) -> Played {
+    serve_before_the_recovery_fence(stage)?;
     stage.place("a", &[1])?;
     stage.pass(MOMENT * 5)?;
     faults::rest_apply(&mut stage.simulation.world, 1, Duration::from_secs(1));
@@ -141,21 +141,21 @@ pub(super) fn a_cordoned_parent_splits(stage: &mut StagedCluster<'_>) -> Played 
     stage.recover(&["h"])
 }
 
-/// The second region looks lost. Before the cordon arrives, the first one absorbs it, and each has a single voter.
+/// The second region looks lost. Before the recovery fence arrives, the first one absorbs it, and each has a single voter.
 pub(super) fn a_neighbour_absorbs_lost_keys(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(&[0, 1])?;
     stage.place("a", &[0])?;
     stage.deafen("x", &[0, 1])?;
     stage.lose(&[4]);
-    stage.hold(is_cordon)?;
+    stage.hold(is_recovery_fence)?;
     stage.let_all_pass();
     stage.place("x", &[0])?;
     stage.merge()?;
     stage.recover(&["first", "second"])
 }
 
-/// The first region is cordoned, and the healthy second one is told to merge into it.
-pub(super) fn a_merge_names_a_cordoned_target(stage: &mut StagedCluster<'_>) -> Played {
+/// The first region is recovery-fenced, and the healthy second one is told to merge into it.
+pub(super) fn a_merge_names_a_recovery_fenced_target(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     let target = stage.region("a")?;
     stage.deafen("a", THREE)?;
@@ -237,10 +237,10 @@ pub(super) fn a_failed_store_returns(stage: &mut StagedCluster<'_>) -> Played {
     stage.lose(&[0, 1]);
     stage.recover(&[])?;
     stage.restart(2)?;
-    // The roster would bring the bans back, but no cordon (U11).
-    let has_cordon =
+    // The roster would bring the bans back, but no recovery fence (U11).
+    let has_recovery_fence =
         stage.simulation.world.nodes[2].running().map(|running| running.stepper.handle().has_recovered_coordinator());
-    require(has_cordon == Some(true), "the survivor must remember the recovery", has_cordon)?;
+    require(has_recovery_fence == Some(true), "the survivor must remember the recovery", has_recovery_fence)?;
     stage.simulation.disaster.switch(&mut stage.simulation.world, 0, true);
     stage.until("the failed store hears of its ban, and stops", |simulation| simulation.world.nodes[0].is_away)
 }

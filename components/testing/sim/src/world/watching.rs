@@ -1,7 +1,7 @@
 //! Hands the observations to the checkers.
 
 use types::RegionDescriptor;
-use types::cordon::CORDON_STEP;
+use types::recovery_fence::RECOVERY_FENCE_STEP;
 
 use super::{World, Wrong};
 use crate::node::{HOME, Part};
@@ -46,7 +46,7 @@ fn observe_rivals(world: &World) {
                 running.life.observe_lease(&running.stepper.handle(), view.descriptor.id);
             }
         }
-        if view.role == region::Role::Leader && view.descriptor.epoch.version >= CORDON_STEP {
+        if view.role == region::Role::Leader && view.descriptor.epoch.version >= RECOVERY_FENCE_STEP {
             observe_old_owners(world, &view.descriptor);
         }
     }

@@ -1,4 +1,4 @@
-//! A store's part in a recovery after a lost quorum: bans and cordons (U3, U4), [`survey`]s (U2, U5), and [`succession`]s (U8, U9).
+//! A store's part in a recovery after a lost quorum: bans and recovery fences (U3, U4), [`survey`]s (U2, U5), and [`succession`]s (U8, U9).
 //!
 //! The lifecycle's worker takes all these requests. So no snapshot reserves keys, and no removal begins, between a check and its step.
 
@@ -11,7 +11,7 @@ use engine::{Family, StateBatch, meta};
 use proto::recovery::{Orders, Response, Survey};
 use region::Input;
 use slog::warn;
-use types::{Cordons, KeySet, PeerId, RegionId, RequestError, Responder};
+use types::{KeySet, PeerId, RecoveryFences, RegionId, RequestError, Responder};
 
 use super::worker::{Context, Step};
 use super::{Lifecycle, PeerState, Task};
@@ -23,7 +23,7 @@ const OUTBID: RequestError = RequestError::ServerIsBusy { reason: "another recov
 /// A request of a recovery's driver.
 pub(crate) enum RecoveryTask {
     Survey(Survey),
-    Cordon(u64, KeySet),
+    RecoveryFence(u64, KeySet),
     Orders(Orders),
     /// Other work that may wait for an engine.
     Job(Box<dyn FnOnce() -> Result<Response, StoreError> + Send>),
@@ -34,8 +34,8 @@ impl Lifecycle {
         self.push(Task::Recover(Box::new(task), responder));
     }
 
-    pub(crate) fn cordons(&self) -> Arc<Cordons> {
-        Arc::clone(&self.cordons.read())
+    pub(crate) fn recovery_fences(&self) -> Arc<RecoveryFences> {
+        Arc::clone(&self.recovery_fences.read())
     }
 
     /// See [`Claims::is_gone`](super::Claims::is_gone).
@@ -44,26 +44,27 @@ impl Lifecycle {
     }
 
     /// Whether a merge's source may hold the last copy of lost keys. No snapshot or removal of its target may end it then (U4).
-    pub(super) fn is_cordoned_source(&self, region: RegionId) -> Result<bool, StoreError> {
-        let cordons = self.cordons();
-        if cordons.newest() == 0 {
+    pub(super) fn is_recovery_fenced_source(&self, region: RegionId) -> Result<bool, StoreError> {
+        let recovery_fences = self.recovery_fences();
+        if recovery_fences.newest() == 0 {
             return Ok(false);
         }
-        Ok(meta::read_descriptor(&*self.env.engines.state, region)?.is_some_and(|source| cordons.cover(&source)))
+        Ok(meta::read_descriptor(&*self.env.engines.state, region)?
+            .is_some_and(|source| recovery_fences.cover(&source)))
     }
 
-    /// How many peers are cordoned. Removed and fenced peers are in no table, and keep their keys too.
-    pub(crate) fn cordoned(&self) -> Result<usize, StoreError> {
-        let (cordons, table) = (self.cordons(), self.regions.table());
-        if cordons.newest() == 0 {
+    /// How many peers are recovery-fenced. Removed and fenced peers are in no table, and keep their keys too.
+    pub(crate) fn recovery_fenced(&self) -> Result<usize, StoreError> {
+        let (recovery_fences, table) = (self.recovery_fences(), self.regions.table());
+        if recovery_fences.newest() == 0 {
             return Ok(0);
         }
-        let mut count = survey::fenced_states(self)?.filter(|state| cordons.cover(&state.descriptor)).count();
+        let mut count = survey::fenced_states(self)?.filter(|state| recovery_fences.cover(&state.descriptor)).count();
         for (region, _) in self.claims.holdings().into_iter().filter(|(_, held)| held.state == PeerState::Live) {
             let stored = || meta::read_descriptor(&*self.env.engines.state, region);
             count += usize::from(match table.get(region) {
-                Some(view) => cordons.cover(&view.descriptor),
-                None => stored()?.is_some_and(|descriptor| cordons.cover(&descriptor)),
+                Some(view) => recovery_fences.cover(&view.descriptor),
+                None => stored()?.is_some_and(|descriptor| recovery_fences.cover(&descriptor)),
             });
         }
         Ok(count)
@@ -77,14 +78,14 @@ impl Lifecycle {
     }
 }
 
-/// A cordon that is durable. Its answer waits for the snapshots and orders that had begun before it.
-pub(super) struct Cordoning {
+/// A recovery fence that is durable. Its answer waits for the snapshots and orders that had begun before it.
+pub(super) struct RecoveryFencing {
     keys: KeySet,
     responder: Option<RecoveryResponder>,
 }
 
-impl Cordoning {
-    /// Sets a cordon, or refuses it.
+impl RecoveryFencing {
+    /// Sets a recovery fence, or refuses it.
     pub(super) fn begin(
         context: &mut Context<'_>,
         version: u64,
@@ -92,19 +93,19 @@ impl Cordoning {
         responder: RecoveryResponder,
     ) -> Result<Option<Self>, StoreError> {
         let lifecycle = context.lifecycle;
-        let mut cordons = Cordons::clone(&lifecycle.cordons());
-        if version <= cordons.newest() {
+        let mut recovery_fences = RecoveryFences::clone(&lifecycle.recovery_fences());
+        if version <= recovery_fences.newest() {
             responder.respond(Err(OUTBID));
             return Ok(None);
         }
-        cordons.add(version, &keys);
+        recovery_fences.add(version, &keys);
         let mut batch = StateBatch::default();
-        batch.put(Family::Meta, meta::cordons_key(), meta::encode_cordons(&cordons));
+        batch.put(Family::Meta, meta::recovery_fences_key(), meta::encode_recovery_fences(&recovery_fences));
         context.write(batch)?;
-        context.writer.fence()?;
-        warn!(lifecycle.env.logger, "a recovery has cordoned keys"; "version" => version, "ranges" => keys.ranges().count());
-        *lifecycle.cordons.write() = Arc::new(cordons);
-        // After the change, and before the answer: a peer finds the cordon before any message that is sent after the answer.
+        context.writer.flush_fence()?;
+        warn!(lifecycle.env.logger, "a recovery has fenced off keys"; "version" => version, "ranges" => keys.ranges().count());
+        *lifecycle.recovery_fences.write() = Arc::new(recovery_fences);
+        // After the change, and before the answer: a peer finds the recovery fence before any message that is sent after the answer.
         for region in lifecycle.claims.holdings().into_keys() {
             lifecycle.router.force_send(region, Input::Inspect(Responder::new(drop)));
         }

@@ -1,9 +1,9 @@
-//! A cordoned peer becomes its successors, in place (U8).
+//! A recovery-fenced peer becomes its successors, in place (U8).
 //!
 //! | step | durable after the step | after a crash before the next step |
 //! |---|---|---|
-//! | S: the tail, the note `gone`, the successors' records | nothing yet | the peer is cordoned as before, or as after the fence |
-//! | fence | S has the successors | the restart finishes the removal, and starts the successors (D8) |
+//! | S: the tail, the note `gone`, the successors' records | nothing yet | the peer is recovery-fenced as before, or as after the flush fence |
+//! | flush fence | S has the successors | the restart finishes the removal, and starts the successors (D8) |
 //! | the rest of the peer's removal (D9) | L has forgotten the peer | the restart starts the successors |
 //! | L: the successors' records | all | the successors start like any other peer |
 
@@ -31,10 +31,10 @@ impl Lifecycle {
     /// Checks orders, and sends each one to its peer.
     pub(in crate::lifecycle) fn take_orders(
         &self,
-        Orders { cordon, orders }: Orders,
+        Orders { recovery_fence, orders }: Orders,
         responder: RecoveryResponder,
     ) -> Result<(), StoreError> {
-        if cordon < self.cordons().newest() {
+        if recovery_fence < self.recovery_fences().newest() {
             responder.respond(Err(OUTBID));
             return Ok(());
         }
@@ -42,7 +42,7 @@ impl Lifecycle {
         self.receipts.lock().push(Arc::downgrade(&receipt));
         let mut ids = BTreeSet::new();
         for asked in orders {
-            let Some(order) = read_order(&asked, &receipt).filter(|order| self.is_sound(order, cordon)) else {
+            let Some(order) = read_order(&asked, &receipt).filter(|order| self.is_sound(order, recovery_fence)) else {
                 continue;
             };
             // No order has claimed its ids yet.
@@ -60,30 +60,30 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Whether the successors are new regions with one voter here, and with cordoned keys of the peer that ends.
-    fn is_sound(&self, order: &Order, cordon: u64) -> bool {
+    /// Whether the successors are new regions with one voter here, and with recovery-fenced keys of the peer that ends.
+    fn is_sound(&self, order: &Order, recovery_fence: u64) -> bool {
         let ends = order.ends.as_ref().map(|(_, region)| region);
-        let cordons = self.cordons();
-        let newer = cordons.iter().filter(|(version, _)| *version >= cordon);
+        let recovery_fences = self.recovery_fences();
+        let newer = recovery_fences.iter().filter(|(version, _)| *version >= recovery_fence);
         let wanted: KeySet = order.successors.iter().map(|new| new.range.clone()).collect();
-        let cordoned: KeySet =
+        let recovery_fenced: KeySet =
             newer.flat_map(|(_, keys)| order.successors.iter().flat_map(|new| keys.within(&new.range))).collect();
         let is_newborn = |new: &RegionDescriptor| {
             matches!(new.peers[..], [peer] if peer == Peer::voter(peer.id, self.env.ident.store) && (1..u64::MAX).contains(&peer.id.0))
                 && new.id.0 > 0
-                && new.epoch.version == cordon
+                && new.epoch.version == recovery_fence
                 && (!new.is_system() || check_birth(new, &order.records).is_ok())
         };
         order.successors.iter().all(is_newborn)
             && order.successors.is_sorted_by(|left, right| left.id < right.id)
             && wanted.ranges().count() == order.successors.len()
-            && cordoned == wanted
+            && recovery_fenced == wanted
             && ends.is_none_or(|region| KeySet::from_iter([region.range.clone()]).encloses(&wanted))
             && (order.next_id.is_none() || order.successors.iter().any(|new| new.range.contains(&RESERVED_KEY)))
             && self.claims.has_room(ends.map(|region| region.id), &order.successors)
     }
 
-    /// Whether a cordoned peer is as the store has reported it. An uninitialized peer has nothing to compare.
+    /// Whether a recovery-fenced peer is as the store has reported it. An uninitialized peer has nothing to compare.
     fn is_as_named(&self, region: &RegionDescriptor, named: &recovery::Replica) -> Result<bool, StoreError> {
         let fenced = fenced_states(self)?.find(|state| state.descriptor.id == region.id);
         // From a snapshot, because apply may write the region's records between two reads.
@@ -91,7 +91,7 @@ impl Lifecycle {
             return Ok(region.peers.is_empty());
         };
         let is_same = describe(self, &state)?.as_ref() == Some(named);
-        Ok(is_same && self.cordons().cover(region))
+        Ok(is_same && self.recovery_fences().cover(region))
     }
 
     /// Claims the peer of a running machine for an order. False if the peer has changed since the order was checked.
@@ -185,9 +185,9 @@ impl Succession {
         lifecycle.claims.succeed(self.ended_region(), successors);
         let Some((peer, region)) = ends else {
             self.stage = SuccessionStep::Start;
-            return Ok(Step::Fence);
+            return Ok(Step::FlushFence);
         };
-        // The removal begins with the fence.
+        // The removal begins with the flush fence.
         self.stage = SuccessionStep::Remove(Removal::succeeded(region.id, *peer, lifecycle));
         Ok(Step::Done)
     }

@@ -127,7 +127,7 @@ impl Survey {
         lifecycle.router.force_send(region, RaftMessage::Examine(Responder::new(note)));
     }
 
-    /// Asks a quorum. A lease proves nothing here, because it outlasts the cordon of a follower.
+    /// Asks a quorum. A lease proves nothing here, because it outlasts the recovery fence of a follower.
     fn confirm(&self, lifecycle: &Lifecycle, region: RegionId) {
         let Some(view) = lifecycle.regions.table().get(region) else { return };
         self.stages.lock().insert(region, PeerSurvey::Confirming);
@@ -143,7 +143,7 @@ impl Survey {
     }
 
     fn report(&self, lifecycle: &Lifecycle) -> Result<Report, StoreError> {
-        let (engines, cordons) = (&lifecycle.env.engines, lifecycle.cordons());
+        let (engines, recovery_fences) = (&lifecycle.env.engines, lifecycle.recovery_fences());
         // One read of S has each key in one region, also while peers split and merge.
         let states = meta::read_regions(&*engines.state)?.into_iter();
         let mut held: BTreeMap<_, _> = states.map(|state| (state.descriptor.id, state)).collect();
@@ -151,7 +151,7 @@ impl Survey {
         let is_wanted = |region: &RegionDescriptor| {
             // By its end: a region of the last page may have absorbed the first one of this page.
             let is_left = region.range.start >= self.from || region.range.is_below_end(&self.from);
-            is_left && (self.keys.overlaps(&region.range) || cordons.cover(region))
+            is_left && (self.keys.overlaps(&region.range) || recovery_fences.cover(region))
         };
         let mut held: Vec<_> = held.into_values().filter(|state| is_wanted(&state.descriptor)).collect();
         held.sort_by(|left, right| left.descriptor.range.start.cmp(&right.descriptor.range.start));

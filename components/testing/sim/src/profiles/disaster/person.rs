@@ -118,10 +118,11 @@ impl Disaster {
                 Err(oneshot::Canceled) => {}
             }
         }
-        // A request of another driver may have set a new cordon.
-        let is_cordoned = |at: usize| world.nodes[at].running().is_some_and(|up| up.stepper.handle().cordoned() > 0);
+        // A request of another driver may have set a new recovery fence.
+        let is_recovery_fenced =
+            |at: usize| world.nodes[at].running().is_some_and(|up| up.stepper.handle().cordoned() > 0);
         let (is_unfinished, is_disturbed) =
-            (disaster::survivors(world).into_iter().any(is_cordoned), !world.faults_are_over);
+            (disaster::survivors(world).into_iter().any(is_recovery_fenced), !world.faults_are_over);
         let person = &mut self.person;
         person.is_done &= !is_unfinished && person.runs.is_empty() && person.in_flight.is_empty();
         if !is_disturbed {

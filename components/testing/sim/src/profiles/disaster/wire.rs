@@ -201,7 +201,9 @@ impl Disaster {
     /// A request leaves a driver. During the faults it may meet a crash.
     fn meet_request(&mut self, world: &mut World, request: &Request, is_dry: bool) -> Result<(), Wrong> {
         let Some(kind) = request.kind.as_ref().filter(|kind| !matches!(kind, Kind::Survey(_))) else { return Ok(()) };
-        world.recorder.tell(request.store_id, "is asked", format!("{kind:?}"));
+        // The text enters the trace's hash, so it keeps the earlier name of a recovery fence.
+        let text = format!("{kind:?}").replace("RecoveryFence", "Cordon").replace("recovery_fence", "cordon");
+        world.recorder.tell(request.store_id, "is asked", text);
         if is_dry {
             let only_reads = matches!(kind, Kind::ReadRecords(_));
             return if only_reads { Ok(()) } else { Err(format!("recovery: a dry run sends {kind:?}")) };
@@ -265,13 +267,13 @@ fn take_response(world: &mut World, clients: &mut Clients, request: Request, res
             return Err(format!("upgrade: store {store} has a ban, and an earlier release could start on its disk"));
         }
         (Some(Kind::Ban(ban)), _) => RecoveryEvent::Banned(ban.stores.into_iter().map(StoreId).collect()),
-        (Some(Kind::Cordon(cordon)), _) => {
-            let keys = KeySet::from_iter(cordon.keys);
+        (Some(Kind::RecoveryFence(recovery_fence)), _) => {
+            let keys = KeySet::from_iter(recovery_fence.keys);
             clients.ask(world, |workload, _, _| workload.excuse(&keys));
             return Ok(());
         }
-        (_, Some(report)) if report.unsettled == 0 && store.0 > 0 => match report.cordons.last() {
-            Some(cordon) => RecoveryEvent::Reported { cordon: cordon.version },
+        (_, Some(report)) if report.unsettled == 0 && store.0 > 0 => match report.recovery_fences.last() {
+            Some(recovery_fence) => RecoveryEvent::Reported { recovery_fence: recovery_fence.version },
             None => return Ok(()),
         },
         _ => return Ok(()),
