@@ -223,17 +223,17 @@ impl HeartbeatAnswer {
     }
 }
 
-/// A roster as a record: version, the roster's bytes behind their length, checksum.
-pub fn encode_roster(roster: &[u8]) -> Vec<u8> {
-    Writer::record(LOG_FORMAT_VERSION).bytes(roster).seal(crc32fast::hash)
+/// A membership list as a record: version, the membership list's bytes behind their length, checksum.
+pub fn encode_membership_list(membership: &[u8]) -> Vec<u8> {
+    Writer::record(LOG_FORMAT_VERSION).bytes(membership).seal(crc32fast::hash)
 }
 
-/// Reads what [`encode_roster`] wrote.
-pub fn decode_roster(bytes: &[u8]) -> std::result::Result<Bytes, DecodeError> {
-    let (_, mut reader) = Reader::open("roster", LOG_FORMAT_VERSION, bytes, crc32fast::hash)?;
-    let roster = Bytes::copy_from_slice(reader.bytes()?);
+/// Reads what [`encode_membership_list`] wrote.
+pub fn decode_membership_list(bytes: &[u8]) -> std::result::Result<Bytes, DecodeError> {
+    let (_, mut reader) = Reader::open("membership list", LOG_FORMAT_VERSION, bytes, crc32fast::hash)?;
+    let membership = Bytes::copy_from_slice(reader.bytes()?);
     reader.finish()?;
-    Ok(roster)
+    Ok(membership)
 }
 
 /// One change of the log engine.
@@ -303,8 +303,8 @@ pub enum LogOp {
     },
     /// Replaces the last state from the coordinator.
     PutTold(HeartbeatAnswer),
-    /// Replaces the roster (C7), whose bytes the engine does not interpret. Only after [`LogEngine::raise_format`].
-    PutRoster(Bytes),
+    /// Replaces the membership list (C7), whose bytes the engine does not interpret. Only after [`LogEngine::raise_format`].
+    PutMembershipList(Bytes),
 }
 
 /// Changes of many regions that become visible and durable together.
@@ -383,11 +383,11 @@ pub trait LogEngine: Send + Sync + 'static {
     /// The last state from the coordinator; `None` before the first one.
     fn told(&self) -> Result<Option<HeartbeatAnswer>>;
 
-    /// The roster; `None` unless the store's cluster has a hosted coordinator.
-    fn roster(&self) -> Result<Option<Bytes>>;
+    /// The membership list; `None` unless the store's cluster has a hosted coordinator.
+    fn membership_list(&self) -> Result<Option<Bytes>>;
 
     /// Makes releases without system regions refuse the store, for ever. Durable when it returns; a repetition does nothing. It
-    /// must come before the first write of a roster or a system peer, to either engine (C1).
+    /// must come before the first write of a membership list or a system peer, to either engine (C1).
     fn raise_format(&self) -> Result<()>;
 
     /// The markers of unfinished snapshots, ordered by region (D8, D10).

@@ -8,7 +8,9 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
 
-use engine::log::{IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION, decode_roster, encode_roster};
+use engine::log::{
+    IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION, decode_membership_list, encode_membership_list,
+};
 use engine::marker::MARKER_VERSION;
 use engine::meta::{self, META_FORMAT_VERSION};
 use engine::{
@@ -214,8 +216,8 @@ fn told() {
 }
 
 #[test]
-fn roster() {
-    check("roster", bytes::Bytes::from("abc"), |roster| encode_roster(roster), decode_roster);
+fn membership_list() {
+    check("roster", bytes::Bytes::from("abc"), |membership| encode_membership_list(membership), decode_membership_list);
 }
 
 #[test]

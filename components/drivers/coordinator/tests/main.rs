@@ -4,6 +4,6 @@
 
 mod common;
 mod confirmations;
+mod discovery;
 mod driver;
-mod meetings;
 mod on_store;

@@ -98,7 +98,7 @@ impl StaticNode {
         let mut regions = config.first_regions()?;
         let ident = config.identify(&engines, &regions, instance, &logger)?;
 
-        if coordinated.is_none() && store::stored_roster(&engines)?.is_some() {
+        if coordinated.is_none() && store::stored_membership_list(&engines)?.is_some() {
             let directory = config.data_dir.display();
             return Err(Error::Config(format!(
                 "{directory} belongs to a cluster with replicas, and such a cluster never becomes static again: add Config::replicas"
@@ -149,7 +149,7 @@ impl StaticNode {
         let member =
             Member::new(handle.clone(), &config.members, config.joins, election_timeout, status.clone(), logger)?;
         network.join(member.clone());
-        // After the join, so that a refusal at the first meeting is the result of this call.
+        // After the join, so that a refusal at the first introduction is the result of this call.
         if let Err(refusal) = status.watch(on_failure) {
             network.leave(&handle);
             return Err(refusal);

@@ -69,7 +69,7 @@ mod snapshots;
 pub mod split;
 mod upkeep;
 
-pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_system, bootstrapped, layout, stored_roster};
+pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_system, bootstrapped, layout, stored_membership_list};
 pub use config::{ReadConfig, SnapshotConfig, SplitConfig, StoreConfig};
 pub use disk::{DiskStatus, make_room};
 pub use drive::threads::{self, RunningStore, StopProgress};

@@ -155,7 +155,7 @@ fn a_creation_is_whole_or_is_done_again() {
 }
 
 #[test]
-fn a_founder_has_records_and_roster_or_begins_again() {
+fn a_founder_has_records_and_membership_list_or_begins_again() {
     let (ident, second) = (Cluster::new(1, 1).ident(0), records(&[("c", "second")]));
     for step in STEPS {
         for cut in [CrashPoint::OLDEST, CrashPoint::NEWEST] {
@@ -167,14 +167,14 @@ fn a_founder_has_records_and_roster_or_begins_again() {
             disk.crash_at(cut);
             let engines = Engines::in_memory(&disk).unwrap();
             let mut expected = [(SYSTEM, first()), (RegionId(60), Vec::new())];
-            let roster = if disk.peek_ident().is_some() { "old" } else { "new" };
-            if roster == "new" {
-                assert_eq!(store::stored_roster(&engines).unwrap(), None);
+            let membership = if disk.peek_ident().is_some() { "old" } else { "new" };
+            if membership == "new" {
+                assert_eq!(store::stored_membership_list(&engines).unwrap(), None);
                 let other = RegionDescriptor { id: RegionId(60), ..descriptor(1) };
                 store::bootstrap_system(&engines, ident, &[other], &second, "new".into()).unwrap();
                 expected = [(SYSTEM, Vec::new()), (RegionId(60), second.clone())];
             }
-            assert_eq!(store::stored_roster(&engines).unwrap(), Some(roster.into()));
+            assert_eq!(store::stored_membership_list(&engines).unwrap(), Some(membership.into()));
             for (region, records) in expected {
                 assert_eq!(meta::read_records(&*engines.state, region).unwrap(), records, "{step:?} {cut:?}");
             }
@@ -183,12 +183,12 @@ fn a_founder_has_records_and_roster_or_begins_again() {
 }
 
 #[test]
-fn a_roster_is_durable_raises_the_format_and_ends_surveys() {
+fn a_membership_list_is_durable_raises_the_format_and_ends_surveys() {
     let mut cluster = Cluster::new(1, 1);
     assert!(store::survey(cluster.handle(0).engines()).is_ok() && !cluster.nodes[0].disk.is_format_raised());
-    cluster.handle(0).remember_roster("roster".into()).unwrap();
+    cluster.handle(0).remember_membership_list("membership list".into()).unwrap();
     restart(&mut cluster, 0, CrashPoint::OLDEST);
-    assert_eq!(store::stored_roster(cluster.handle(0).engines()).unwrap(), Some("roster".into()));
+    assert_eq!(store::stored_membership_list(cluster.handle(0).engines()).unwrap(), Some("membership list".into()));
     assert!(cluster.nodes[0].disk.is_format_raised());
     assert!(matches!(store::survey(cluster.handle(0).engines()), Err(StoreError::SystemRegion { .. })));
 }

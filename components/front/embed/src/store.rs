@@ -260,7 +260,7 @@ impl Store {
     /// # Errors
     /// `TimedOut` or `Undetermined` when a region took longer, or too few of its members run.
     pub fn replace(&self, from: StoreId, to: StoreId) -> Operation<()> {
-        match self.0.cluster.hosted().and_then(|hosted| hosted.roster()) {
+        match self.0.cluster.hosted().and_then(|hosted| hosted.membership_list()) {
             Some(_) => self.0.cluster.remove(from),
             None => self.0.node.writer().replace(from, to),
         }

@@ -139,7 +139,7 @@ fn a_cluster_grows_and_outlives_its_founders() {
     let said = yard.refusal(1, &FOUNDERS, |config| config.replicas(3));
     assert!(said.contains("store 1 was removed"), "{said}");
 
-    // No seed of member 4 is left, so it needs its roster.
+    // No seed of member 4 is left, so it needs its membership list.
     keys.iter().for_each(|key| put(yard.at(6), key, "new"));
     yard.stores.clear();
     (4..=6).for_each(|id| yard.join(id, id - 1));
@@ -218,13 +218,13 @@ fn a_static_cluster_gets_its_coordinator_when_the_last_member_asks() {
     until("a split by the coordinator", || yard.at(2).split(["d"]).wait());
     check_reads(yard.at(4), &keys, "old");
     let routes = until("four regions", || yard.at(4).cluster().routes().wait().ok().filter(|routes| routes.len() == 4));
-    let system = yard.at(4).cluster().hosted().unwrap().roster().unwrap().system.clone();
+    let system = yard.at(4).cluster().hosted().unwrap().membership_list().unwrap().system.clone();
     let regions = routes.iter().map(|route| &route.region).chain([&system]);
     let ids: Vec<u64> =
         regions.flat_map(|region| region.peers.iter().map(|peer| peer.id.0).chain([region.id.0])).collect();
     assert_eq!((ids.len(), BTreeSet::from_iter(&ids).len()), (20, 20), "three replicas, and no id twice: {ids:?}");
 
-    until("the roster", || store::stored_roster(yard.at(2).handle().engines()).unwrap());
+    until("the membership list", || store::stored_membership_list(yard.at(2).handle().engines()).unwrap());
     let said = yard.refusal(2, &members, |config| config);
     assert!(said.contains("add Config::replicas"), "{said}");
 }
@@ -257,7 +257,7 @@ fn a_cluster_with_replicas_refuses_members_that_do_not_fit() {
     put(yard.at(3), &keys(1)[0], "new");
 }
 
-/// Most embedded clusters have the same cluster id. A meeting with a stranger would mix their rosters.
+/// Most embedded clusters have the same cluster id. Gossip with a stranger would mix their membership lists.
 #[test]
 fn a_member_answers_only_questions_between_the_disks_that_know_each_other() {
     let yard = Yard::found(&[1], |config| config.replicas(1));

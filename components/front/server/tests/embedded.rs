@@ -224,7 +224,7 @@ fn new_members_that_differ_refuse_each_other_and_name_the_difference() {
     let mut members = Members::new();
     for (list, change, named) in cases {
         members.open(ONE, &all, right);
-        // On a busy machine the first meeting may come after `open`.
+        // On a busy machine the first introduction may come after `open`.
         let said = match members.try_open(THREE, list, change) {
             Ok(store) => until("the refusal", || store.failure()).to_string(),
             Err(error) => error.to_string(),

@@ -10,7 +10,7 @@ use types::codec::{DecodeError, Reader, Writer};
 
 use crate::error::Engine;
 
-/// The newest version of the log engine's keys and records that this build reads. Only a store with a roster or a system peer
+/// The newest version of the log engine's keys and records that this build reads. Only a store with a membership list or a system peer
 /// has it (C1).
 pub const LOG_ENGINE_FORMAT: u8 = 2;
 

@@ -15,7 +15,7 @@ const RECORD_TAG: u8 = 0x03;
 const ENTRY_TAG: u8 = 0x04;
 const MARKER_TAG: u8 = 0x05;
 const TOLD_TAG: u8 = 0x06;
-const ROSTER_TAG: u8 = 0x07;
+const MEMBERSHIP_TAG: u8 = 0x07;
 
 /// Which record of a region a key names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +32,8 @@ pub(crate) const IDENT_KEY: [u8; 1] = [IDENT_TAG];
 /// The key of what the coordinator told the store: `06`.
 pub(crate) const TOLD_KEY: [u8; 1] = [TOLD_TAG];
 
-/// The key of the roster: `07`.
-pub(crate) const ROSTER_KEY: [u8; 1] = [ROSTER_TAG];
+/// The key of the membership list: `07`.
+pub(crate) const MEMBERSHIP_KEY: [u8; 1] = [MEMBERSHIP_TAG];
 
 /// The keys of all instances, from the first (included) to the last (excluded).
 pub(crate) const INSTANCE_KEYS: ([u8; 1], [u8; 1]) = ([INSTANCE_TAG], [INSTANCE_TAG + 1]);

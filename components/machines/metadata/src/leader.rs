@@ -279,7 +279,8 @@ impl Leader {
 
     fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let (store, load) = (stats.store, load(&stats));
-        // Only members report, so after a recovery a store without a record was lost. Rosters stop such a store where there are any (U11).
+        // Only members report, so after a recovery a store without a record was lost. Membership lists stop such a store where there
+        // are any (U11).
         let is_lost = || self.admission.is_none() && self.meta.has_bans();
         if self.meta.stores.get(&store).map_or_else(is_lost, |record| record.is_banned()) {
             return Err(CoordinatorError::StoreBanned { store });

@@ -187,14 +187,16 @@ fn about_members(poll: &Poll) -> Vec<PendingFinding> {
     findings
 }
 
-/// Calls of a new client that fail, and rosters that differ from the coordinator's records.
+/// Calls of a new client that fail, and membership lists that differ from the coordinator's records.
 fn about_clients(poll: &Poll) -> Vec<PendingFinding> {
     let trial = &poll.trial;
     let mut findings: Vec<PendingFinding> = trial.refusals.keys().copied().map(PendingFinding::Members).collect();
     findings.extend(trial.failure.is_some().then_some(PendingFinding::Client));
-    for &server in trial.rosters.keys() {
+    for &server in trial.membership_lists.keys() {
         findings.extend(
-            poll.missing_in_roster(server).into_iter().map(|store| PendingFinding::Roster(server, StoreId(store))),
+            poll.missing_in_membership_list(server)
+                .into_iter()
+                .map(|store| PendingFinding::Membership(server, StoreId(store))),
         );
     }
     findings

@@ -22,20 +22,20 @@ pub struct Hosting {
     pub leader: Option<u64>,
     /// The stores with a voter of the system region.
     pub voters: Vec<u64>,
-    /// The stores of the roster, without the removed ones.
+    /// The stores of the membership list, without the removed ones.
     pub stores: Vec<Address>,
     /// What only the leader knows; `None` at all other servers, and while the leader loads its records.
     pub serving: Option<Serving>,
 }
 
 impl Hosting {
-    /// Where a store of the roster listens for clients.
+    /// Where a store of the membership list listens for clients.
     pub fn address_of(&self, store: u64) -> Option<&str> {
         self.stores.iter().find(|known| known.id == store).map(|known| known.address.as_str())
     }
 
-    /// The stores of the roster, in the form in which the coordinator lists stores.
-    pub fn roster(&self) -> Vec<Store> {
+    /// The stores of the membership list, in the form in which the coordinator lists stores.
+    pub fn membership_list(&self) -> Vec<Store> {
         let store = |Address { id, address, status_address }: Address| Store {
             store: StoreIdentity { id, address, status_address, ..StoreIdentity::default() },
             ..Store::default()
@@ -57,7 +57,7 @@ pub enum Mode {
     Single,
 }
 
-/// A store of the roster.
+/// A store of the membership list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Address {

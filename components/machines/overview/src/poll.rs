@@ -58,11 +58,11 @@ impl Poll {
         self.lasting.iter().any(|finding| matches!(finding, PendingFinding::Claim(..)))
     }
 
-    /// The stores of the coordinator's records that a server's roster lacks, or has at another address. A silent store may have
+    /// The stores of the coordinator's records that a server's membership list lacks, or has at another address. A silent store may have
     /// told a new address to only one of the two.
-    pub(crate) fn missing_in_roster(&self, server: StoreId) -> BTreeSet<u64> {
-        let Some(roster) = self.trial.rosters.get(&server) else { return BTreeSet::new() };
-        let addresses: BTreeMap<u64, &String> = roster.iter().map(|entry| (entry.id, &entry.address)).collect();
+    pub(crate) fn missing_in_membership_list(&self, server: StoreId) -> BTreeSet<u64> {
+        let Some(membership) = self.trial.membership_lists.get(&server) else { return BTreeSet::new() };
+        let addresses: BTreeMap<u64, &String> = membership.iter().map(|entry| (entry.id, &entry.address)).collect();
         let is_missing = |store: &&Store| match addresses.get(&store.store.id) {
             Some(address) => **address != store.store.address && self.probes.answers.contains_key(&store.id()),
             None => true,
@@ -144,8 +144,8 @@ pub enum PendingFinding {
     Members(StoreId),
     /// A new client gets no leader, no timestamp or no region from the coordinator.
     Client,
-    /// The roster of the first store lacks the second store.
-    Roster(StoreId, StoreId),
+    /// The membership list of the first store lacks the second store.
+    Membership(StoreId, StoreId),
 }
 
 impl PendingFinding {

@@ -103,8 +103,8 @@ kinds! {
     CoordinatorVotersMissing = "coordinator-voters-missing",
     /// One location's failure takes more replicas of a region than it should.
     NotIsolated = "not-isolated",
-    /// A server's roster lacks stores of the coordinator's records.
-    RosterDiffers = "roster-differs",
+    /// A server's membership list lacks stores of the coordinator's records.
+    MembershipDiffers = "roster-differs",
     /// The wall clock of the coordinator or of one of its voters differs from the clocks of the others.
     ClockDiffers = "clock-differs",
     /// Timestamps are far ahead of the clocks.

@@ -15,6 +15,6 @@ pub struct Trial {
     pub failure: Option<String>,
     /// The physical part of a new timestamp.
     pub timestamp_ms: Option<u64>,
-    /// The roster of each server of a hosted coordinator (C7).
-    pub rosters: BTreeMap<StoreId, Vec<Address>>,
+    /// The membership list of each server of a hosted coordinator (C7).
+    pub membership_lists: BTreeMap<StoreId, Vec<Address>>,
 }

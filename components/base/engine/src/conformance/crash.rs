@@ -55,8 +55,8 @@ fn write_synced(log: &dyn LogEngine) {
             LogOp::PutIdent(ident()),
             LogOp::PutInstance { store: StoreId(9), instance: InstanceId(99) },
             LogOp::PutTold(TOLD),
-            LogOp::PutRoster("old".into()),
-            LogOp::PutRoster("new".into()),
+            LogOp::PutMembershipList("old".into()),
+            LogOp::PutMembershipList("new".into()),
             LogOp::PutLifecycle { region: RegionId(1), lifecycle: lifecycle(10, Birth::Bootstrap) },
             append(1, 10, entries(6, 12, 5)),
             append(2, 20, entries(6, 8, 5)),
@@ -72,7 +72,7 @@ fn find_synced(log: &dyn LogEngine) {
     assert_eq!(log.ident().unwrap(), Some(ident()));
     assert_eq!(log.instances().unwrap(), [(StoreId(9), InstanceId(99))]);
     assert_eq!(log.told().unwrap(), Some(TOLD));
-    assert_eq!(log.roster().unwrap(), Some("new".into()));
+    assert_eq!(log.membership_list().unwrap(), Some("new".into()));
     let regions = log.regions().unwrap();
     assert_eq!(regions.iter().map(|region| region.region.get()).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(regions[0].lifecycle, Some(lifecycle(10, Birth::Bootstrap)));

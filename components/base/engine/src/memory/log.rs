@@ -245,8 +245,8 @@ impl LogEngine for MemLogEngine {
         Ok(self.read()?.content.told())
     }
 
-    fn roster(&self) -> Result<Option<Bytes>> {
-        Ok(self.read()?.content.roster())
+    fn membership_list(&self) -> Result<Option<Bytes>> {
+        Ok(self.read()?.content.membership_list())
     }
 
     fn raise_format(&self) -> Result<()> {

@@ -112,7 +112,7 @@ impl RegionRecord {
             LogOp::PutIdent(_)
             | LogOp::PutInstance { .. }
             | LogOp::PutTold(_)
-            | LogOp::PutRoster(_)
+            | LogOp::PutMembershipList(_)
             | LogOp::PutMarker(_)
             | LogOp::DropMarker { .. } => unreachable!("these are not in a region's record"),
         }
@@ -125,7 +125,7 @@ pub(super) struct Undo {
     ident: Option<Option<StoreIdent>>,
     instances: BTreeMap<StoreId, Option<InstanceId>>,
     told: Option<Option<HeartbeatAnswer>>,
-    roster: Option<Option<Bytes>>,
+    membership: Option<Option<Bytes>>,
     markers: BTreeMap<RegionId, Option<SnapshotMarker>>,
     regions: BTreeMap<RegionId, Option<Arc<RegionRecord>>>,
 }
@@ -136,7 +136,7 @@ pub(super) struct LogContent {
     ident: Option<StoreIdent>,
     instances: BTreeMap<StoreId, InstanceId>,
     told: Option<HeartbeatAnswer>,
-    roster: Option<Bytes>,
+    membership: Option<Bytes>,
     markers: BTreeMap<RegionId, SnapshotMarker>,
     // Shared only with what an undo keeps, so a change copies a record only while a buffered write is outstanding.
     regions: BTreeMap<RegionId, Arc<RegionRecord>>,
@@ -168,8 +168,8 @@ impl LogContent {
         self.told
     }
 
-    pub(super) fn roster(&self) -> Option<Bytes> {
-        self.roster.clone()
+    pub(super) fn membership_list(&self) -> Option<Bytes> {
+        self.membership.clone()
     }
 
     pub(super) fn markers(&self) -> Vec<SnapshotMarker> {
@@ -287,10 +287,10 @@ impl LogContent {
                         undo.told.get_or_insert(before);
                     }
                 }
-                LogOp::PutRoster(roster) => {
-                    let before = self.roster.replace(roster);
+                LogOp::PutMembershipList(membership) => {
+                    let before = self.membership.replace(membership);
                     if let Some(undo) = &mut undo {
-                        undo.roster.get_or_insert(before);
+                        undo.membership.get_or_insert(before);
                     }
                 }
                 LogOp::PutMarker(marker) => self.set_marker(marker.region(), Some(*marker), undo.as_deref_mut()),
@@ -339,8 +339,8 @@ impl LogContent {
         if let Some(told) = undo.told {
             self.told = told;
         }
-        if let Some(roster) = undo.roster {
-            self.roster = roster;
+        if let Some(membership) = undo.membership {
+            self.membership = membership;
         }
         for (region, before) in undo.markers {
             self.put_marker(region, before);
@@ -376,7 +376,7 @@ fn region_of(op: &LogOp) -> Option<RegionId> {
         LogOp::PutIdent(_)
         | LogOp::PutInstance { .. }
         | LogOp::PutTold(_)
-        | LogOp::PutRoster(_)
+        | LogOp::PutMembershipList(_)
         | LogOp::PutMarker(_)
         | LogOp::DropMarker { .. } => None,
     }

@@ -11,10 +11,10 @@ pub struct Question {
 pub mod question {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
-        /// Answered by a meet, at once and by the store itself (C7).
+        /// Answered by gossip, at once and by the store itself (C7).
         #[prost(message, tag = "2")]
-        Meet(super::Meet),
-        /// For a first voter of the system region (C3). Answered by a meet with the roster. Repeating it is harmless.
+        Gossip(super::Gossip),
+        /// For a first voter of the system region (C3). Answered by gossip with the membership list. Repeating it is harmless.
         #[prost(message, tag = "3")]
         Decision(super::Decision),
         /// Of an embedded member.
@@ -37,7 +37,7 @@ pub mod answer {
         #[prost(message, tag = "1")]
         Refusal(super::Refusal),
         #[prost(message, tag = "2")]
-        Meet(super::Meet),
+        Gossip(super::Gossip),
         #[prost(message, tag = "10")]
         Response(super::super::remote::Response),
         #[prost(message, tag = "11")]
@@ -99,10 +99,10 @@ pub mod refusal {
         }
     }
 }
-/// What one side of a meeting tells of itself.
+/// What one side of a gossip exchange tells of itself.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Meet {
-    /// The cluster that it belongs to or joins, or whose member has met it; 0 for an empty store.
+pub struct Gossip {
+    /// The cluster that it belongs to or joins, or whose member has gossiped with it; 0 for an empty store.
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
     /// 0 before it has an ident.
@@ -114,12 +114,12 @@ pub struct Meet {
     /// The newest leader of the system region that it knows.
     #[prost(message, optional, tag = "4")]
     pub leader: ::core::option::Option<Leader>,
-    /// CRC-32 of its roster; absent without a roster.
+    /// CRC-32 of its membership list; absent without a membership list.
     #[prost(fixed32, optional, tag = "5")]
     pub digest: ::core::option::Option<u32>,
     /// Only when the other side has told another digest.
     #[prost(message, optional, tag = "6")]
-    pub roster: ::core::option::Option<Roster>,
+    pub membership: ::core::option::Option<MembershipList>,
     /// In a question: the receiver is one of the caller's seeds.
     #[prost(bool, tag = "7")]
     pub is_for_seed: bool,
@@ -170,7 +170,7 @@ pub struct Caller {
 }
 /// The address cache of a cluster (C7). Stores keep it on disk in this form: docs/internals/format.md.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Roster {
+pub struct MembershipList {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
     #[prost(message, optional, tag = "2")]
@@ -179,7 +179,7 @@ pub struct Roster {
     #[prost(message, repeated, tag = "3")]
     pub stores: ::prost::alloc::vec::Vec<Entry>,
 }
-/// A store in a roster. A removed store has only its id.
+/// A store in a membership list. A removed store has only its id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Entry {
     #[prost(uint64, tag = "1")]

@@ -78,9 +78,9 @@ pub struct Report {
     /// The name of the cluster's kind.
     #[prost(string, tag = "4")]
     pub kind: ::prost::alloc::string::String,
-    /// A raftyard.cluster.Roster, if the store has one.
+    /// A raftyard.cluster.MembershipList, if the store has one.
     #[prost(bytes = "bytes", optional, tag = "5")]
-    pub roster: ::core::option::Option<::prost::bytes::Bytes>,
+    pub membership: ::core::option::Option<::prost::bytes::Bytes>,
     /// The other stores that this one has met, or that its regions name.
     #[prost(message, repeated, tag = "6")]
     pub neighbours: ::prost::alloc::vec::Vec<Neighbour>,

@@ -14,15 +14,15 @@ use slog::{info, warn};
 use types::{PeerRole, Responder, StoreId, Term};
 
 use super::clock::{self, ClusterClock};
-use super::meeting::{in_turn, meet};
-use super::roster::{Entry, Roster};
+use super::gossip::{gossip_with, in_turn};
+use super::membership::{Entry, MembershipList};
 use super::shared::Discovery;
 use super::wire::{Destination, unless, within};
 use crate::Coordinator;
 
-/// The time between two rounds of the leader's meetings.
+/// The time between two rounds of the leader's gossip.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Most stores that one round meets only because they have another roster.
+/// Most stores that one round calls only because they have another membership list.
 const OUTDATED_PER_ROUND: usize = 64;
 /// How long a hand-over may take, and how long one voter has to take over.
 const HAND_OVER_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(1));
@@ -51,24 +51,24 @@ struct Recorded {
     reported: BTreeSet<StoreId>,
 }
 
-/// Meets the stores that may not know this leader or its roster. Runs until it is dropped.
+/// Gossips with the stores that may not know this leader or its membership list. Runs until it is dropped.
 async fn announce(shared: &Discovery, coordinator: &Coordinator) {
     let (mut recorded, mut digests, mut cursor) = (Recorded::default(), BTreeMap::new(), StoreId(0));
-    let mut meetings = FuturesUnordered::new();
+    let mut exchanges = FuturesUnordered::new();
     loop {
-        let (id, roster, digest) = shared
-            .until(&|state| Some((state.known.id()?, state.known.roster().cloned()?, state.known.digest())))
+        let (id, membership, digest) = shared
+            .until(&|state| Some((state.known.id()?, state.known.membership_list().cloned()?, state.known.digest())))
             .await;
-        let others = roster.live().map(|(store, _)| store).filter(|store| *store != id);
+        let others = membership.live().map(|(store, _)| store).filter(|store| *store != id);
         let (mut outdated, mut due): (Vec<_>, Vec<_>) = others.partition(|store| recorded.reported.contains(store));
         outdated.retain(|store| digests.get(store) != Some(&digest));
         due.extend(in_turn(outdated, &mut cursor, OUTDATED_PER_ROUND));
-        meetings.extend(due.into_iter().map(|store| meet(shared, recorded.destination(&roster, store))));
+        exchanges.extend(due.into_iter().map(|store| gossip_with(shared, recorded.destination(&membership, store))));
 
-        // A meeting with a silent store goes on in the next round, and delays no other store.
+        // A call to a silent store goes on in the next round, and delays no other store.
         let hear_all = async {
-            while let Some(met) = meetings.next().await {
-                digests.extend(met.map(|met| (met.store, met.digest)));
+            while let Some(heard) = exchanges.next().await {
+                digests.extend(heard.map(|heard| (heard.store, heard.digest)));
             }
             pending::<()>().await;
         };
@@ -76,20 +76,20 @@ async fn announce(shared: &Discovery, coordinator: &Coordinator) {
 
         if let Some(Ok(Some(newer))) = within(shared.executor(), INTERVAL, read_records(shared, coordinator)).await {
             recorded = newer;
-            let roster = Roster { stores: recorded.entries.clone(), ..Roster::clone(&roster) };
-            shared.change(|state| state.known.merge(&roster));
+            let membership = MembershipList { stores: recorded.entries.clone(), ..MembershipList::clone(&membership) };
+            shared.change(|state| state.known.merge(&membership));
         }
     }
 }
 
 impl Recorded {
-    /// A store that has never had the roster tells a new address only to the coordinator.
-    fn destination(&self, roster: &Roster, store: StoreId) -> Destination {
+    /// A store that has never had the membership list tells a new address only to the coordinator.
+    fn destination(&self, membership: &MembershipList, store: StoreId) -> Destination {
         match self.entries.get(&store) {
-            Some(entry) if roster.stores.get(&store).is_some_and(|known| known.start == 0) => {
+            Some(entry) if membership.stores.get(&store).is_some_and(|known| known.start == 0) => {
                 Destination { store: Some(store), address: entry.address.clone() }
             }
-            _ => Destination::in_roster(roster, store),
+            _ => Destination::in_membership_list(membership, store),
         }
     }
 }

@@ -13,8 +13,8 @@ use slog::warn;
 use types::backoff::Backoff;
 use types::{Instant, Peer, RegionDescriptor, StoreId, Term};
 
-use super::meeting::meet;
-use super::roster::Roster;
+use super::gossip::gossip_with;
+use super::membership::MembershipList;
 use super::shared::Discovery;
 use super::wire::Destination;
 use crate::Coordinator;
@@ -81,34 +81,40 @@ pub(super) async fn keep(shared: &Discovery, coordinator: &Coordinator, clock: &
     };
     let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, shared.executor().seed());
     loop {
-        let (id, roster) = shared.until(&|state| state.known.id().zip(state.known.roster().cloned())).await;
-        let has_read = read(shared, id, &roster, &set).await;
+        let (id, membership) =
+            shared.until(&|state| state.known.id().zip(state.known.membership_list().cloned())).await;
+        let has_read = read(shared, id, &membership, &set).await;
         shared.sleep(if has_read { INTERVAL } else { pauses.pause() }).await;
     }
 }
 
-/// Meets the voters, and calls `set` as soon as a quorum agrees. Clocks that differ make it wait for the other voters, which show
+/// Gossips with the voters, and calls `set` as soon as a quorum agrees. Clocks that differ make it wait for the other voters, which show
 /// which clock is wrong. False if no quorum has answered.
-async fn read(shared: &Discovery, id: StoreId, roster: &Roster, set: &(dyn Fn(u64, Instant) + Sync)) -> bool {
+async fn read(
+    shared: &Discovery,
+    id: StoreId,
+    membership: &MembershipList,
+    set: &(dyn Fn(u64, Instant) + Sync),
+) -> bool {
     let machine = &shared.around.machine;
     // The wall clock first: a pause between both readings must not put the cluster's clock ahead.
     let (own, now) = (machine.wall_clock.unix_ms(), machine.clock.now());
     let at_start = |(unix_ms, at): (u64, Instant)| unix_ms.saturating_sub(at.since(now).as_millis() as u64);
     let mut clocks = Clocks::from([(id, own)]);
-    let others = roster.voters().filter(|voter| *voter != id);
-    let mut meetings: FuturesUnordered<_> =
-        others.map(|voter| meet(shared, Destination::in_roster(roster, voter))).collect();
+    let others = membership.voters().filter(|voter| *voter != id);
+    let mut exchanges: FuturesUnordered<_> =
+        others.map(|voter| gossip_with(shared, Destination::in_membership_list(membership, voter))).collect();
     loop {
-        if let Some(unix_ms) = median(&roster.system, &clocks) {
+        if let Some(unix_ms) = median(&membership.system, &clocks) {
             let off = differing(&clocks, unix_ms);
-            if off.is_empty() || meetings.is_empty() {
+            if off.is_empty() || exchanges.is_empty() {
                 set(unix_ms, now);
-                show(shared, off, meetings.is_empty());
+                show(shared, off, exchanges.is_empty());
             }
         }
-        match meetings.next().await {
-            Some(met) => clocks.extend(met.map(|met| (met.store, at_start(met.clock)))),
-            None => return median(&roster.system, &clocks).is_some(),
+        match exchanges.next().await {
+            Some(heard) => clocks.extend(heard.map(|heard| (heard.store, at_start(heard.clock)))),
+            None => return median(&membership.system, &clocks).is_some(),
         }
     }
 }

@@ -9,18 +9,18 @@ use futures::stream::FuturesUnordered;
 use layer::Executor;
 use metadata::{CoordinatorError, FirstRecords};
 use proto::cluster::refusal::Code;
-use proto::cluster::{self, Answer, Meet, Question, answer, question};
+use proto::cluster::{self, Answer, Gossip, Question, answer, question};
 use slog::{Logger, warn};
 use store::StoreHandle;
 use types::backoff::Backoff;
 use types::{Records, RegionDescriptor, RegionEpoch, StoreId, Term};
 
 use super::error::HostedError;
+use super::gossip::tell;
 use super::knowledge::Leader;
-use super::meeting::tell;
-use super::roster::{Entry, Roster};
+use super::membership::{Entry, MembershipList};
 use super::shared::{Discovery, State};
-use super::wire::{Destination, Wire, ask_for_meet, refusal, unless};
+use super::wire::{Destination, Wire, ask_for_gossip, refusal, unless};
 
 /// The longest wait for a voter, which flushes its state engine.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ const PASS_PAUSE: Duration = Duration::from_secs(1);
 /// The system region at its birth, with its records. The caller has made it durable.
 #[derive(Clone, Debug)]
 pub struct Decision {
-    pub(super) roster: Roster,
+    pub(super) membership: MembershipList,
     pub(super) records: Records,
 }
 
@@ -45,26 +45,29 @@ impl Decision {
         Ok(FirstRecords::read(system, records)?.into())
     }
 
-    /// The first roster: the descriptor, and the stores that the records name.
-    pub fn roster(&self) -> &Roster {
-        &self.roster
+    /// The first membership list: the descriptor, and the stores that the records name.
+    pub fn membership_list(&self) -> &MembershipList {
+        &self.membership
     }
 
     /// The decision for the wire or for a record.
     pub fn to_message(&self) -> cluster::Decision {
         let records = self.records.iter().cloned().map(|(key, value)| cluster::Record { key, value }).collect();
-        cluster::Decision { system: Some((&self.roster.system).into()), records }
+        cluster::Decision { system: Some((&self.membership.system).into()), records }
     }
 
     fn question(&self) -> Question {
-        Question { cluster_id: self.roster.cluster.0, kind: Some(question::Kind::Decision(self.to_message())) }
+        Question { cluster_id: self.membership.cluster.0, kind: Some(question::Kind::Decision(self.to_message())) }
     }
 }
 
 impl From<FirstRecords> for Decision {
     fn from(first: FirstRecords) -> Self {
         let stores = first.stores.iter().map(|record| (record.description.id, Entry::of_record(record))).collect();
-        Self { roster: Roster { cluster: first.cluster, system: first.system, stores }, records: first.records }
+        Self {
+            membership: MembershipList { cluster: first.cluster, system: first.system, stores },
+            records: first.records,
+        }
     }
 }
 
@@ -78,14 +81,14 @@ impl TryFrom<cluster::Decision> for Decision {
     }
 }
 
-/// Sends a decision to its voters until one of them names a leader. Gives that leader, and the voter's roster.
+/// Sends a decision to its voters until one of them names a leader. Gives that leader, and the voter's membership list.
 pub async fn deliver(
     wire: &dyn Wire,
     executor: &dyn Executor,
     decision: &Decision,
     logger: &Logger,
-) -> (Leader, Roster) {
-    let deliveries = decision.roster.voters().map(|voter| deliver_to(voter, wire, executor, decision, logger));
+) -> (Leader, MembershipList) {
+    let deliveries = decision.membership.voters().map(|voter| deliver_to(voter, wire, executor, decision, logger));
     deliveries.collect::<FuturesUnordered<_>>().next().await.expect("a decision has a voter")
 }
 
@@ -95,15 +98,18 @@ async fn deliver_to(
     executor: &dyn Executor,
     decision: &Decision,
     logger: &Logger,
-) -> (Leader, Roster) {
-    let (to, cluster) = (Destination::in_roster(&decision.roster, voter), decision.roster.cluster);
+) -> (Leader, MembershipList) {
+    let (to, cluster) = (Destination::in_membership_list(&decision.membership, voter), decision.membership.cluster);
     let (mut pauses, mut last_cause) = (Backoff::new(PAUSES.0, PAUSES.1, executor.seed()), String::new());
     loop {
-        match ask_for_meet(wire.ask(&to, decision.question()), executor, TIMEOUT).await {
-            Ok(Meet { leader: Some(leader), roster: Some(roster), .. }) if !leader.is_doubted => {
-                if let Some(roster) = Roster::from_message(roster).ok().filter(|roster| roster.cluster == cluster) {
-                    let Destination { address, .. } = Destination::in_roster(&roster, leader.store_id.into());
-                    return (Leader { store: leader.store_id.into(), term: Term(leader.term), address }, roster);
+        match ask_for_gossip(wire.ask(&to, decision.question()), executor, TIMEOUT).await {
+            Ok(Gossip { leader: Some(leader), membership: Some(membership), .. }) if !leader.is_doubted => {
+                if let Some(membership) =
+                    MembershipList::from_message(membership).ok().filter(|membership| membership.cluster == cluster)
+                {
+                    let Destination { address, .. } =
+                        Destination::in_membership_list(&membership, leader.store_id.into());
+                    return (Leader { store: leader.store_id.into(), term: Term(leader.term), address }, membership);
                 }
             }
             Err(cause) if cause != last_cause => {
@@ -116,16 +122,16 @@ async fn deliver_to(
     }
 }
 
-/// Takes the roster of a decision, and creates the store's peer if the store is a first voter.
+/// Takes the membership list of a decision, and creates the store's peer if the store is a first voter.
 pub(super) async fn take(shared: &Discovery, decision: Decision) -> Answer {
-    let Decision { roster, records } = decision;
+    let Decision { membership, records } = decision;
     let Some(store) = shared.store() else { return refusal(Code::Busy, "the store is not open") };
-    if !shared.read(|state| state.known.is_in(&roster)) {
+    if !shared.read(|state| state.known.is_in(&membership)) {
         return refusal(Code::Invalid, "the records do not name this store with its disk");
     }
-    shared.change(|state| state.known.merge(&roster));
-    match shared.job(move || store.create_system_peer(roster.system, records)).await {
-        Some(Ok(())) => Answer { kind: Some(answer::Kind::Meet(tell(shared, Some(&Meet::default())))) },
+    shared.change(|state| state.known.merge(&membership));
+    match shared.job(move || store.create_system_peer(membership.system, records)).await {
+        Some(Ok(())) => Answer { kind: Some(answer::Kind::Gossip(tell(shared, Some(&Gossip::default())))) },
         Some(Err(error)) => refusal(Code::Invalid, error),
         None => refusal(Code::Busy, "the store stops"),
     }
@@ -135,9 +141,10 @@ pub(super) async fn take(shared: &Discovery, decision: Decision) -> Answer {
 /// their old addresses. Never ends.
 pub(super) async fn pass_on(shared: &Discovery) {
     let lacks_first_leader = |State { known, store, .. }: &State| {
-        let (id, roster) = known.id().zip(known.roster())?;
-        let is_first_voter = roster.system.epoch == RegionEpoch::INITIAL && roster.voters().any(|voter| voter == id);
-        (is_first_voter && roster.voters().count() > 1 && store.is_some() && known.leader().is_none()).then_some(id)
+        let (id, membership) = known.id().zip(known.membership_list())?;
+        let is_first_voter =
+            membership.system.epoch == RegionEpoch::INITIAL && membership.voters().any(|voter| voter == id);
+        (is_first_voter && membership.voters().count() > 1 && store.is_some() && known.leader().is_none()).then_some(id)
     };
     loop {
         let id = shared.until(&lacks_first_leader).await;
@@ -145,7 +152,7 @@ pub(super) async fn pass_on(shared: &Discovery) {
             shared.sleep(PASS_PAUSE).await;
             let store = shared.store()?;
             let decision = shared.job(move || stored(&store)).await??;
-            let others = decision.roster.voters().filter(|voter| *voter != id);
+            let others = decision.membership.voters().filter(|voter| *voter != id);
             Some(join_all(others.map(|voter| pass_to(shared, voter, &decision))).await)
         };
         unless(shared.until(&|state| state.known.leader()), pass).await;
@@ -163,10 +170,10 @@ fn stored(store: &StoreHandle) -> Option<Decision> {
 /// Each try takes the voter's newest address.
 async fn pass_to(shared: &Discovery, voter: StoreId, decision: &Decision) {
     loop {
-        let roster = shared.until(&|state| state.known.roster().cloned()).await;
-        let reply = shared.around.wire.ask(&Destination::in_roster(&roster, voter), decision.question());
+        let membership = shared.until(&|state| state.known.membership_list().cloned()).await;
+        let reply = shared.around.wire.ask(&Destination::in_membership_list(&membership, voter), decision.question());
         // Another store may have the voter's former address.
-        if ask_for_meet(reply, shared.executor(), TIMEOUT).await.is_ok_and(|meet| meet.store_id == voter.0) {
+        if ask_for_gossip(reply, shared.executor(), TIMEOUT).await.is_ok_and(|gossip| gossip.store_id == voter.0) {
             return;
         }
         shared.sleep(PASS_PAUSE).await;

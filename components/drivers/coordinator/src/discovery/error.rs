@@ -1,4 +1,4 @@
-//! Why a store does not start with its roster, or founds or joins no cluster.
+//! Why a store does not start with its membership list, or founds or joins no cluster.
 
 use metadata::CoordinatorError;
 use store::StoreError;
@@ -6,10 +6,11 @@ use types::{ClusterId, ClusterKind, ErrorCode, StoreId};
 
 use super::seeds::CALLER_MEMORY;
 
-/// Why a store does not start with its roster, or founds or joins no cluster. After all but [`Store`](Self::Store), nothing has changed.
+/// Why a store does not start with its membership list, or founds or joins no cluster. After all but [`Store`](Self::Store), nothing
+/// has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostedError {
-    /// The store or one of its seeds belongs to a cluster, joins one, or has been met by a member of one.
+    /// The store or one of its seeds belongs to a cluster, joins one, or has had gossip from a member of one.
     #[error("there is cluster {cluster} already, which the server at {address} knows: no second one is founded")]
     InCluster {
         /// The cluster.
@@ -124,9 +125,9 @@ pub enum HostedError {
         /// The cluster.
         cluster: ClusterId,
     },
-    /// A roster cannot be read.
-    #[error("the roster cannot be read: {cause}; replace the store that has it")]
-    Roster {
+    /// A membership list cannot be read.
+    #[error("the membership list cannot be read: {cause}; replace the store that has it")]
+    MembershipList {
         /// What is wrong.
         cause: String,
     },
@@ -153,7 +154,7 @@ impl HostedError {
             Self::OtherSeeds { .. } => ErrorCode("RY-HOSTED-004"),
             Self::NoSeed { .. } => ErrorCode("RY-HOSTED-005"),
             Self::NotAlone { .. } => ErrorCode("RY-HOSTED-006"),
-            Self::Roster { .. } => ErrorCode("RY-HOSTED-007"),
+            Self::MembershipList { .. } => ErrorCode("RY-HOSTED-007"),
             Self::SeedOfOther { .. } => ErrorCode("RY-HOSTED-008"),
             Self::TwoClusters { .. } => ErrorCode("RY-HOSTED-009"),
             Self::OtherKinds { .. } => ErrorCode("RY-HOSTED-010"),

@@ -15,8 +15,8 @@ use types::{ClusterKind, InstanceId};
 use super::clock::MAX_OFFSET_MS;
 use super::decision::Decision;
 use super::error::HostedError;
+use super::gossip::{call, tell};
 use super::knowledge::{JoinState, Knowledge};
-use super::meeting::{call, tell};
 use super::seeds;
 use super::shared::Discovery;
 use super::wire::Destination;
@@ -52,14 +52,14 @@ pub(super) async fn found(shared: &Discovery, founding: Founding) -> Result<Stor
     shared.change(|state| check_empty(&state.known, own).map(|()| state.known.stage = JoinState::Asking))?;
     let agreed = if asks_seeds { ask_seeds(shared, kind).await } else { Ok(()) };
     shared.change(|state| {
-        // A member may have met this store meanwhile.
+        // A member may have gossiped with this store meanwhile.
         state.known.stage = JoinState::Empty;
         check_empty(&state.known, own).and(agreed).map(|()| state.known.stage = JoinState::Founding)
     })?;
 
     regions.push(first.system.clone());
-    let Decision { records, roster } = Decision::from(first);
-    let stored = roster.encode();
+    let Decision { records, membership } = Decision::from(first);
+    let stored = membership.encode();
     let written = shared.job(move || store::bootstrap_system(&engines, ident, &regions, &records, stored)).await;
     let ended = || HostedError::Founding { address: own.clone() };
     if let Err(failure) = written.ok_or_else(ended)?.map_err(HostedError::from) {
@@ -70,7 +70,7 @@ pub(super) async fn found(shared: &Discovery, founding: Founding) -> Result<Stor
     info!(shared.logger(), "the store has founded a cluster"; "cluster_id" => ident.cluster.0, "replicas" => replicas);
     shared.change(|state| {
         state.known.enter(JoinState::Member(ident));
-        state.known.merge(&roster);
+        state.known.merge(&membership);
         state.known.has_founded = true;
     });
     Ok(ident)
@@ -116,15 +116,15 @@ async fn ask_seed(shared: &Discovery, seed: &Destination) -> Result<Seed, Hosted
         return Ok(Seed::Founder);
     }
     let own = tell(shared, None);
-    let meet = match call(shared, seed, own.clone()).await {
-        Ok(meet) => meet,
+    let gossip = match call(shared, seed, own.clone()).await {
+        Ok(gossip) => gossip,
         Err(cause) => return Err(HostedError::SeedSilent { address, cause }),
     };
     // The seed has read its clock at some moment during the call.
-    let nearest_ms = meet.unix_ms.max(own.unix_ms).min(shared.around.machine.wall_clock.unix_ms());
-    let ahead_ms = meet.unix_ms.wrapping_sub(nearest_ms).cast_signed();
-    match meet.empty {
-        None => Err(HostedError::InCluster { cluster: meet.cluster_id.into(), address }),
+    let nearest_ms = gossip.unix_ms.max(own.unix_ms).min(shared.around.machine.wall_clock.unix_ms());
+    let ahead_ms = gossip.unix_ms.wrapping_sub(nearest_ms).cast_signed();
+    match gossip.empty {
+        None => Err(HostedError::InCluster { cluster: gossip.cluster_id.into(), address }),
         Some(empty) if empty.process == shared.process => Ok(Seed::Founder),
         Some(empty) if empty.seeds != own.seeds => {
             Err(HostedError::OtherSeeds { address, theirs: empty.seeds.join(","), own: own.seeds.join(",") })

@@ -1,14 +1,14 @@
-//! What one store knows of its cluster, and how meetings and its own system peer change that (C7). No IO and no clock.
+//! What one store knows of its cluster, and how gossip and its own system peer change that (C7). No IO and no clock.
 
 use std::sync::Arc;
 
 use engine::StoreIdent;
-use proto::cluster::{self, Meet};
+use proto::cluster::{self, Gossip};
 use store::RegionView;
 use types::{ClusterId, StoreId, Term, planted};
 
 use super::error::HostedError;
-use super::roster::{Entry, Roster};
+use super::membership::{Entry, MembershipList};
 use super::wire::Destination;
 
 /// The leader of the system region.
@@ -18,7 +18,7 @@ pub struct Leader {
     pub store: StoreId,
     /// Its term.
     pub term: Term,
-    /// The store's address; empty if the roster has none.
+    /// The store's address; empty if the membership list has none.
     pub address: String,
 }
 
@@ -31,7 +31,7 @@ impl Leader {
 /// How far a store is on its way into a cluster.
 #[derive(Clone, Debug)]
 pub(super) enum JoinState {
-    /// It has no ident and no intent. It may hold the roster of a member that has met it.
+    /// It has no ident and no intent. It may hold the membership list of a member that has gossiped with it.
     Empty,
     /// It asks its seeds whether it may found a cluster.
     Asking,
@@ -51,12 +51,12 @@ pub(super) struct Knowledge {
     pub(super) has_founded: bool,
     /// Whether the store was told that its cluster has a hosted coordinator.
     pub(super) searches: bool,
-    /// The store's own addresses. The start number is 0 until this process has written the entry into the roster.
+    /// The store's own addresses. The start number is 0 until this process has written the entry into the membership list.
     own: Entry,
     /// Another address that the store's entry has had, until it is checked (C15).
     pub(super) other_address: Option<String>,
     /// With its digest.
-    roster: Option<(Arc<Roster>, u32)>,
+    membership: Option<(Arc<MembershipList>, u32)>,
     /// The leader with the highest term.
     newest: Option<cluster::Leader>,
     /// The store of the last leader before that one.
@@ -74,7 +74,7 @@ impl Knowledge {
             searches: false,
             own,
             other_address: None,
-            roster: None,
+            membership: None,
             newest: None,
             former: None,
             leads: None,
@@ -95,16 +95,16 @@ impl Knowledge {
     pub(super) fn cluster(&self) -> Option<ClusterId> {
         match self.stage {
             JoinState::Member(StoreIdent { cluster, .. }) | JoinState::Joining(cluster) => Some(cluster),
-            _ => self.roster().map(|roster| roster.cluster),
+            _ => self.membership_list().map(|membership| membership.cluster),
         }
     }
 
-    pub(super) fn roster(&self) -> Option<&Arc<Roster>> {
-        self.roster.as_ref().map(|(roster, _)| roster)
+    pub(super) fn membership_list(&self) -> Option<&Arc<MembershipList>> {
+        self.membership.as_ref().map(|(membership, _)| membership)
     }
 
     pub(super) fn digest(&self) -> Option<u32> {
-        self.roster.as_ref().map(|(_, digest)| *digest)
+        self.membership.as_ref().map(|(_, digest)| *digest)
     }
 
     pub(super) fn leads(&self) -> Option<Term> {
@@ -118,40 +118,41 @@ impl Knowledge {
     pub(super) fn leader(&self) -> Option<Leader> {
         let newest = self.newest.filter(|newest| !newest.is_doubted)?;
         let store = StoreId(newest.store_id);
-        let address = self.roster()?.address_of(store).unwrap_or_default().to_owned();
+        let address = self.membership_list()?.address_of(store).unwrap_or_default().to_owned();
         Some(Leader { store, term: Term(newest.term), address })
     }
 
-    /// Whether a roster has this store with its disk.
-    pub(super) fn is_in(&self, roster: &Roster) -> bool {
-        self.ident().is_some_and(|ident| ident.cluster == roster.cluster && roster.names(ident.store, ident.instance))
+    /// Whether a membership list has this store with its disk.
+    pub(super) fn is_in(&self, membership: &MembershipList) -> bool {
+        self.ident()
+            .is_some_and(|ident| ident.cluster == membership.cluster && membership.names(ident.store, ident.instance))
     }
 
     /// Goes on to a stage in a cluster, and forgets what members of another cluster have told.
     pub(super) fn enter(&mut self, stage: JoinState) {
         self.stage = stage;
-        match self.roster().cloned() {
-            Some(roster) if Some(roster.cluster) == self.cluster() => self.merge(&roster),
-            _ => (self.roster, self.newest) = (None, None),
+        match self.membership_list().cloned() {
+            Some(membership) if Some(membership.cluster) == self.cluster() => self.merge(&membership),
+            _ => (self.membership, self.newest) = (None, None),
         }
     }
 
-    /// Takes all that is newer in a roster of the store's cluster.
-    pub(super) fn merge(&mut self, other: &Roster) {
-        let mut merged = Roster::clone(self.roster().map_or(other, |known| &**known));
+    /// Takes all that is newer in a membership list of the store's cluster.
+    pub(super) fn merge(&mut self, other: &MembershipList) {
+        let mut merged = MembershipList::clone(self.membership_list().map_or(other, |known| &**known));
         merged.merge(other);
         self.write_own_entry(&mut merged);
-        if self.roster().is_none_or(|known| **known != merged) {
+        if self.membership_list().is_none_or(|known| **known != merged) {
             let digest = merged.digest();
-            self.roster = Some((Arc::new(merged), digest));
+            self.membership = Some((Arc::new(merged), digest));
         }
     }
 
     /// A store never adds itself: only the coordinator's records do (C8). The start number need not be durable, because the
     /// store raises the number each time that it finds an entry that this process has not written.
-    fn write_own_entry(&mut self, roster: &mut Roster) {
-        let Some(ident) = self.ident().filter(|_| self.is_in(roster)) else { return };
-        let entry = roster.stores.get_mut(&ident.store).expect("the roster names the store");
+    fn write_own_entry(&mut self, membership: &mut MembershipList) {
+        let Some(ident) = self.ident().filter(|_| self.is_in(membership)) else { return };
+        let entry = membership.stores.get_mut(&ident.store).expect("the membership list names the store");
         if entry.address != self.own.address && !entry.address.is_empty() {
             self.other_address = Some(entry.address.clone());
         }
@@ -161,45 +162,45 @@ impl Knowledge {
         }
     }
 
-    /// The store's side of a meeting, without its clock and its roster.
-    pub(super) fn tell(&self) -> Meet {
-        Meet {
+    /// The store's side of a gossip exchange, without its clock and its membership list.
+    pub(super) fn tell(&self) -> Gossip {
+        Gossip {
             cluster_id: self.cluster().unwrap_or_default().0,
             store_id: self.id().unwrap_or_default().0,
             leader: self.newest,
             digest: self.digest(),
-            ..Meet::default()
+            ..Gossip::default()
         }
     }
 
-    /// Takes the other side of a meeting, with its roster if it has sent one. Returns whether that side is known to be of the same
-    /// cluster: by a roster that fits, or by the same digest. Only then does its leader count.
-    pub(super) fn hear(&mut self, meet: &Meet, roster: Option<&Roster>) -> bool {
-        if let Some(roster) = roster.filter(|roster| self.takes(roster, meet)) {
-            self.merge(roster);
+    /// Takes the other side of a gossip exchange, with its membership list if it has sent one. Returns whether that side is known to
+    /// be of the same cluster: by a membership list that fits, or by the same digest. Only then does its leader count.
+    pub(super) fn hear(&mut self, gossip: &Gossip, membership: Option<&MembershipList>) -> bool {
+        if let Some(membership) = membership.filter(|membership| self.takes(membership, gossip)) {
+            self.merge(membership);
         }
-        let is_ours = self.roster.as_ref().is_some_and(|(own, digest)| match roster {
-            Some(roster) => own.fits(roster),
-            None => own.cluster == ClusterId(meet.cluster_id) && meet.digest == Some(*digest),
+        let is_ours = self.membership.as_ref().is_some_and(|(own, digest)| match membership {
+            Some(membership) => own.fits(membership),
+            None => own.cluster == ClusterId(gossip.cluster_id) && gossip.digest == Some(*digest),
         });
-        if let Some(leader) = meet.leader.filter(|_| is_ours) {
-            self.hear_leader(leader, leader.store_id == meet.store_id);
+        if let Some(leader) = gossip.leader.filter(|_| is_ours) {
+            self.hear_leader(leader, leader.store_id == gossip.store_id);
         }
         is_ours
     }
 
-    fn takes(&self, roster: &Roster, meet: &Meet) -> bool {
+    fn takes(&self, membership: &MembershipList, gossip: &Gossip) -> bool {
         match self.stage {
-            _ if self.cluster().is_some_and(|cluster| cluster != roster.cluster) => false,
-            _ if self.roster().is_some_and(|own| !own.fits(roster)) => false,
+            _ if self.cluster().is_some_and(|cluster| cluster != membership.cluster) => false,
+            _ if self.membership_list().is_some_and(|own| !own.fits(membership)) => false,
             JoinState::Founding | JoinState::Broken(_) => false,
-            _ if self.roster.is_some() || self.searches => true,
+            _ if self.membership.is_some() || self.searches => true,
             JoinState::Empty | JoinState::Asking if planted!("met-seed-is-empty") => false,
             // The address of any other store may have passed to a server that is meant for another cluster. And empty
-            // seeds must not keep the roster of a cluster without members alive among themselves.
-            JoinState::Empty | JoinState::Asking => meet.is_for_seed && meet.store_id != 0,
+            // seeds must not keep the membership list of a cluster without members alive among themselves.
+            JoinState::Empty | JoinState::Asking => gossip.is_for_seed && gossip.store_id != 0,
             JoinState::Joining(_) => true,
-            JoinState::Member(_) => self.is_in(roster),
+            JoinState::Member(_) => self.is_in(membership),
         }
     }
 
@@ -225,7 +226,7 @@ impl Knowledge {
     /// Takes a change of the store's own peer of the system region.
     pub(super) fn see(&mut self, view: &RegionView) {
         let Some(ident) = self.ident() else { return };
-        self.merge(&Roster { cluster: ident.cluster, system: (*view.descriptor).clone(), stores: [].into() });
+        self.merge(&MembershipList { cluster: ident.cluster, system: (*view.descriptor).clone(), stores: [].into() });
         self.leads = (view.role == region::Role::Leader).then_some(view.term);
         match self.leads.map(|_| view.peer).or(view.leader) {
             Some(leader) => {

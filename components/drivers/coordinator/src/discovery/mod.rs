@@ -6,14 +6,14 @@
 //! [joins](Hosted::join); open the store with the [observer](Hosted::observer); [attach](Hosted::attach) it.
 //!
 //! Invariants:
-//! - Without a roster, a store sends nothing and writes nothing, unless it is told to found, to join, to adopt or to search.
-//! - **C7.** A meeting needs no coordinator, and waits for no disk.
-//! - **C8.** A store enters a roster only from the coordinator's records. Afterwards only the store itself changes its addresses.
+//! - Without a membership list, a store sends nothing and writes nothing, unless it is told to found, to join, to adopt or to search.
+//! - **C7.** Gossip needs no coordinator, and waits for no disk.
+//! - **C8.** A store enters a membership list only from the coordinator's records. Afterwards only the store itself changes its addresses.
 //! - **C13.** A coordinator gets the cluster's clock only from a quorum of the voters.
-//! - **C14.** An empty store takes a roster only from a member with the same seeds.
+//! - **C14.** An empty store takes a membership list only from a member with the same seeds.
 //! - A store founds or joins, never both. Of the stores with the same seeds, at most one founds.
 //!
-//! Reading order: `roster`, `wire`, `knowledge`, `shared`, `meeting`, `seeds`, `copies`, `asking`, `clock`, `announce`, `decision`,
+//! Reading order: `membership`, `wire`, `knowledge`, `shared`, `gossip`, `seeds`, `copies`, `asking`, `clock`, `announce`, `decision`,
 //! `founding`, `tasks`.
 
 mod announce;
@@ -23,9 +23,9 @@ mod copies;
 mod decision;
 mod error;
 mod founding;
+mod gossip;
 mod knowledge;
-mod meeting;
-mod roster;
+mod membership;
 mod seeds;
 mod shared;
 mod tasks;
@@ -50,7 +50,7 @@ pub use self::error::HostedError;
 pub use self::founding::Founding;
 pub use self::knowledge::Leader;
 use self::knowledge::{JoinState, Knowledge};
-pub use self::roster::{Entry, Roster};
+pub use self::membership::{Entry, MembershipList};
 use self::shared::{Discovery, State};
 pub use self::shared::{DiscoveryEnv, Jobs};
 pub(crate) use self::wire::answer_recovery;
@@ -76,19 +76,24 @@ pub struct Status {
 }
 
 impl Hosted {
-    /// Reads the ident and the roster, and starts the task. `intent` is the ident that a joining store has recorded.
+    /// Reads the ident and the membership list, and starts the task. `intent` is the ident that a joining store has recorded.
     ///
     /// # Errors
-    /// Impossible settings, an error of the log engine, or a roster that cannot be read.
+    /// Impossible settings, an error of the log engine, or a membership list that cannot be read.
     pub fn new(around: DiscoveryEnv, engines: &Engines, intent: Option<StoreIdent>) -> Result<Self, HostedError> {
-        Self::of_records(around, store::bootstrapped(engines)?, store::stored_roster(engines)?.as_deref(), intent)
+        Self::of_records(
+            around,
+            store::bootstrapped(engines)?,
+            store::stored_membership_list(engines)?.as_deref(),
+            intent,
+        )
     }
 
     /// The same for a caller that has read the records, and so keeps the disk's own errors.
     pub(crate) fn of_records(
         around: DiscoveryEnv,
         ident: Option<StoreIdent>,
-        roster: Option<&[u8]>,
+        membership: Option<&[u8]>,
         intent: Option<StoreIdent>,
     ) -> Result<Self, HostedError> {
         around.config.validate()?;
@@ -96,8 +101,8 @@ impl Hosted {
         let stage = ident.map_or(joining, JoinState::Member);
         let mut known = Knowledge::new(stage, around.address.clone(), around.status_address.clone());
         // A founder that crashed before its ident was durable has founded nothing.
-        if let Some(stored) = known.ident().and(roster) {
-            known.merge(&Roster::decode(stored)?);
+        if let Some(stored) = known.ident().and(membership) {
+            known.merge(&MembershipList::decode(stored)?);
         }
         let shared = Arc::new(Discovery::new(around, known));
         shared.executor().spawn(tasks::run(Arc::clone(&shared)));
@@ -108,9 +113,9 @@ impl Hosted {
     pub fn answer(&self, question: Question) -> Reply<Answer> {
         let cluster = self.0.read(|state| state.known.cluster()).unwrap_or_default();
         let answer = match question.kind {
-            Some(question::Kind::Meet(mut meet)) => {
-                seeds::screen(&self.0, &mut meet);
-                meeting::answer(&self.0, meet)
+            Some(question::Kind::Gossip(mut gossip)) => {
+                seeds::screen(&self.0, &mut gossip);
+                gossip::answer(&self.0, gossip)
             }
             // The store compares the clusters itself, because a driver begins without an id.
             Some(question::Kind::Recovery(request)) => return self.answer_recovery(request),
@@ -181,7 +186,7 @@ impl Hosted {
         })
     }
 
-    /// Says that the store's cluster has a hosted coordinator. The store meets its seeds, although it has no roster.
+    /// Says that the store's cluster has a hosted coordinator. The store gossips with its seeds, although it has no membership list.
     pub fn search(&self) {
         self.0.change(|state| state.known.searches = true);
     }
@@ -192,8 +197,9 @@ impl Hosted {
     /// [`HostedError::NotAlone`].
     pub fn check_single(&self) -> Result<(), HostedError> {
         self.0.read(|State { known, .. }| {
-            let is_alone = |roster: &Arc<Roster>| roster.live().all(|(store, _)| Some(store) == known.id());
-            let cluster = known.cluster().filter(|_| !known.roster().is_some_and(is_alone));
+            let is_alone =
+                |membership: &Arc<MembershipList>| membership.live().all(|(store, _)| Some(store) == known.id());
+            let cluster = known.cluster().filter(|_| !known.membership_list().is_some_and(is_alone));
             cluster.map_or(Ok(()), |cluster| Err(HostedError::NotAlone { cluster }))
         })
     }
@@ -223,8 +229,8 @@ impl Hosted {
             let shared = &*hosted.0;
             decision::take(shared, decision.clone()).await;
             let delivered = async {
-                let (_, roster) = deliver(&hosted, shared.executor(), &decision, shared.logger()).await;
-                shared.change(|state| state.known.is_in(&roster).then(|| state.known.merge(&roster)));
+                let (_, membership) = deliver(&hosted, shared.executor(), &decision, shared.logger()).await;
+                shared.change(|state| state.known.is_in(&membership).then(|| state.known.merge(&membership)));
             };
             wire::unless(hosted.next_leader(None), delivered).await;
         })
@@ -259,7 +265,7 @@ impl Hosted {
         self.until(move |state| state.known.leader().filter(|leader| Some(leader) != known.as_ref()))
     }
 
-    /// Says that a call has not reached this leader. The store searches until it meets the leader or a successor.
+    /// Says that a call has not reached this leader. The store searches until it reaches the leader or a successor.
     pub fn doubt(&self, leader: &Leader) {
         self.0.change(|state| state.known.doubt(leader.term));
     }
@@ -286,17 +292,17 @@ impl Hosted {
         })
     }
 
-    /// The roster. An empty seed has one too, in memory, after a member with the same seeds has met it.
-    pub fn roster(&self) -> Option<Arc<Roster>> {
-        self.0.read(|state| state.known.roster().cloned())
+    /// The membership list. An empty seed has one too, in memory, after a member with the same seeds has gossiped with it.
+    pub fn membership_list(&self) -> Option<Arc<MembershipList>> {
+        self.0.read(|state| state.known.membership_list().cloned())
     }
 
-    /// The address of a store, by the roster.
+    /// The address of a store, by the membership list.
     pub fn address_of(&self, store: StoreId) -> Option<String> {
-        self.0.read(|state| state.known.roster()?.address_of(store).map(str::to_owned))
+        self.0.read(|state| state.known.membership_list()?.address_of(store).map(str::to_owned))
     }
 
-    /// The store's coordinator, which serves only while the store leads. There is one soon after an attached store has a roster.
+    /// The store's coordinator, which serves only while the store leads. There is one soon after an attached store has a membership list.
     pub fn coordinator(&self) -> Option<Coordinator> {
         self.0.read(|state| state.coordinator.clone())
     }
@@ -310,7 +316,7 @@ impl Hosted {
     pub fn status(&self) -> Status {
         self.0.read(|State { known, clocks_off_ms, .. }| Status {
             leader: known.leader(),
-            voters: known.roster().iter().flat_map(|roster| roster.voters()).collect(),
+            voters: known.membership_list().iter().flat_map(|membership| membership.voters()).collect(),
             clocks_off_ms: clocks_off_ms.clone().unwrap_or_default(),
             waits_for_clocks: known.leads().is_some() && clocks_off_ms.is_none(),
         })

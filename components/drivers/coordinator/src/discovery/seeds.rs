@@ -1,17 +1,17 @@
 //! Which cluster an empty store may join: only the one that its own seeds lead to (C14).
 //!
 //! A member that calls an empty store proves only that the address was once a seed of its cluster. An address in the member's
-//! roster proves no more, because the store there may be lost.
+//! membership list proves no more, because the store there may be lost.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use proto::cluster::{Caller, Empty, Meet};
+use proto::cluster::{Caller, Empty, Gossip};
 use types::{ClusterId, planted};
 
 use super::error::HostedError;
-use super::meeting::{call, tell};
-use super::roster::Roster;
+use super::gossip::{call, tell};
+use super::membership::MembershipList;
 use super::shared::Discovery;
 use super::wire::Destination;
 
@@ -19,29 +19,29 @@ use super::wire::Destination;
 pub(super) const CALLER_MEMORY: Duration = Duration::from_secs(30);
 
 /// Lets an empty store count as the caller's seed only if both have the same seeds. Remembers each other caller.
-pub(super) fn screen(shared: &Discovery, meet: &mut Meet) {
-    if !meet.is_for_seed || shared.read(|state| state.known.cluster().is_some()) {
+pub(super) fn screen(shared: &Discovery, gossip: &mut Gossip) {
+    if !gossip.is_for_seed || shared.read(|state| state.known.cluster().is_some()) {
         return;
     }
-    let Some(Ok(roster)) = meet.roster.clone().map(Roster::from_message) else { return };
+    let Some(Ok(membership)) = gossip.membership.clone().map(MembershipList::from_message) else { return };
     if planted!("any-caller-is-joined") {
         return;
     }
-    if has_seeds(meet, &roster, &shared.seed_list()) {
+    if has_seeds(gossip, &membership, &shared.seed_list()) {
         return;
     }
-    meet.is_for_seed = false;
-    // An empty or a removed store has no address in the roster, and speaks for no cluster.
-    if let Some(address) = roster.address_of(meet.store_id.into()) {
-        let caller = Caller { cluster_id: roster.cluster.0, address: address.to_owned() };
+    gossip.is_for_seed = false;
+    // An empty or a removed store has no address in the membership list, and speaks for no cluster.
+    if let Some(address) = membership.address_of(gossip.store_id.into()) {
+        let caller = Caller { cluster_id: membership.cluster.0, address: address.to_owned() };
         let forgotten_at = shared.executor().now() + CALLER_MEMORY;
         shared.change(|state| state.caller = Some((caller, forgotten_at)));
     }
 }
 
 /// An earlier release does not tell its seeds. Then each of these seeds must be the address of one of its stores.
-fn has_seeds(caller: &Meet, roster: &Roster, seeds: &[String]) -> bool {
-    let is_listed = |seed: &String| roster.live().any(|(_, entry)| entry.address == *seed);
+fn has_seeds(caller: &Gossip, membership: &MembershipList, seeds: &[String]) -> bool {
+    let is_listed = |seed: &String| membership.live().any(|(_, entry)| entry.address == *seed);
     if caller.seeds.is_empty() { seeds.iter().all(is_listed) } else { caller.seeds == seeds }
 }
 
@@ -75,8 +75,8 @@ pub(super) fn called(address: String, caller: Caller) -> HostedError {
 pub(super) async fn check_cluster(shared: &Discovery, found: ClusterId) -> Result<(), HostedError> {
     let own = &shared.around.address;
     let ask = async |seed: &Destination| {
-        let meet = call(shared, seed, tell(shared, None)).await.ok()?;
-        Some((seed.address.clone(), ClusterId(meet.cluster_id)))
+        let gossip = call(shared, seed, tell(shared, None)).await.ok()?;
+        Some((seed.address.clone(), ClusterId(gossip.cluster_id)))
     };
     let mut known = join_all(shared.around.seeds.iter().filter(|seed| seed.address != *own).map(ask)).await;
     known.push(shared.read(|state| state.known.cluster()).map(|cluster| (own.clone(), cluster)));

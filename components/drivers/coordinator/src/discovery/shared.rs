@@ -49,7 +49,7 @@ pub(super) struct State {
     pub(super) store: Option<WeakStoreHandle>,
     /// Whether the observer has seen the store's system peer.
     pub(super) has_seen_peer: bool,
-    /// The store whose roster has shut this one out, until the open store has heard of that (U11).
+    /// The store whose membership list has shut this one out, until the open store has heard of that (U11).
     pub(super) banned_by: Option<StoreId>,
     pub(super) coordinator: Option<Coordinator>,
     /// Whether the coordinator has asked to hand the leadership over.

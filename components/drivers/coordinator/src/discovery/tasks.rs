@@ -13,8 +13,8 @@ use types::{InstanceId, RegionDescriptor, RegionId, StoreId};
 
 use super::announce::lead;
 use super::clock::ClusterClock;
-use super::meeting::keep_in_touch;
-use super::roster::{Entry, Roster};
+use super::gossip::keep_in_touch;
+use super::membership::{Entry, MembershipList};
 use super::shared::Discovery;
 use super::{copies, decision};
 use crate::{Coordinator, HandOver, Hosting, SystemJournal};
@@ -26,38 +26,46 @@ const READ_PAUSE: Duration = Duration::from_millis(100);
 pub(super) fn run(shared: Arc<Discovery>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let shared = &shared;
-        let meetings = async {
+        let exchanges = async {
             // A copy must not spread its address (C15).
             shared.until(&|state| state.original.clone()?.ok()).await;
             keep_in_touch(shared).await;
         };
-        let meetings = join(copies::watch(shared), meetings);
-        join5(meetings, complete_roster(shared), keep_on_disk(shared), host(shared), decision::pass_on(shared)).await;
+        let exchanges = join(copies::watch(shared), exchanges);
+        join5(
+            exchanges,
+            complete_membership_list(shared),
+            keep_on_disk(shared),
+            host(shared),
+            decision::pass_on(shared),
+        )
+        .await;
     })
 }
 
-/// Adds the stores in the records of the store's own system peer, while the roster lacks a member of that region (C8).
-/// This must not need a coordinator, because a coordinator serves only after it has met its voters (C13).
-async fn complete_roster(shared: &Discovery) {
+/// Adds the stores in the records of the store's own system peer, while the membership list lacks a member of that region (C8).
+/// This must not need a coordinator, because a coordinator serves only after it has gossiped with its voters (C13).
+async fn complete_membership_list(shared: &Discovery) {
     loop {
         shared
             .until(&|state| {
-                let roster = state.store.as_ref().and(state.known.roster())?;
-                let lacks_one = roster.system.peers.iter().any(|peer| !roster.stores.contains_key(&peer.store_id));
+                let membership = state.store.as_ref().and(state.known.membership_list())?;
+                let lacks_one =
+                    membership.system.peers.iter().any(|peer| !membership.stores.contains_key(&peer.store_id));
                 lacks_one.then_some(())
             })
             .await;
         let Some(store) = shared.store() else { return };
-        if let Some(Some(roster)) = shared.job(move || recorded_roster(&store)).await {
-            shared.change(|state| state.known.merge(&roster));
+        if let Some(Some(membership)) = shared.job(move || recorded_membership_list(&store)).await {
+            shared.change(|state| state.known.merge(&membership));
         }
         shared.sleep(READ_PAUSE).await;
     }
 }
 
 /// All applied records are committed. A store's record comes before its peer in the log.
-/// The roster has the peer's own descriptor, because the peer may be of a region that a recovery has replaced (U11).
-fn recorded_roster(store: &StoreHandle) -> Option<Roster> {
+/// The membership list has the peer's own descriptor, because the peer may be of a region that a recovery has replaced (U11).
+fn recorded_membership_list(store: &StoreHandle) -> Option<MembershipList> {
     let system = RegionDescriptor::clone(&store.system_region()?.descriptor);
     let mut stores = BTreeMap::new();
     for (key, value) in engine::meta::read_records(&*store.engines().state, system.id).ok()? {
@@ -65,42 +73,47 @@ fn recorded_roster(store: &StoreHandle) -> Option<Roster> {
             stores.insert(record.description.id, Entry::of_record(&record));
         }
     }
-    Some(Roster { cluster: store.ident().cluster, system, stores })
+    Some(MembershipList { cluster: store.ident().cluster, system, stores })
 }
 
-/// Writes each new roster to the log engine, with its instances (C8) and bans (U11). A roster on disk makes its store a member at
-/// the next start, so only a roster that names the store's disk is written.
+/// Writes each new membership list to the log engine, with its instances (C8) and bans (U11). A membership list on disk makes its
+/// store a member at the next start, so only a membership list that names the store's disk is written.
 async fn keep_on_disk(shared: &Discovery) {
-    let mut written: Option<Arc<Roster>> = None;
+    let mut written: Option<Arc<MembershipList>> = None;
     loop {
-        let is_new = |roster: &Arc<Roster>| !written.as_ref().is_some_and(|written| Arc::ptr_eq(written, roster));
-        let roster = shared
+        let is_new = |membership: &Arc<MembershipList>| {
+            !written.as_ref().is_some_and(|written| Arc::ptr_eq(written, membership))
+        };
+        let membership = shared
             .until(&|state| {
-                let roster = state.known.roster().filter(|roster| is_new(roster) && state.known.is_in(roster));
-                state.store.as_ref().and(roster).cloned()
+                let membership = state
+                    .known
+                    .membership_list()
+                    .filter(|membership| is_new(membership) && state.known.is_in(membership));
+                state.store.as_ref().and(membership).cloned()
             })
             .await;
         let Some(store) = shared.store() else { return };
-        written = Some(Arc::clone(&roster));
-        if let Some(Err(failure)) = shared.job(move || write(&store, &roster)).await {
-            error!(shared.logger(), "the roster is not written"; "code" => %failure.code(), "error" => %failure);
+        written = Some(Arc::clone(&membership));
+        if let Some(Err(failure)) = shared.job(move || write(&store, &membership)).await {
+            error!(shared.logger(), "the membership list is not written"; "code" => %failure.code(), "error" => %failure);
         }
     }
 }
 
-fn write(store: &StoreHandle, roster: &Roster) -> Result<(), StoreError> {
-    let others = roster.live().filter(|(id, entry)| *id != store.ident().store && entry.instance != InstanceId(0));
+fn write(store: &StoreHandle, membership: &MembershipList) -> Result<(), StoreError> {
+    let others = membership.live().filter(|(id, entry)| *id != store.ident().store && entry.instance != InstanceId(0));
     store.remember_instances(&others.map(|(id, entry)| (id, entry.instance)).collect::<Vec<_>>())?;
-    let new_bans: Vec<StoreId> = roster.banned().filter(|other| !store.is_banned(*other)).collect();
+    let new_bans: Vec<StoreId> = membership.banned().filter(|other| !store.is_banned(*other)).collect();
     if !new_bans.is_empty() {
         store.adopt_bans(&new_bans)?;
     }
-    store.remember_roster(roster.encode())
+    store.remember_membership_list(membership.encode())
 }
 
-/// Makes the coordinator as soon as the store is open and has a roster.
+/// Makes the coordinator as soon as the store is open and has a membership list.
 async fn host(shared: &Arc<Discovery>) {
-    shared.until(&|state| state.store.as_ref().and(state.known.roster()).map(drop)).await;
+    shared.until(&|state| state.store.as_ref().and(state.known.membership_list()).map(drop)).await;
     let Some(journal) = shared.store().map(SystemJournal::new) else { return };
     let (around, weak) = (&shared.around, Arc::downgrade(shared));
     let hand_over = Box::new(move |cause: HandOver| {
@@ -146,7 +159,7 @@ impl StoreObserver for Observer {
 
     fn region_gone(&self, region: RegionId) {
         let Some(shared) = self.0.upgrade() else { return };
-        if shared.read(|state| state.known.roster().is_some_and(|roster| roster.system.id == region)) {
+        if shared.read(|state| state.known.membership_list().is_some_and(|membership| membership.system.id == region)) {
             shared.change(|state| state.known.lose_peer());
         }
     }

@@ -1,4 +1,4 @@
-//! The pure parts: rosters, what a store makes of a meeting, and the cluster's clock.
+//! The pure parts: membership lists, what a store makes of gossip, and the cluster's clock.
 
 #![allow(clippy::unwrap_used)]
 
@@ -8,14 +8,14 @@ use std::time::Duration;
 use engine::StoreIdent;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use proto::cluster::{self, Meet};
+use proto::cluster::{self, Gossip};
 use runtime::clock::{Clock, ManualClock, ManualWallClock, WallClock};
 use types::{ClusterId, ClusterKind, KeyRange, Peer, PeerRole, RegionDescriptor, RegionEpoch, StoreId, Term};
 
 use super::clock::{Clocks, ClusterClock, differing, median};
+use super::gossip::in_turn;
 use super::knowledge::{JoinState, Knowledge};
-use super::meeting::in_turn;
-use super::roster::{Entry, Roster};
+use super::membership::{Entry, MembershipList};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
@@ -28,25 +28,25 @@ fn entry(instance: u64, start: u64, address: &str) -> Entry {
     Entry { instance: instance.into(), start, address: address.to_owned(), ..Entry::default() }
 }
 
-fn roster(stores: impl IntoIterator<Item = (u64, Entry)>) -> Roster {
+fn membership_list(stores: impl IntoIterator<Item = (u64, Entry)>) -> MembershipList {
     let stores = stores.into_iter().map(|(store, entry)| (StoreId(store), entry)).collect();
-    Roster { cluster: CLUSTER, system: system(3, RegionEpoch::INITIAL), stores }
+    MembershipList { cluster: CLUSTER, system: system(3, RegionEpoch::INITIAL), stores }
 }
 
 /// As in a cluster, one epoch has one descriptor.
-fn rosters() -> impl Strategy<Value = Roster> {
+fn membership_lists() -> impl Strategy<Value = MembershipList> {
     let live =
         (0..2_u64, 0..3_u64, 0..3_usize).prop_map(|(disk, start, at)| entry(disk, start, ["", "a:1", "b:1"][at]));
     let entries = prop_oneof![4 => live, 1 => Just(Entry { is_removed: true, ..Entry::default() })];
     (1..4_u64, 1..3_u64, prop::collection::btree_map(1..6_u64, entries, 0..5)).prop_map(
-        |(conf_ver, version, stores)| Roster {
+        |(conf_ver, version, stores)| MembershipList {
             system: system(conf_ver, RegionEpoch { conf_ver, version }),
-            ..roster(stores)
+            ..membership_list(stores)
         },
     )
 }
 
-fn merged(left: &Roster, right: &Roster) -> Roster {
+fn merged(left: &MembershipList, right: &MembershipList) -> MembershipList {
     let mut merged = left.clone();
     merged.merge(right);
     merged
@@ -56,7 +56,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn the_order_of_merges_does_not_matter(a in rosters(), b in rosters(), c in rosters()) {
+    fn the_order_of_merges_does_not_matter(a in membership_lists(), b in membership_lists(), c in membership_lists()) {
         let both = merged(&a, &b);
         prop_assert_eq!(&both, &merged(&b, &a));
         prop_assert_eq!(&both, &merged(&both, &a));
@@ -65,7 +65,7 @@ proptest! {
     }
 
     #[test]
-    fn a_merge_keeps_removals_and_the_higher_start_and_version(a in rosters(), b in rosters()) {
+    fn a_merge_keeps_removals_and_the_higher_start_and_version(a in membership_lists(), b in membership_lists()) {
         let both = merged(&a, &b);
         prop_assert!(both.system.epoch.version >= a.system.epoch.version);
         for (store, before) in a.stores.iter().filter(|_| a.version() >= b.version()) {
@@ -76,15 +76,15 @@ proptest! {
     }
 
     #[test]
-    fn damaged_bytes_give_an_error_or_a_sound_roster(roster in rosters(), at: usize, byte: u8, cut: usize) {
-        let mut bytes = roster.encode().to_vec();
-        prop_assert_eq!(Roster::decode(&bytes), Ok(roster));
+    fn damaged_bytes_give_an_error_or_a_sound_membership_list(membership in membership_lists(), at: usize, byte: u8, cut: usize) {
+        let mut bytes = membership.encode().to_vec();
+        prop_assert_eq!(MembershipList::decode(&bytes), Ok(membership));
         let length = bytes.len();
         bytes[at % length] = byte;
         for damaged in [&bytes[..], &bytes[..cut % length]] {
-            if let Ok(found) = Roster::decode(damaged) {
+            if let Ok(found) = MembershipList::decode(damaged) {
                 prop_assert!(found.system.is_system() && found.voters().next().is_some());
-                prop_assert_eq!(Roster::decode(&found.encode()), Ok(found));
+                prop_assert_eq!(MembershipList::decode(&found.encode()), Ok(found));
             }
         }
     }
@@ -103,17 +103,18 @@ proptest! {
 }
 
 #[test]
-fn the_bytes_of_a_roster_never_change() {
-    let mut roster = roster([(1, entry(5, 2, "a:1")), (2, Entry { is_removed: true, ..Entry::default() })]);
-    roster.system = system(1, RegionEpoch::INITIAL);
+fn the_bytes_of_a_membership_list_never_change() {
+    let mut membership =
+        membership_list([(1, entry(5, 2, "a:1")), (2, Entry { is_removed: true, ..Entry::default() })]);
+    membership.system = system(1, RegionEpoch::INITIAL);
     let bytes = b"\x08\x07\x12\x14\x08\x0a\x12\x01\x01\x1a\x01\x01\x22\x04\x08\x01\x10\x01\x2a\x04\x08\x0b\x10\x01\
                   \x1a\x0b\x08\x01\x10\x05\x1a\x03a:1\x28\x02\x1a\x04\x08\x02\x30\x01";
-    assert_eq!(roster.encode()[..], bytes[..]);
+    assert_eq!(membership.encode()[..], bytes[..]);
 }
 
 #[test]
-fn impossible_rosters_are_refused() {
-    let changes: [fn(&mut cluster::Roster); 6] = [
+fn impossible_membership_lists_are_refused() {
+    let changes: [fn(&mut cluster::MembershipList); 6] = [
         |message| message.cluster_id = 0,
         |message| message.system = None,
         |message| message.system.as_mut().unwrap().end_key.clear(),
@@ -122,9 +123,9 @@ fn impossible_rosters_are_refused() {
         |message| message.stores[0].address = "a".repeat(1 << 20),
     ];
     for (number, change) in changes.into_iter().enumerate() {
-        let mut message = roster([(1, entry(1, 0, "a:1")), (2, entry(2, 0, "b:1"))]).to_message();
+        let mut message = membership_list([(1, entry(1, 0, "a:1")), (2, entry(2, 0, "b:1"))]).to_message();
         change(&mut message);
-        assert!(Roster::from_message(message).is_err(), "change {number}");
+        assert!(MembershipList::from_message(message).is_err(), "change {number}");
     }
 }
 
@@ -134,52 +135,52 @@ fn member() -> Knowledge {
     Knowledge::new(JoinState::Member(ident), "new:1".to_owned(), String::new())
 }
 
-fn from(store_id: u64) -> Meet {
-    Meet { cluster_id: CLUSTER.0, store_id, ..Meet::default() }
+fn from(store_id: u64) -> Gossip {
+    Gossip { cluster_id: CLUSTER.0, store_id, ..Gossip::default() }
 }
 
 #[test]
 fn a_store_raises_its_start_number_only_above_entries_that_it_has_not_written() {
     let mut known = member();
     for (heard, start) in [(entry(5, 3, "old:1"), 4), (entry(5, 4, "new:1"), 4), (entry(5, 4, "zone:1"), 5)] {
-        known.hear(&from(2), Some(&roster([(1, heard)])));
-        assert_eq!(known.roster().unwrap().stores[&StoreId(1)], entry(5, start, "new:1"));
+        known.hear(&from(2), Some(&membership_list([(1, heard)])));
+        assert_eq!(known.membership_list().unwrap().stores[&StoreId(1)], entry(5, start, "new:1"));
     }
-    known.hear(&from(2), Some(&roster([(1, Entry { is_removed: true, ..Entry::default() })])));
-    assert_eq!(known.roster().unwrap().live().count(), 0);
+    known.hear(&from(2), Some(&membership_list([(1, Entry { is_removed: true, ..Entry::default() })])));
+    assert_eq!(known.membership_list().unwrap().live().count(), 0);
 }
 
 #[test]
-fn a_store_does_not_enter_a_roster_by_itself() {
+fn a_store_does_not_enter_a_membership_list_by_itself() {
     for stores in [vec![], vec![(1, entry(6, 1, "old:1"))]] {
-        let (mut known, roster) = (member(), roster(stores));
-        known.hear(&from(2), Some(&roster));
-        assert_eq!(known.roster(), None);
+        let (mut known, membership) = (member(), membership_list(stores));
+        known.hear(&from(2), Some(&membership));
+        assert_eq!(known.membership_list(), None);
         known.searches = true;
-        known.hear(&from(2), Some(&roster));
-        assert_eq!(**known.roster().unwrap(), roster);
+        known.hear(&from(2), Some(&membership));
+        assert_eq!(**known.membership_list().unwrap(), membership);
     }
 }
 
 #[test]
-fn an_empty_store_takes_a_roster_only_as_the_seed_of_a_member() {
+fn an_empty_store_takes_a_membership_list_only_as_the_seed_of_a_member() {
     for (store, is_for_seed, takes) in [(2, false, false), (0, true, false), (2, true, true)] {
         let mut known = Knowledge::new(JoinState::Empty, String::new(), String::new());
-        known.hear(&Meet { is_for_seed, ..from(store) }, Some(&roster([])));
+        known.hear(&Gossip { is_for_seed, ..from(store) }, Some(&membership_list([])));
         assert_eq!(known.cluster().is_some(), takes);
         known.enter(JoinState::Joining(ClusterId(8)));
-        assert_eq!(known.roster(), None);
+        assert_eq!(known.membership_list(), None);
     }
 }
 
 #[test]
 fn a_cluster_with_the_same_id_and_other_disks_gives_neither_stores_nor_a_leader() {
     let mut known = member();
-    known.merge(&roster([(1, entry(5, 0, "new:1"))]));
-    let (before, other) = (known.digest(), roster([(1, entry(6, 9, "a:1")), (2, entry(7, 9, "b:1"))]));
+    known.merge(&membership_list([(1, entry(5, 0, "new:1"))]));
+    let (before, other) = (known.digest(), membership_list([(1, entry(6, 9, "a:1")), (2, entry(7, 9, "b:1"))]));
     let leader = Some(cluster::Leader { store_id: 2, term: 99, is_doubted: false });
     for sent in [None, Some(&other)] {
-        assert!(!known.hear(&Meet { leader, digest: Some(other.digest()), ..from(2) }, sent));
+        assert!(!known.hear(&Gossip { leader, digest: Some(other.digest()), ..from(2) }, sent));
         assert_eq!((known.digest(), known.leader()), (before, None));
     }
 }
@@ -187,10 +188,10 @@ fn a_cluster_with_the_same_id_and_other_disks_gives_neither_stores_nor_a_leader(
 #[test]
 fn only_the_leader_or_a_successor_ends_a_doubt() {
     let mut known = member();
-    known.merge(&roster([(1, entry(5, 0, "new:1"))]));
+    known.merge(&membership_list([(1, entry(5, 0, "new:1"))]));
     let hear = |known: &mut Knowledge, teller, store_id, term| {
         let leader = Some(cluster::Leader { store_id, term, is_doubted: false });
-        known.hear(&Meet { leader, digest: known.digest(), ..from(teller) }, None);
+        known.hear(&Gossip { leader, digest: known.digest(), ..from(teller) }, None);
         known.leader().map(|leader| leader.store.0)
     };
     assert_eq!(hear(&mut known, 3, 2, 6), Some(2));

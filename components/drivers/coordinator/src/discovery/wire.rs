@@ -7,12 +7,12 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use layer::{Executor, Reply};
 use proto::cluster::refusal::Code;
-use proto::cluster::{Answer, Meet, Question, Refusal, answer};
+use proto::cluster::{Answer, Gossip, Question, Refusal, answer};
 use proto::recovery;
 use store::StoreHandle;
 use types::{Responder, StoreId};
 
-use super::roster::Roster;
+use super::membership::MembershipList;
 
 /// Most bytes of a question or an answer. The first records are the largest content.
 pub const MAX_MESSAGE_BYTES: usize = 8 << 20;
@@ -37,8 +37,8 @@ impl Destination {
         Self { store: Some(store), address: String::new() }
     }
 
-    pub(super) fn in_roster(roster: &Roster, store: StoreId) -> Self {
-        Self { store: Some(store), address: roster.address_of(store).unwrap_or_default().to_owned() }
+    pub(super) fn in_membership_list(membership: &MembershipList, store: StoreId) -> Self {
+        Self { store: Some(store), address: membership.address_of(store).unwrap_or_default().to_owned() }
     }
 
     /// Whether both lead to the same store, as far as ids and spelling show.
@@ -74,15 +74,15 @@ pub(crate) fn answer_recovery(store: Option<StoreHandle>, request: recovery::Req
     Box::pin(async move { Ok(answer.await.unwrap_or_else(|_| refusal(Code::Invalid, "the store is not open"))) })
 }
 
-/// Asks a question whose answer is a meet. The error is the cause in words.
-pub(super) async fn ask_for_meet(
+/// Asks a question whose answer is gossip. The error is the cause in words.
+pub(super) async fn ask_for_gossip(
     reply: Reply<Answer>,
     executor: &dyn Executor,
     limit: Duration,
-) -> Result<Meet, String> {
+) -> Result<Gossip, String> {
     let answer = within(executor, limit, reply).await.ok_or_else(|| format!("no answer within {limit:?}"))?;
     match answer.map_err(|error| error.to_string())?.kind {
-        Some(answer::Kind::Meet(meet)) => Ok(meet),
+        Some(answer::Kind::Gossip(gossip)) => Ok(gossip),
         Some(answer::Kind::Refusal(refusal)) => Err(refusal.reason),
         _ => Err("the answer is of another kind".to_owned()),
     }

@@ -33,11 +33,11 @@ pub(super) struct Closing<'a> {
 }
 
 impl Closing<'_> {
-    /// Ends when a coordinator leads, or the member is refused. A member with a roster needs this too: after a crash, too few of the
-    /// first voters may have their peers.
+    /// Ends when a coordinator leads, or the member is refused. A member with a membership list needs this too: after a crash, too few
+    /// of the first voters may have their peers.
     pub(super) async fn run(&self) {
         let link = self.link;
-        if link.hosted.roster().is_some() {
+        if link.hosted.membership_list().is_some() {
             // At most starts a leader is found sooner.
             link.sleep(PAUSES.1).await;
         }
@@ -60,7 +60,7 @@ impl Closing<'_> {
         let mut counter = self.swap(Some(NO_COUNTER), NO_COUNTER).await?;
         if !is_closed(&counter) {
             // A recovery may have brought back an older counter, or none. The cluster must not get a second decision (U7).
-            if self.link.hosted.roster().is_some() {
+            if self.link.hosted.membership_list().is_some() {
                 return Err("the coordinator has no leader".to_owned());
             }
             let next_id = match &counter {

@@ -201,7 +201,7 @@ impl ClusterHandle {
                 if link.executor.now() + PAUSE >= deadline {
                     let last =
                         link.wait.lock().as_ref().map_or_else(|| error.to_string(), |(reason, _)| reason.clone());
-                    let may_have_arrived = is_change && link.hosted.roster().is_some();
+                    let may_have_arrived = is_change && link.hosted.membership_list().is_some();
                     return Err(if may_have_arrived { Error::Undetermined(last) } else { Error::TimedOut { last } });
                 }
                 link.sleep(PAUSE)

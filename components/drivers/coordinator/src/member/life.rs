@@ -97,11 +97,12 @@ impl Life {
         }
     }
 
-    /// Whether the member has begun, or is in the roster. Any other member that does not join has first regions of its
+    /// Whether the member has begun, or is in the membership list. Any other member that does not join has first regions of its
     /// own, under the ids of the cluster's regions. The coordinator would admit it.
     fn belongs(&self) -> bool {
         let id = self.member.id();
-        self.member.has_begun() || self.link.hosted.roster().is_some_and(|roster| roster.stores.contains_key(&id))
+        self.member.has_begun()
+            || self.link.hosted.membership_list().is_some_and(|membership| membership.stores.contains_key(&id))
     }
 
     /// Refuses a guest that the answers of its seeds rule out.

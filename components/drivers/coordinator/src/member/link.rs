@@ -13,7 +13,7 @@ use node::agent::{CallError, CallErrorKind};
 use node::members::{AskResponder, Coordination, Member};
 use parking_lot::Mutex;
 use prost::Message;
-use proto::cluster::{Answer, Meet, Question, answer, question};
+use proto::cluster::{Answer, Gossip, Question, answer, question};
 use proto::members::ClusterQuestion;
 use proto::pdpb;
 use proto::remote::request::Kind as Asked;
@@ -151,9 +151,9 @@ impl Coordination for Link {
                 give(responder, Ok(response(Told::Standing(self.standing(member)))));
             }
             // A banned member is not heard, and the answer tells it of its ban (U11).
-            Some(question::Kind::Meet(meet)) if member.store().is_banned(from.store) => {
-                let meet = Meet { store_id: from.store.0, ..meet };
-                let answer = self.hosted.answer(Question { kind: Some(question::Kind::Meet(meet)), ..question });
+            Some(question::Kind::Gossip(gossip)) if member.store().is_banned(from.store) => {
+                let gossip = Gossip { store_id: from.store.0, ..gossip };
+                let answer = self.hosted.answer(Question { kind: Some(question::Kind::Gossip(gossip)), ..question });
                 self.executor.spawn(Box::pin(answer.map(move |answer| give(responder, answer))));
             }
             _ if is_stranger => refuse(responder, "the caller has another disk or cluster"),
@@ -172,8 +172,8 @@ impl Coordination for Link {
         }
     }
 
-    fn has_roster(&self) -> bool {
-        self.hosted.roster().is_some()
+    fn has_membership_list(&self) -> bool {
+        self.hosted.membership_list().is_some()
     }
 
     fn address_of(&self, store: StoreId) -> Option<String> {

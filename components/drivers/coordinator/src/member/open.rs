@@ -154,9 +154,9 @@ fn prepare(
         admission: Admission::Members,
         commands: Some(Arc::new(Orders { wire: Arc::clone(&wire), mailbox: Arc::clone(&mailbox) })),
     };
-    let roster = store::stored_roster(engines)?;
-    let hosted = Hosted::of_records(around, Some(ident), roster.as_deref(), None).map_err(|error| match error {
-        HostedError::Roster { cause } => Error::Engine(EngineError::Corruption { engine: "log", cause }),
+    let membership = store::stored_membership_list(engines)?;
+    let hosted = Hosted::of_records(around, Some(ident), membership.as_deref(), None).map_err(|error| match error {
+        HostedError::MembershipList { cause } => Error::Engine(EngineError::Corruption { engine: "log", cause }),
         error => Error::Config(error.to_string()),
     })?;
     // A founder too: it may have been away since before the coordinator began, and no leader knows its address.

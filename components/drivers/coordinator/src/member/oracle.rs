@@ -32,7 +32,7 @@ impl MemberOracle {
         let Some(link) = self.link.upgrade() else {
             return Box::pin(ready(Err(RequestError::Invalid { reason: "the store is closed".to_owned() })));
         };
-        let reason = match link.hosted.roster() {
+        let reason = match link.hosted.membership_list() {
             Some(_) => "the coordinator does not serve: check that most of its voters run",
             None => "the cluster has no coordinator yet: all first members must run, and ask for replicas",
         };

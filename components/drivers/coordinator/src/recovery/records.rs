@@ -1,4 +1,4 @@
-//! The first records of a new system region, from the best replica of the lost one and from the rosters (U7).
+//! The first records of a new system region, from the best replica of the lost one and from the membership lists (U7).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use types::{ClusterKind, InstanceId, RegionDescriptor, SafePoints, StoreId, Stor
 use super::error::RecoverError;
 use super::stores::Stores;
 use super::survey::Survey;
-use crate::discovery::Roster;
+use crate::discovery::MembershipList;
 
 pub(super) fn decode(records: impl Iterator<Item = RawRecord>) -> Result<Vec<Record>, RecoverError> {
     records.map(|(key, value)| Record::decode(&key, &value).map_err(unusable)).collect()
@@ -85,14 +85,14 @@ fn store_records(
     stores: &Stores,
     survey: &Survey,
 ) -> impl Iterator<Item = StoreRecord> {
-    let entries = || stores.roster.iter().flat_map(|roster| &roster.stores);
+    let entries = || stores.membership.iter().flat_map(|membership| &membership.stores);
     for &id in survey.reports.keys().chain(&stores.failed).chain(entries().map(|(id, _)| id)) {
         let description = StoreDescription { id, ..StoreDescription::default() };
         known.entry(id).or_insert(StoreRecord { description, ..StoreRecord::default() });
     }
-    let banned: BTreeSet<StoreId> = stores.roster.iter().flat_map(Roster::banned).collect();
+    let banned: BTreeSet<StoreId> = stores.membership.iter().flat_map(MembershipList::banned).collect();
     for (id, record) in &mut known {
-        let entry = stores.roster.as_ref().and_then(|roster| roster.stores.get(id));
+        let entry = stores.membership.as_ref().and_then(|membership| membership.stores.get(id));
         let has_left = !record.is_live() || entry.is_some_and(|entry| entry.is_removed);
         record.bootstrapped = true;
         if let Some(report) = survey.reports.get(id) {

@@ -13,7 +13,7 @@ use types::{KeySet, RequestError, StoreId};
 
 use super::directory::{Directory, HostedDirectory, Listed};
 use super::error::RecoverError;
-use crate::discovery::{Destination, Roster, Wire, within};
+use crate::discovery::{Destination, MembershipList, Wire, within};
 
 /// What the driver of a recovery needs from outside.
 #[derive(Clone)]
@@ -56,9 +56,9 @@ pub(super) struct Stores {
     pub(super) failed: BTreeSet<StoreId>,
     /// Whether a whole survey has ended. Recovery fences that come later have hidden no survivor from this driver.
     pub(super) is_surveyed: bool,
-    /// The rosters of all survivors, merged.
-    pub(super) roster: Option<Roster>,
-    /// The stores that a coordinator, a roster or a descriptor names, with their addresses.
+    /// The membership lists of all survivors, merged.
+    pub(super) membership: Option<MembershipList>,
+    /// The stores that a coordinator, a membership list or a descriptor names, with their addresses.
     named: BTreeMap<StoreId, String>,
     /// The addresses at which seeds have answered. They win over all others.
     seeds: BTreeMap<StoreId, String>,
@@ -72,7 +72,7 @@ impl Stores {
             around,
             failed,
             is_surveyed: false,
-            roster: None,
+            membership: None,
             named: BTreeMap::new(),
             seeds: BTreeMap::new(),
             removed: BTreeSet::new(),
@@ -89,8 +89,10 @@ impl Stores {
     }
 
     pub(super) fn destination(&self, store: StoreId) -> Destination {
-        let in_roster = self.roster.as_ref().and_then(|roster| roster.address_of(store)).map(str::to_owned);
-        let address = self.seeds.get(&store).cloned().or(in_roster).or_else(|| self.named.get(&store).cloned());
+        let in_membership_list =
+            self.membership.as_ref().and_then(|membership| membership.address_of(store)).map(str::to_owned);
+        let address =
+            self.seeds.get(&store).cloned().or(in_membership_list).or_else(|| self.named.get(&store).cloned());
         Destination { store: Some(store), address: address.unwrap_or_default() }
     }
 
@@ -98,7 +100,7 @@ impl Stores {
     pub(super) fn directory(&self) -> Option<Arc<dyn Directory>> {
         let RecoveryEnv { executor, wire, directory, .. } = self.around.clone();
         let survivors = self.survivors().map(|store| self.destination(store)).collect();
-        if self.roster.is_some() {
+        if self.membership.is_some() {
             Some(Arc::new(HostedDirectory { executor, wire, cluster_id: self.cluster_id, survivors }))
         } else {
             directory
@@ -135,7 +137,7 @@ impl Stores {
         if let Some(store) = running.filter(|_| self.survivors().next().is_none()) {
             return Err(RecoverError::Alive(store));
         }
-        if let Some(directory) = self.directory().filter(|_| self.roster.is_none()) {
+        if let Some(directory) = self.directory().filter(|_| self.membership.is_none()) {
             let listed = directory.stores().await.map_err(|cause| {
                 RecoverError::Unfinished(format!(
                     "no store with a coordinator answers, and no other coordinator ({cause})"
@@ -188,9 +190,10 @@ impl Stores {
 
     fn learn(&mut self, report: &Report) -> Result<(), RecoverError> {
         let (store, cluster) = (StoreId(report.store_id), report.cluster_id);
-        let roster = report.roster.as_deref().map(Roster::decode).transpose();
-        let roster = roster.map_err(|error| RecoverError::Survivor { store, cause: error.to_string() })?;
-        if ![0, cluster].contains(&self.cluster_id) || roster.as_ref().is_some_and(|roster| roster.cluster.0 != cluster)
+        let membership = report.membership.as_deref().map(MembershipList::decode).transpose();
+        let membership = membership.map_err(|error| RecoverError::Survivor { store, cause: error.to_string() })?;
+        if ![0, cluster].contains(&self.cluster_id)
+            || membership.as_ref().is_some_and(|membership| membership.cluster.0 != cluster)
         {
             return Err(RecoverError::Usage(format!(
                 "stores of the clusters {} and {cluster} have answered: give the addresses of one cluster",
@@ -198,13 +201,13 @@ impl Stores {
             )));
         }
         self.cluster_id = cluster;
-        if let Some(roster) = roster {
-            self.list(roster.stores.iter().map(|(store, entry)| Listed {
+        if let Some(membership) = membership {
+            self.list(membership.stores.iter().map(|(store, entry)| Listed {
                 store: *store,
                 address: entry.address.clone(),
                 is_removed: entry.is_removed,
             }));
-            self.roster.get_or_insert_with(|| roster.clone()).merge(&roster);
+            self.membership.get_or_insert_with(|| membership.clone()).merge(&membership);
         }
         let others = || report.neighbours.iter();
         self.failed.extend(others().filter(|other| other.is_banned).map(|other| StoreId(other.store_id)));

@@ -59,7 +59,7 @@ pub(super) async fn start_successors(
     if let Some(at) = parts.iter().position(|part| part.ranges.iter().any(gives_ids)) {
         let part = parts.swap_remove(at);
         counter = store_of(&part);
-        if stores.roster.is_some() {
+        if stores.membership.is_some() {
             stores.tell("starting a new coordinator");
         }
         let order = first_order(stores, survey, version, &part, counter).await?;
@@ -105,7 +105,7 @@ async fn first_order(
     store: StoreId,
 ) -> Result<Order, RecoverError> {
     // Such a member runs no coordinator, and tells no time.
-    if let Some(member) = survey.reports.values().find(|report| report.roster.is_some() && report.unix_ms == 0) {
+    if let Some(member) = survey.reports.values().find(|report| report.membership.is_some() && report.unix_ms == 0) {
         let id = member.store_id;
         return Err(RecoverError::Usage(format!(
             "store {id} runs without Config::replicas: open it with that setting"
@@ -117,7 +117,7 @@ async fn first_order(
         old = records::decode(read.into_iter().map(|record| (record.key, record.value.unwrap_or_default())))?;
     }
     // By chance, so that two sides that recover without each other get different system regions (U11).
-    let offset = if stores.roster.is_some() { stores.around.executor.seed() % BLOCK } else { 0 };
+    let offset = if stores.membership.is_some() { stores.around.executor.seed() % BLOCK } else { 0 };
     let margin = version * IDS_PER_VERSION + offset;
     let known = survey.largest_id().max(records::id_bound(&old));
     let first = known.checked_add(margin).filter(|first| *first < u64::MAX / 2);
@@ -125,7 +125,7 @@ async fn first_order(
         RecoverError::Usage(format!("no ids are left above {known}: restore a backup into a new cluster"))
     })?..;
     let mut order = order(part, store, version, &mut ids);
-    if stores.roster.is_some() {
+    if stores.membership.is_some() {
         let system = order.successors[0].clone().try_into().expect("the order was made from a descriptor");
         let records = records::renew(old, system, ids.start, stores, survey)?;
         order.records = records.into_iter().map(|(key, value)| RecordChange { key, value: Some(value) }).collect();

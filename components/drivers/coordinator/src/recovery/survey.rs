@@ -33,7 +33,7 @@ pub(super) struct Survey {
     pub(super) lost: KeySet,
     /// The replicas of the lost keys, and all recovery-fenced ones.
     pub(super) replicas: Vec<Replica>,
-    /// What the coordinator and the rosters say about the lost keys.
+    /// What the coordinator and the membership lists say about the lost keys.
     routes: Vec<RegionDescriptor>,
 }
 
@@ -47,7 +47,7 @@ impl Survey {
         loop {
             let asked = survey.lost.clone();
             let reports = stores.reports(&asked).await?;
-            survey.add(reports, stores.roster.is_some())?;
+            survey.add(reports, stores.membership.is_some())?;
             if survey.lost != asked {
                 progress_at = executor.now();
             }
@@ -121,7 +121,7 @@ impl Survey {
 
     /// Takes what a coordinator that serves knows of the lost keys. False if it names a store that has not reported.
     async fn ask_coordinator(&mut self, stores: &mut Stores) -> Result<bool, RecoverError> {
-        self.routes = stores.roster.iter().map(|roster| roster.system.clone()).collect();
+        self.routes = stores.membership.iter().map(|membership| membership.system.clone()).collect();
         if let Some(directory) = stores.directory().filter(|_| !self.lost.overlaps(&KeyRange::system())) {
             let listed = stores.insist("the coordinator", || directory.stores()).await?;
             stores.list(listed);
@@ -151,7 +151,7 @@ impl Survey {
 
     /// The largest id of a region or a peer that a survivor has met, or was told of.
     pub(super) fn largest_id(&self) -> u64 {
-        // A roster may have the only trace of an earlier recovery's ids.
+        // A membership list may have the only trace of an earlier recovery's ids.
         self.descriptors().map(|region| region.id.0).fold(self.largest(|report| report.largest_id), u64::max)
     }
 

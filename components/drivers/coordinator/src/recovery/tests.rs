@@ -144,8 +144,9 @@ fn hosting(mut report: Report) -> Report {
     let descriptor = RegionDescriptor { id: 8.into(), range: KeyRange::system(), ..descriptor };
     system.region = Some((&descriptor).into());
     report.replicas.push(system);
-    let roster = proto::cluster::Roster { cluster_id: 7, system: Some((&descriptor).into()), stores: Vec::new() };
-    Report { roster: Some(roster.encode_to_vec().into()), unix_ms: 5, instance: 1, ..report }
+    let membership =
+        proto::cluster::MembershipList { cluster_id: 7, system: Some((&descriptor).into()), stores: Vec::new() };
+    Report { membership: Some(membership.encode_to_vec().into()), unix_ms: 5, instance: 1, ..report }
 }
 
 fn assert_usage(error: &RecoverError, words: &str) {

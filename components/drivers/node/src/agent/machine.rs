@@ -119,9 +119,9 @@ impl Agent {
         let env = &self.env;
         if outcome.as_ref().is_err_and(|error| error.to_string().contains(WAS_BANNED)) {
             let store = env.store.clone();
-            // A store with a roster hears of its ban at a meeting, which also shows whose ban it is (U11).
+            // A store with a membership list hears of its ban by gossip, which also shows whose ban it is (U11).
             out.push(Output::job(move || {
-                if matches!(store::stored_roster(store.engines()), Ok(None)) {
+                if matches!(store::stored_membership_list(store.engines()), Ok(None)) {
                     store.hear_of_ban(StoreId(0));
                 }
             }));

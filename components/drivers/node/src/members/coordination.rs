@@ -15,10 +15,10 @@ pub trait Coordination: Send + Sync + 'static {
     /// Answers a question that has come to `member` by [`Network::ask`](super::Network::ask).
     fn answer(&self, member: &Member, from: StoreIdent, question: Bytes, responder: AskResponder);
 
-    /// Whether the member has a roster. Until then, its cluster works as a static one.
-    fn has_roster(&self) -> bool;
+    /// Whether the member has a membership list. Until then, its cluster works as a static one.
+    fn has_membership_list(&self) -> bool;
 
-    /// The address of another member, by the roster.
+    /// The address of another member, by the membership list.
     fn address_of(&self, store: StoreId) -> Option<String>;
 
     /// A region and its leader, from the coordinator. The answer may be stale.

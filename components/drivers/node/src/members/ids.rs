@@ -247,7 +247,7 @@ impl AllocatorState {
     fn take_block(self: &Arc<Self>, ids: u64, swaps: u32, taken: Taken) {
         let Some(store) = self.store.upgrade() else { return taken(self, Err("the store is stopped")) };
         // A recovery may have brought back an open counter, or none. Its ids would repeat the coordinator's (U7).
-        if !matches!(store::stored_roster(store.engines()), Ok(None)) {
+        if !matches!(store::stored_membership_list(store.engines()), Ok(None)) {
             return taken(self, Err("ids come from the coordinator"));
         }
         let Some(view) = store.region_at(&RESERVED_KEY) else {

@@ -102,7 +102,7 @@ impl Card {
         self.others().any(|known| known == other)
     }
 
-    /// Whether it cannot have served yet, because it waits for its first meeting.
+    /// Whether it cannot have served yet, because it waits for its first introduction.
     fn waits_to_begin(&self) -> bool {
         self.is_new() && self.others().next().is_some()
     }
@@ -204,7 +204,7 @@ impl Member {
 
     /// The other members with which it exchanges cards.
     pub fn others(&self) -> BTreeSet<StoreId> {
-        if self.goes_by_roster() { BTreeSet::new() } else { self.card().others().collect() }
+        if self.goes_by_membership_list() { BTreeSet::new() } else { self.card().others().collect() }
     }
 
     /// Compares its setup with those of other members, and logs the differences. A network calls this before [`greet`](Self::greet)
@@ -315,7 +315,7 @@ impl Member {
     /// Takes the cards of members that run in other processes, as they are now. Says whether it has nothing to wait for. Blocks on the
     /// log engine.
     pub fn meet(&self, cards: &[Card]) -> bool {
-        if self.is_refused() || self.goes_by_roster() {
+        if self.is_refused() || self.goes_by_membership_list() {
             return true;
         }
         self.adopt_bans(cards);
@@ -420,7 +420,7 @@ impl Member {
         }
     }
 
-    /// The address of another member, by the roster.
+    /// The address of another member, by the membership list.
     pub fn address_of(&self, store: StoreId) -> Option<String> {
         self.0.status.coordination()?.address_of(store)
     }
@@ -462,8 +462,8 @@ impl Member {
         })
     }
 
-    /// Any caller gets a roster. So a founder goes on with its cards until it has begun: only they can refuse it.
-    fn goes_by_roster(&self) -> bool {
+    /// Any caller gets a membership list. So a founder goes on with its cards until it has begun: only they can refuse it.
+    fn goes_by_membership_list(&self) -> bool {
         self.awaits_admission() || (self.has_begun() && self.0.status.coordinator().is_some())
     }
 }

@@ -4,7 +4,7 @@
 //! each other's disks ([`member`]), and take ids for new regions from a counter in the first region ([`ids`]).
 //!
 //! Members that ask for `replicas` begin in the same way. Then they close the counter, and a hosted coordinator takes over
-//! ([`Coordination`]). From then on the roster says who the members are.
+//! ([`Coordination`]). From then on the membership list says who the members are.
 //!
 //! Invariants:
 //! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14).

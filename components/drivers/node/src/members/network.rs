@@ -62,7 +62,7 @@ pub trait Network: Send + Sync + 'static {
         false
     }
 
-    /// Where the others reach this member, which is about to join. The roster tells them, by [`Member::address_of`]. `None` in a
+    /// Where the others reach this member, which is about to join. The membership list tells them, by [`Member::address_of`]. `None` in a
     /// network without addresses.
     fn own_address(&self, _: StoreId) -> Option<String> {
         None

@@ -58,7 +58,7 @@ impl MemberStatus {
         self.0.read().upgrades.clone()
     }
 
-    /// One of these members that may run a release before 0.2. A cluster with a roster has none.
+    /// One of these members that may run a release before 0.2. A cluster with a membership list has none.
     pub(crate) fn not_upgraded(&self, mut others: impl Iterator<Item = StoreId>) -> Option<StoreId> {
         let upgrades = self.upgrades().filter(|_| self.coordinator().is_none())?;
         others.find(|other| !upgrades.is_upgraded(*other))
@@ -69,9 +69,9 @@ impl MemberStatus {
         self.0.read().coordination.as_ref()?.upgrade()
     }
 
-    /// The same, once the member has a roster. Only then may it lack regions.
+    /// The same, once the member has a membership list. Only then may it lack regions.
     pub(crate) fn coordinator(&self) -> Option<Arc<dyn Coordination>> {
-        self.coordination().filter(|coordination| coordination.has_roster())
+        self.coordination().filter(|coordination| coordination.has_membership_list())
     }
 
     pub(super) fn set(&self, state: State) {

@@ -24,7 +24,7 @@ impl Upgrades {
         self.known.read().get(&store) == Some(&true)
     }
 
-    /// Takes the result of a meeting. A member may also have gone back to an earlier release.
+    /// Takes the result of an introduction. A member may also have gone back to an earlier release.
     pub(super) fn learn(&self, store: StoreId, is_upgraded: bool) {
         let record = self.record.lock();
         let before = self.known.write().insert(store, is_upgraded);
@@ -33,7 +33,7 @@ impl Upgrades {
         }
     }
 
-    /// Takes the upgraded members of the last run, and records all differences from them. The meetings of this run are newer.
+    /// Takes the upgraded members of the last run, and records all differences from them. The introductions of this run are newer.
     pub(crate) fn keep(&self, recorded: &BTreeSet<StoreId>, record: RecordUpgrade) {
         let mut slot = self.record.lock();
         let met = self.known.read().clone();

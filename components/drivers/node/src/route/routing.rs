@@ -211,7 +211,7 @@ impl Routing {
         }
     }
 
-    /// Why a member without a roster finds no region.
+    /// Why a member without a membership list finds no region.
     fn no_region(&self) -> RequestError {
         let reason = match (self.store.region_before(&[]), self.status.coordination()) {
             (Some(_), _) => "no region is known to hold the keys",

@@ -50,7 +50,7 @@ pub fn bootstrap_holding(
 }
 
 /// [`bootstrap`] of the store that founds a cluster with a hosted coordinator. One of the regions is the system region. Its first
-/// records and the store's roster are there with the regions, or not at all (C3).
+/// records and the store's membership list are there with the regions, or not at all (C3).
 ///
 /// # Errors
 /// As [`bootstrap`]; [`StoreError::SystemRegion`] unless the regions have exactly one system region, which [`check_birth`] accepts.
@@ -59,22 +59,23 @@ pub fn bootstrap_system(
     ident: StoreIdent,
     regions: &[RegionDescriptor],
     records: &[(Bytes, Bytes)],
-    roster: Bytes,
+    membership: Bytes,
 ) -> Result<(), StoreError> {
     let mut found = regions.iter().filter(|region| region.is_system());
     let (Some(system), None) = (found.next(), found.next()) else {
         return Err(StoreError::SystemRegion { cause: "a new cluster needs exactly one system region".to_owned() });
     };
     check_birth(system, records).map_err(|cause| StoreError::SystemRegion { cause })?;
-    make(engines, ident, regions, Content::System { region: system.id, records, roster: &roster })
+    make(engines, ident, regions, Content::System { region: system.id, records, membership: &membership })
 }
 
-/// The store's roster, as [`bootstrap_system`] or [`remember_roster`](crate::StoreHandle::remember_roster) got it last.
+/// The store's membership list, as [`bootstrap_system`] or [`remember_membership_list`](crate::StoreHandle::remember_membership_list)
+/// got it last.
 ///
 /// # Errors
 /// The log engine's.
-pub fn stored_roster(engines: &Engines) -> Result<Option<Bytes>, StoreError> {
-    Ok(engines.log.roster()?)
+pub fn stored_membership_list(engines: &Engines) -> Result<Option<Bytes>, StoreError> {
+    Ok(engines.log.membership_list()?)
 }
 
 /// What a new store holds beside its regions.
@@ -86,7 +87,7 @@ enum Content<'a> {
     System {
         region: RegionId,
         records: &'a [(Bytes, Bytes)],
-        roster: &'a Bytes,
+        membership: &'a Bytes,
     },
 }
 
@@ -106,10 +107,10 @@ fn make(
     for (region, peer) in regions.iter().zip(peers) {
         log_batch.ops.extend(birth_records(region, peer));
     }
-    if let Content::System { roster, .. } = content {
+    if let Content::System { membership, .. } = content {
         // Before both writes: an earlier release must open no store with a system peer (C1).
         engines.log.raise_format()?;
-        log_batch.ops.push(LogOp::PutRoster(roster.clone()));
+        log_batch.ops.push(LogOp::PutMembershipList(membership.clone()));
     }
     // Last: a log that has the identity has all other records too (D14).
     log_batch.ops.push(LogOp::PutIdent(ident));

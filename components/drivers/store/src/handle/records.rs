@@ -1,5 +1,5 @@
 //! What the store remembers for its caller, in the log engine: the disks of other stores (D14), the coordinator's last
-//! state, the roster (C7), and the kind of the cluster (T21).
+//! state, the membership list (C7), and the kind of the cluster (T21).
 
 use std::collections::BTreeMap;
 
@@ -73,16 +73,18 @@ impl StoreHandle {
         self.write_log(LogOp::PutTold(told)).map_err(|error| self.fail_by_log(error))
     }
 
-    /// Replaces the store's roster, durably. From the first call on, releases without system regions refuse the store (C1). Only
+    /// Replaces the store's membership list, durably. From the first call on, releases without system regions refuse the store (C1). Only
     /// one caller at a time.
     ///
     /// Blocks on the log engine.
     ///
     /// # Errors
     /// The log engine's; the store fails by it as well.
-    pub fn remember_roster(&self, roster: Bytes) -> Result<(), StoreError> {
+    pub fn remember_membership_list(&self, membership: Bytes) -> Result<(), StoreError> {
         let raised = self.parts.env.engines.log.raise_format();
-        raised.and_then(|()| self.write_log(LogOp::PutRoster(roster))).map_err(|error| self.fail_by_log(error))
+        raised
+            .and_then(|()| self.write_log(LogOp::PutMembershipList(membership)))
+            .map_err(|error| self.fail_by_log(error))
     }
 
     /// Takes the kind that the coordinator has decided, if the store still believes its cluster open. Returns the store's

@@ -166,7 +166,7 @@ impl StoreHandle {
             store_id: ident.store.0,
             instance: ident.instance.0,
             kind: self.kind().to_string(),
-            roster: self.engines().log.roster()?,
+            membership: self.engines().log.membership_list()?,
             neighbours: known.into_iter().filter(|store| *store != ident.store).map(neighbour).collect(),
             recovery_fences: self.parts.lifecycle.recovery_fences().iter().map(recovery_fence).collect(),
             largest_id: largest_id(self.engines(), &regions)?.max(told.ids),

@@ -22,10 +22,11 @@ pub struct Survey {
 /// Reads both engines, whether the store runs or not. `None` where no store was made yet.
 ///
 /// # Errors
-/// The engines'; [`StoreError::SystemRegion`] if the store has a roster, because a second coordinator would repeat ids and timestamps.
+/// The engines'; [`StoreError::SystemRegion`] if the store has a membership list, because a second coordinator would repeat ids and
+/// timestamps.
 pub fn survey(engines: &Engines) -> Result<Option<Survey>, StoreError> {
     let Some(ident) = engines.log.ident()? else { return Ok(None) };
-    if engines.log.roster()?.is_some() {
+    if engines.log.membership_list()?.is_some() {
         let cause =
             "the cluster's coordinator lives in its stores: start no other one, and give clients the stores' addresses";
         return Err(StoreError::SystemRegion { cause: cause.to_owned() });

@@ -76,8 +76,8 @@ impl QuietRegions {
             if begun == MAX_MERGES || !fits || !is_free || !is_quiet(left) {
                 continue;
             }
-            // In a store with a roster, the coordinator decides about merges.
-            if self.env.engines.log.roster()?.is_some() {
+            // In a store with a membership list, the coordinator decides about merges.
+            if self.env.engines.log.membership_list()?.is_some() {
                 break;
             }
             if is_small(&self.env, left, right)? {

@@ -54,7 +54,7 @@ impl Hosting {
     /// Opens it on the current runtime. A store that founds at its start has its ident afterwards.
     ///
     /// # Errors
-    /// When the roster cannot be read, the store runs already, or the data directory does not fit `--single`.
+    /// When the membership list cannot be read, the store runs already, or the data directory does not fit `--single`.
     pub(crate) async fn open(parts: Parts<'_>) -> Result<Self, NodeError> {
         let Parts { config, engines, description, clock, security, guard, watch, logger } = parts;
         let (server, runtime, registry) = (&config.server, Handle::current(), Registry::new());

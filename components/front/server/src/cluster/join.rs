@@ -81,11 +81,11 @@ impl Joiner<'_> {
     }
 
     fn records(&self) -> Result<JoinRecords, NodeError> {
-        // First: a founder writes its ident and its roster at once, and may do so between two of these reads.
+        // First: a founder writes its ident and its membership list at once, and may do so between two of these reads.
         let bootstrapped = store::bootstrapped(self.engines)?;
         let first_region = if bootstrapped.is_none() { intent::read_first(self.data_dir)? } else { None };
-        let has_roster = store::stored_roster(self.engines)?.is_some();
-        Ok(JoinRecords { bootstrapped, intent: intent::read(self.data_dir)?, first_region, has_roster })
+        let has_membership_list = store::stored_membership_list(self.engines)?.is_some();
+        Ok(JoinRecords { bootstrapped, intent: intent::read(self.data_dir)?, first_region, has_membership_list })
     }
 
     /// One search for a cluster that the store may join. `None` means: read the records again, and search again. There is no limit of

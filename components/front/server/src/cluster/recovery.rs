@@ -37,7 +37,7 @@ pub struct RecoverFrom {
 /// Asks stores what they know, and those that they name, until no new store is named.
 ///
 /// # Errors
-/// `NoSurvey` when no store answers, and `HostedAlready` when one of them has a roster.
+/// `NoSurvey` when no store answers, and `HostedAlready` when one of them has a membership list.
 pub(crate) async fn survey_stores(
     addresses: &[String],
     security: &Security,

@@ -39,15 +39,16 @@ pub(crate) fn objection(
     }
 }
 
-/// The coordinator's answer, if the store's roster agrees: a lost coordinator may still answer at the seeds (U11). No record on the disk
-/// decides alone, because a recovery may need this store's replicas.
+/// The coordinator's answer, if the store's membership list agrees: a lost coordinator may still answer at the seeds (U11). No record
+/// on the disk decides alone, because a recovery may need this store's replicas.
 async fn is_removed(hosted: &Hosted, pd: &PdClient, store: StoreId) -> bool {
     loop {
-        let roster_agrees =
-            hosted.roster().is_none_or(|roster| roster.stores.get(&store).is_some_and(|entry| entry.is_removed));
+        let membership_list_agrees = hosted
+            .membership_list()
+            .is_none_or(|membership| membership.stores.get(&store).is_some_and(|entry| entry.is_removed));
         match pd.get_store(store).await {
             Ok(found) if found.state() != StoreState::Tombstone => return false,
-            Ok(_) if roster_agrees => return true,
+            Ok(_) if membership_list_agrees => return true,
             _ => sleep(PAUSE).await,
         }
     }

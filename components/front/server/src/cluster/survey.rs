@@ -15,7 +15,7 @@ use types::{InstanceId, StoreId};
 
 use super::address_cache::AddressCache;
 
-/// The refusal of a store with a roster: a new coordinator would be the cluster's second one.
+/// The refusal of a store with a membership list: a new coordinator would be the cluster's second one.
 pub(crate) const HAS_COORDINATOR: Code = Code::AlreadyExists;
 
 /// Tells what a store knows.
@@ -73,7 +73,7 @@ impl SurveyService {
 impl Witness for SurveyService {
     async fn testify(&self, _: Request<TestifyRequest>) -> Result<Response<TestifyResponse>, Status> {
         // Before the survey, which would refuse with an error that the caller cannot tell from others.
-        if self.hosted.ident().is_some() && self.hosted.roster().is_some() {
+        if self.hosted.ident().is_some() && self.hosted.membership_list().is_some() {
             return Err(Status::new(HAS_COORDINATOR, "its cluster has the coordinator in the stores"));
         }
         let turn = Arc::clone(&self.turn).acquire_owned().await;

@@ -67,7 +67,7 @@ pub fn write(data_dir: &Path, ident: StoreIdent) -> Result<(), IntentError> {
 pub fn remove(data_dir: &Path) -> Result<(), IntentError> {
     remove_first(data_dir)?;
     let path = data_dir.join(NAME);
-    // Durably: a store with an intent and no roster waits for a coordinator, which may need this store's vote.
+    // Durably: a store with an intent and no membership list waits for a coordinator, which may need this store's vote.
     let removed = fs::remove_file(&path).and_then(|()| fs::File::open(data_dir)).and_then(|dir| dir.sync_all());
     removed.map_err(|source| IntentError::Io { path, source })
 }

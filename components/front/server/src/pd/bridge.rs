@@ -34,7 +34,7 @@ pub(crate) enum Home {
 
 struct BridgeState {
     home: Home,
-    /// A store gets its coordinator with its roster.
+    /// A store gets its coordinator with its membership list.
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
     around: CoordinatorEnv,

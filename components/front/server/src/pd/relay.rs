@@ -54,7 +54,7 @@ impl Relay {
 
     /// The cluster, if this server knows that its coordinator is hosted.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
-        self.hosted.roster().map(|roster| roster.cluster)
+        self.hosted.membership_list().map(|membership| membership.cluster)
     }
 
     /// Makes attempts until one has an answer. `is_read` allows another attempt after a lost one.

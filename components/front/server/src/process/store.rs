@@ -207,7 +207,7 @@ async fn start(
     let mut store_config = config.store_config(entropy_seed());
     // Without an answer a region leaves a joint configuration at once, which is right everywhere but a little early for
     // pd-server.
-    if unregistered.is_none() && hosted.roster().is_none() && !pd.is_coordinator().await.unwrap_or(true) {
+    if unregistered.is_none() && hosted.membership_list().is_none() && !pd.is_coordinator().await.unwrap_or(true) {
         store_config.region.joint_ticks = JOINT_TIMEOUT.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
     }
     if store_config.region.lease_reads
@@ -250,8 +250,8 @@ async fn start(
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
-        move |address| match hosted.roster() {
-            Some(roster) => roster.live().any(|(_, store)| store.address == address),
+        move |address| match hosted.membership_list() {
+            Some(membership) => membership.live().any(|(_, store)| store.address == address),
             None => addresses.is_store(address),
         }
     });
@@ -277,8 +277,8 @@ async fn start(
     }
     let targets = status::targets::routes({
         let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
-        move || match hosted.roster() {
-            Some(roster) => roster.live().map(|(_, store)| store.status_address.clone()).collect(),
+        move || match hosted.membership_list() {
+            Some(membership) => membership.live().map(|(_, store)| store.status_address.clone()).collect(),
             None => addresses.to_ask().into_iter().map(|known| known.store.status_address).collect(),
         }
     });

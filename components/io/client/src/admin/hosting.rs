@@ -48,7 +48,7 @@ impl Cluster {
             let leader = view.as_ref().ok().filter(|view| view.leader != view.store_id);
             if let Some(leader) = leader.and_then(|view| view.address_of(view.leader?))
                 && let Ok(own) = self.hosting_at(leader).await
-                // The address of the roster may belong to another cluster by now.
+                // The address of the membership list may belong to another cluster by now.
                 && own.serving.is_some()
                 && view.as_ref().is_ok_and(|view| view.cluster_id == own.cluster_id)
             {

@@ -29,9 +29,9 @@ pub(super) async fn run(cluster: &Cluster, poll: &Poll) -> Trial {
         for store in few {
             visits.push(visit(cluster, &config, poll, store));
         }
-        for (store, (refusal, roster)) in few.iter().zip(join_all(visits).await) {
+        for (store, (refusal, membership)) in few.iter().zip(join_all(visits).await) {
             trial.refusals.extend(refusal.map(|cause| (store.id(), cause)));
-            trial.rosters.extend(roster.map(|roster| (store.id(), roster)));
+            trial.membership_lists.extend(membership.map(|membership| (store.id(), membership)));
         }
     }
     if poll.hosting.mode == Mode::Hosted {
@@ -48,7 +48,7 @@ pub(super) async fn run(cluster: &Cluster, poll: &Poll) -> Trial {
     trial
 }
 
-/// Why `GetMembers` fails at a store, and the store's roster.
+/// Why `GetMembers` fails at a store, and the store's membership list.
 async fn visit(
     cluster: &Cluster,
     config: &PdConfig,
@@ -56,8 +56,8 @@ async fn visit(
     store: &Store,
 ) -> (Option<String>, Option<Vec<Address>>) {
     let (address, is_hosted) = (&store.store.address, poll.hosting.mode == Mode::Hosted);
-    let roster = async { if is_hosted { cluster.hosting_at(address).await.ok() } else { None } };
-    let (members, view) = tokio::join!(members_at(config, address), roster);
+    let membership = async { if is_hosted { cluster.hosting_at(address).await.ok() } else { None } };
+    let (members, view) = tokio::join!(members_at(config, address), membership);
     let refusal = match members {
         // Under another coordinator, this refusal shows that clients reach the store.
         Err(PdError::NoPd(_)) if !is_hosted => None,

@@ -124,7 +124,7 @@ impl Watch {
             regions
         });
         if known.is_empty() && regions.is_err() {
-            *known = hosting.as_ref().map(Hosting::roster).unwrap_or_default();
+            *known = hosting.as_ref().map(Hosting::membership_list).unwrap_or_default();
         }
         // Those that have joined since are asked now. Those that have left have no say.
         probe(&mut poll.probes, &self.cluster, known).await;

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use engine::log::decode_roster;
+use engine::log::decode_membership_list;
 use engine::{
     Durability, EngineError, Entry, HeartbeatAnswer, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog, Result,
     SnapshotMarker, StoreIdent,
@@ -38,7 +38,7 @@ use crate::database::Database;
 use crate::error::Engine;
 use crate::gauges::{compaction_bytes, property};
 use crate::keys::{
-    IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, ROSTER_KEY, TOLD_KEY, entry_key, marker_key, parse_entry_key,
+    IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, MEMBERSHIP_KEY, TOLD_KEY, entry_key, marker_key, parse_entry_key,
     parse_instance_key,
 };
 use crate::manifest::{Manifest, ManifestNotes};
@@ -216,8 +216,8 @@ impl LogEngine for RocksLogEngine {
         self.get(&TOLD_KEY)?.map(|bytes| decoded(HeartbeatAnswer::decode(&bytes))).transpose()
     }
 
-    fn roster(&self) -> Result<Option<Bytes>> {
-        self.get(&ROSTER_KEY)?.map(|bytes| decoded(decode_roster(&bytes))).transpose()
+    fn membership_list(&self) -> Result<Option<Bytes>> {
+        self.get(&MEMBERSHIP_KEY)?.map(|bytes| decoded(decode_membership_list(&bytes))).transpose()
     }
 
     fn raise_format(&self) -> Result<()> {

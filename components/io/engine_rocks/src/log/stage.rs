@@ -1,6 +1,6 @@
 //! A batch of operations on its way to disk: what it writes, and what the regions' records become by it.
 
-use engine::log::encode_roster;
+use engine::log::encode_membership_list;
 use engine::{Birth, Entry, HardState, Lifecycle, LogBatch, LogOp, RegionLogState, Result};
 use types::codec::Writer;
 use types::{LogIndex, PeerId, RegionId};
@@ -11,7 +11,7 @@ use super::record_batch::RecordBatch;
 use super::table::{RegionRecord, RegionTable, Span};
 use super::wal::Mark;
 use crate::keys::{
-    IDENT_KEY, ROSTER_KEY, RecordKind, TOLD_KEY, behind_entry, entry_key, instance_key, marker_key, record_key,
+    IDENT_KEY, MEMBERSHIP_KEY, RecordKind, TOLD_KEY, behind_entry, entry_key, instance_key, marker_key, record_key,
 };
 
 /// Key, tag and lengths of an entry, and a hard state for each few of them; only a wrong guess of the batch's size.
@@ -73,7 +73,7 @@ fn region_of(op: &LogOp) -> Option<RegionId> {
         LogOp::PutIdent(_)
         | LogOp::PutInstance { .. }
         | LogOp::PutTold(_)
-        | LogOp::PutRoster(_)
+        | LogOp::PutMembershipList(_)
         | LogOp::PutMarker(_)
         | LogOp::DropMarker { .. } => None,
     }
@@ -87,7 +87,7 @@ fn stage_store_record(batch: &mut RecordBatch, op: &LogOp) {
             batch.put(&instance_key(*store), &record);
         }
         LogOp::PutTold(told) => batch.put(&TOLD_KEY, &told.encode()),
-        LogOp::PutRoster(roster) => batch.put(&ROSTER_KEY, &encode_roster(roster)),
+        LogOp::PutMembershipList(membership) => batch.put(&MEMBERSHIP_KEY, &encode_membership_list(membership)),
         LogOp::PutMarker(marker) => batch.put(&marker_key(marker.region()), &marker.encode()),
         LogOp::DropMarker { region } => batch.delete(&marker_key(*region)),
         _ => unreachable!("every other operation is in a region's record"),
@@ -120,7 +120,7 @@ impl RegionStage<'_> {
             LogOp::PutIdent(_)
             | LogOp::PutInstance { .. }
             | LogOp::PutTold(_)
-            | LogOp::PutRoster(_)
+            | LogOp::PutMembershipList(_)
             | LogOp::PutMarker(_)
             | LogOp::DropMarker { .. } => unreachable!("no operation on a region's record"),
         }

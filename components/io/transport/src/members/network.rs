@@ -28,7 +28,7 @@ use super::wire;
 use crate::{CallError, Collaborators, Protocols, StoreIdentity, Transport, TransportConfig, TransportMetrics};
 
 /// How long a member that is opened waits for the others to check its disk.
-const FIRST_MEETING: Duration = Duration::from_secs(2);
+const FIRST_INTRODUCTION: Duration = Duration::from_secs(2);
 
 /// How long the tasks of a member that leaves are waited for, and how often they are looked at.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -200,15 +200,15 @@ impl TcpNetwork {
             }
         });
         // A disk that is refused is to be refused now, if the others are there. The member may be opened on a thread that an
-        // asynchronous runtime must not block on, so that the first meeting has one of its own.
+        // asynchronous runtime must not block on, so that the first introduction has one of its own.
         let (first, met) = std::sync::mpsc::channel();
-        let meeting = self.runtime().spawn(async move {
-            let _ = timeout(FIRST_MEETING, introductions.round()).await;
+        let introduction = self.runtime().spawn(async move {
+            let _ = timeout(FIRST_INTRODUCTION, introductions.round()).await;
             let _ = first.send(());
             introductions.run().await;
         });
-        let _ = met.recv_timeout(2 * FIRST_MEETING);
-        Ok(Joined { member, transport, _tasks: Tasks { own: vec![accepting, meeting], inbox } })
+        let _ = met.recv_timeout(2 * FIRST_INTRODUCTION);
+        Ok(Joined { member, transport, _tasks: Tasks { own: vec![accepting, introduction], inbox } })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Calls of a new client that fail, and rosters that would let them fail.
+//! Calls of a new client that fail, and membership lists that would let them fail.
 
 use std::collections::BTreeSet;
 
@@ -19,22 +19,22 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         problems
             .push(Problem::new(Kind::ClientsRefused, format!("The coordinator does not serve a new client: {cause}.")));
     }
-    problems.extend(rosters(poll));
+    problems.extend(membership_lists(poll));
     problems
 }
 
-fn rosters(poll: &Poll) -> Option<Problem> {
+fn membership_lists(poll: &Poll) -> Option<Problem> {
     let pair = |finding: &PendingFinding| match finding {
-        PendingFinding::Roster(server, store) => Some((server.0, store.0)),
+        PendingFinding::Membership(server, store) => Some((server.0, store.0)),
         _ => None,
     };
     let (servers, stores): (BTreeSet<u64>, BTreeSet<u64>) = poll.lasting.iter().filter_map(pair).unzip();
     let text = format!(
         "The {} of {} {} the address that the coordinator has for {}. Clients and stores may not find the coordinator there.",
-        agree(&servers, "roster", "rosters"),
+        agree(&servers, "membership list", "membership lists"),
         name("store", &servers),
         agree(&servers, "lacks", "lack"),
         name("store", &stores)
     );
-    (!servers.is_empty()).then(|| Problem::new(Kind::RosterDiffers, text).of_stores(&servers))
+    (!servers.is_empty()).then(|| Problem::new(Kind::MembershipDiffers, text).of_stores(&servers))
 }

@@ -685,17 +685,20 @@ fn calls_of_a_new_client_that_fail_for_long_are_critical() {
 }
 
 #[test]
-fn rosters_are_compared_with_the_records() {
+fn membership_lists_are_compared_with_the_records() {
     let entry = |id: u64| Address { id, address: format!("store-{id}:1"), ..Address::default() };
     let mut poll = hosted();
-    poll.trial.rosters = [1, 2, 3].map(|store| (StoreId(store), vec![entry(1), entry(2), entry(3)])).into();
+    poll.trial.membership_lists = [1, 2, 3].map(|store| (StoreId(store), vec![entry(1), entry(2), entry(3)])).into();
     assert_eq!(find(&poll), []);
-    poll.trial.rosters.get_mut(&StoreId(2)).unwrap().remove(0);
-    poll.trial.rosters.get_mut(&StoreId(1)).unwrap()[2].address = "elsewhere:1".to_owned();
-    let said = text(&poll, Kind::RosterDiffers);
-    assert!(said.starts_with("The rosters of stores 1 and 2 lack") && said.contains("for stores 1 and 3."), "{said}");
+    poll.trial.membership_lists.get_mut(&StoreId(2)).unwrap().remove(0);
+    poll.trial.membership_lists.get_mut(&StoreId(1)).unwrap()[2].address = "elsewhere:1".to_owned();
+    let said = text(&poll, Kind::MembershipDiffers);
+    assert!(
+        said.starts_with("The membership lists of stores 1 and 2 lack") && said.contains("for stores 1 and 3."),
+        "{said}"
+    );
     silence(&mut poll, &[3]);
-    assert!(text(&poll, Kind::RosterDiffers).starts_with("The roster of store 2 lacks"));
+    assert!(text(&poll, Kind::MembershipDiffers).starts_with("The membership list of store 2 lacks"));
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl Drains {
     pub(crate) fn end_drain(&mut self, world: &mut World, directives: &mut Directives, store: StoreId, has_left: bool) {
         let at = store.0 as usize - 1;
         world.nodes[at].has_left |= has_left;
-        // Rosters keep no address of a removed store, so the store cannot be told of anything. It is turned off.
+        // Membership lists keep no address of a removed store, so the store cannot be told of anything. It is turned off.
         if has_left && world.hosting.is_on() {
             world.kill(at, false);
             world.nodes[at].loss = Some(Loss::Scrapped);

@@ -83,11 +83,13 @@ pub(crate) fn rest_tasks(world: &mut World, at: usize, lasts: Duration) {
 
 fn move_stores(world: &mut World, nodes: u64, swaps: bool, to_strangers: bool) {
     // A decision names the addresses of its voters, and a new store's address is its own only when the store has joined.
-    let has_roster = |at: &usize| {
+    let has_membership_list = |at: &usize| {
         let node = &world.nodes[*at];
-        node.loss.is_none() && node.running().is_some() && node.hosted().and_then(|hosted| hosted.roster()).is_some()
+        node.loss.is_none()
+            && node.running().is_some()
+            && node.hosted().and_then(|hosted| hosted.membership_list()).is_some()
     };
-    let moved: Vec<usize> = (0..world.home()).filter(|at| nodes >> at & 1 == 1).filter(has_roster).collect();
+    let moved: Vec<usize> = (0..world.home()).filter(|at| nodes >> at & 1 == 1).filter(has_membership_list).collect();
     let old: Vec<String> = moved.iter().map(|at| world.nodes[*at].address.clone()).collect();
     let mut new = old.clone();
     if swaps && moved.len() > 1 {

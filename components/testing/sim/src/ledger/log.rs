@@ -221,7 +221,7 @@ impl LogContent {
                     self.instances.insert(*store, *instance);
                 }
                 LogOp::PutTold(told) => self.told = Some(*told),
-                LogOp::PutRoster(_) => {}
+                LogOp::PutMembershipList(_) => {}
                 LogOp::PutMarker(marker) => {
                     self.markers.insert(marker.region(), (**marker).clone());
                 }

@@ -75,8 +75,8 @@ impl LogEngine for WatchedLog {
         self.inner.told()
     }
 
-    fn roster(&self) -> Result<Option<Bytes>> {
-        self.inner.roster()
+    fn membership_list(&self) -> Result<Option<Bytes>> {
+        self.inner.membership_list()
     }
 
     fn raise_format(&self) -> Result<()> {

@@ -34,8 +34,8 @@ pub(crate) fn begin_join(world: &mut World, at: usize) -> Result<(), Wrong> {
     }
 
     let bootstrapped = joining.bootstrapped.then_some(joining.ident);
-    let has_roster = bootstrapped.is_some() && hosted.is_some_and(|hosted| hosted.roster().is_some());
-    let records = JoinRecords { bootstrapped, intent: node.intent, first_region: None, has_roster };
+    let has_membership_list = bootstrapped.is_some() && hosted.is_some_and(|hosted| hosted.membership_list().is_some());
+    let records = JoinRecords { bootstrapped, intent: node.intent, first_region: None, has_membership_list };
     let join = Join::new(records, CLUSTER, joining.ident.instance, description, observe::discard_logger());
     joining.join = Some(if hosted.is_some() { join.patiently() } else { join });
     step_join(world, at, Ok(Answer::Done))

@@ -21,7 +21,7 @@ impl StagedCluster<'_> {
         self.simulation.world.shape.store_interval = Duration::from_secs(1);
         founding::found(self.simulation)?;
         self.settle()?;
-        // A new voter does not campaign at once, and the rosters get the new stores within a second.
+        // A new voter does not campaign at once, and the membership lists get the new stores within a second.
         self.pass(Duration::from_millis(1500))?;
         self.host_at(0)
     }

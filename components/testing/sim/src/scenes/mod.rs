@@ -12,11 +12,11 @@
 mod actors;
 mod clients;
 mod collection;
+mod discovery;
 mod faults;
 mod hosted;
 mod hosts;
 mod lost;
-mod meetings;
 mod oracle;
 mod reads;
 mod recovery;
@@ -139,15 +139,15 @@ pub const SCENES: &[Scene] = &[
     scene!(hosted::a_key_lies_behind_the_system_region by Init),
     scene!(hosted::the_coordinator_gets_its_own_stores by Init),
     scene!(hosted::a_silent_voter_is_removed by Init),
-    scene!(meetings::all_stores_move by Init),
-    scene!(meetings::the_leader_vanishes by Init),
-    scene!(meetings::a_volume_returns by Init),
-    scene!(meetings::two_inits_meet by Init),
-    scene!(meetings::an_empty_seed_gets_an_init by Init),
-    scene!(meetings::a_client_comes_during_init by Init),
-    scene!(meetings::a_sealed_coordinator_restarts by MoveIn),
-    scene!(meetings::one_voter_gets_the_decision by MoveIn),
-    scene!(meetings::a_removed_voter_gets_the_decision by MoveIn),
+    scene!(discovery::all_stores_move by Init),
+    scene!(discovery::the_leader_vanishes by Init),
+    scene!(discovery::a_volume_returns by Init),
+    scene!(discovery::two_inits_meet by Init),
+    scene!(discovery::an_empty_seed_gets_an_init by Init),
+    scene!(discovery::a_client_comes_during_init by Init),
+    scene!(discovery::a_sealed_coordinator_restarts by MoveIn),
+    scene!(discovery::one_voter_gets_the_decision by MoveIn),
+    scene!(discovery::a_removed_voter_gets_the_decision by MoveIn),
     scene!(recovery::a_survivor_misses_the_commits on five),
     scene!(recovery::a_removed_peer_survives on five),
     scene!(recovery::a_split_is_never_committed on five),

@@ -237,7 +237,7 @@ pub(super) fn a_failed_store_returns(stage: &mut StagedCluster<'_>) -> Played {
     stage.lose(&[0, 1]);
     stage.recover(&[])?;
     stage.restart(2)?;
-    // The roster would bring the bans back, but no recovery fence (U11).
+    // The membership list would bring the bans back, but no recovery fence (U11).
     let has_recovery_fence =
         stage.simulation.world.nodes[2].running().map(|running| running.stepper.handle().has_recovered_coordinator());
     require(has_recovery_fence == Some(true), "the survivor must remember the recovery", has_recovery_fence)?;

@@ -50,7 +50,7 @@ impl Outsiders {
         Self { dice: Dice::fork(seed, "outsiders", 0), servers: BTreeMap::new() }
     }
 
-    /// Half of the left addresses get a server. Its seeds are other left addresses too, which rosters may still name.
+    /// Half of the left addresses get a server. Its seeds are other left addresses too, which membership lists may still name.
     fn at(&mut self, address: &str) -> Option<&Outsider> {
         if !self.servers.contains_key(address) {
             let seeds = self.servers.keys().map(String::as_str).chain([address, NEW_ADDRESS]).map(str::to_owned);
@@ -60,10 +60,10 @@ impl Outsiders {
         self.servers[address].as_ref()
     }
 
-    /// A server joins the cluster whose roster it has.
+    /// A server joins the cluster whose membership list it has.
     pub(crate) fn check(&self) -> Result<(), Wrong> {
         let mut servers = self.servers.iter().filter_map(|(address, server)| Some((address, server.as_ref()?)));
-        match servers.find(|(_, server)| server.hosted.roster().is_some()) {
+        match servers.find(|(_, server)| server.hosted.membership_list().is_some()) {
             Some((address, Outsider { seeds, .. })) => Err(format!(
                 "seeds: the empty server at {address} joins this cluster, although its seeds are {seeds:?}"
             )),

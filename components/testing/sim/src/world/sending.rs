@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lease::Signal;
-use proto::cluster::{Answer, Meet, Question, answer};
+use proto::cluster::{Answer, Gossip, Question, answer};
 use region::RegionMessage;
 use store::Shipment;
 use types::StoreId;
@@ -134,8 +134,8 @@ pub(crate) fn send_exchange(world: &mut World, at: usize, after: Duration, excha
 /// No process of the simulation listens at an address. A server of another cluster answers, or the machine refuses, or it is gone.
 fn answer_outside(world: &mut World, to: Endpoint, after: Duration, address: &str, question: Question, caller: Caller) {
     let result = if world.hosting.strangers.contains(address) {
-        let meet = Meet { cluster_id: CLUSTER.0 + 1, store_id: 1, ..Meet::default() };
-        Ok(Answer { kind: Some(answer::Kind::Meet(meet)) })
+        let gossip = Gossip { cluster_id: CLUSTER.0 + 1, store_id: 1, ..Gossip::default() };
+        Ok(Answer { kind: Some(answer::Kind::Gossip(gossip)) })
     } else if let Some(answer) = outsiders::ask_outsider(world, address, question) {
         answer
     } else if world.hosting.dice.one_in(2) {

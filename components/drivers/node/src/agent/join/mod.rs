@@ -7,7 +7,7 @@
 //! A new store learns the kind of the cluster when it registers, and is bootstrapped with that kind (T21). pd-server knows no
 //! kinds, so there the store's own setting counts.
 //!
-//! Under a hosted coordinator, the calls commit the store's id and instance before the store opens (C8). A store with a roster
+//! Under a hosted coordinator, the calls commit the store's id and instance before the store opens (C8). A store with a membership list
 //! opens without any call, because the coordinator may need this store's vote (C7).
 //!
 //! `founding` gives a cluster under pd-server its first region. `registration` is for stores that are members already.
@@ -48,14 +48,14 @@ pub struct JoinRecords {
     pub intent: Option<StoreIdent>,
     /// The record of [`JoinWrite::FirstRegion`]. Needed only by a store that is not bootstrapped.
     pub first_region: Option<RegionDescriptor>,
-    /// Whether the log engine holds a roster. A store writes its first roster after it has joined.
-    pub has_roster: bool,
+    /// Whether the log engine holds a membership list. A store writes its first membership list after it has joined.
+    pub has_membership_list: bool,
 }
 
 impl JoinRecords {
     /// The ident of a store that has finished joining. Such a store starts without a coordinator too.
     pub fn member(&self) -> Option<StoreIdent> {
-        self.bootstrapped.filter(|_| self.intent.is_none() || self.has_roster)
+        self.bootstrapped.filter(|_| self.intent.is_none() || self.has_membership_list)
     }
 }
 
@@ -254,7 +254,7 @@ impl Join {
             self.check_api(ident.kind)?;
         }
         let (stage, output) = match std::mem::replace(&mut self.stage, JoinStep::Start) {
-            JoinStep::Start if self.records.has_roster && self.records.member().is_some() => {
+            JoinStep::Start if self.records.has_membership_list && self.records.member().is_some() => {
                 // A crash may have undone the deletion of the intent.
                 if self.records.intent.take().is_none() {
                     return Ok(JoinOutput::Joined(Membership { ident: self.ident, unregistered: Some(self.store()) }));

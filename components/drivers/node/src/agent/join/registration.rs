@@ -34,8 +34,8 @@ pub(in crate::agent) struct Registration {
 
 impl Registration {
     pub(in crate::agent) fn new(now: Instant, unregistered: Option<metapb::Store>, env: &AgentEnv) -> Self {
-        // A store with a roster always starts before it registers (C7).
-        if unregistered.is_some() && !matches!(store::stored_roster(env.store.engines()), Ok(Some(_))) {
+        // A store with a membership list always starts before it registers (C7).
+        if unregistered.is_some() && !matches!(store::stored_membership_list(env.store.engines()), Ok(Some(_))) {
             warn!(env.logger, "the store serves without a coordinator, and looks for it");
         }
         let next_attempt = unregistered.is_some().then_some(now);

@@ -13,9 +13,10 @@ fn join(records: JoinRecords) -> Join {
 }
 
 #[test]
-fn a_store_with_a_roster_opens_without_a_call() {
+fn a_store_with_a_membership_list_opens_without_a_call() {
     for intent in [None, Some(IDENT)] {
-        let mut join = join(JoinRecords { bootstrapped: Some(IDENT), intent, first_region: None, has_roster: true });
+        let mut join =
+            join(JoinRecords { bootstrapped: Some(IDENT), intent, first_region: None, has_membership_list: true });
         if intent.is_some() {
             assert!(matches!(join.step(Ok(Answer::Done)), Ok(JoinOutput::Write(JoinWrite::ForgetIntent))));
         }

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use coordinator::discovery::{Hosted, Roster};
+use coordinator::discovery::{Hosted, MembershipList};
 use metadata::{Request, View};
 use overview::hosting::{Address, Clock, Hosting, Mode, Serving};
 use placement::AdminRequest;
@@ -17,8 +17,8 @@ use crate::pd::member::NAME_PREFIX;
 /// This server's own view. It needs no leader.
 pub(super) async fn show(State(bridge): State<Bridge>) -> Json<Hosting> {
     let Some(hosted) = bridge.relay().map(|relay| &relay.hosted) else { return Json(Hosting::default()) };
-    let (ident, roster, status) = (hosted.ident(), hosted.roster(), hosted.status());
-    let mode = match (ident, &roster) {
+    let (ident, membership, status) = (hosted.ident(), hosted.membership_list(), hosted.status());
+    let mode = match (ident, &membership) {
         (None, _) => Mode::Empty,
         (Some(_), None) => Mode::Single,
         (Some(_), Some(_)) => Mode::Hosted,
@@ -31,16 +31,16 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Json<Hosting> {
         mode,
         cluster_id: ident.map(|ident| ident.cluster.0),
         store_id: ident.map(|ident| ident.store.0),
-        region_id: roster.as_ref().map(|roster| roster.system.id.0),
+        region_id: membership.as_ref().map(|membership| membership.system.id.0),
         leader: status.leader.map(|leader| leader.store.0),
         voters: status.voters.into_iter().map(StoreId::get).collect(),
-        stores: roster.as_deref().map(addresses).unwrap_or_default(),
+        stores: membership.as_deref().map(addresses).unwrap_or_default(),
         serving: bridge.query(serving).await.ok(),
     })
 }
 
-fn addresses(roster: &Roster) -> Vec<Address> {
-    roster
+fn addresses(membership: &MembershipList) -> Vec<Address> {
+    membership
         .live()
         .map(|(store, entry)| Address {
             id: store.0,
@@ -55,7 +55,7 @@ pub(super) async fn transfer(State(bridge): State<Bridge>, Path(name): Path<Stri
     let hosted = hosted(&bridge)?;
     let to = name.strip_prefix(NAME_PREFIX).unwrap_or(&name).parse().map(StoreId);
     let to = to.map_err(|_| bad(format!("{name:?} is no store: give an id, or a name such as {NAME_PREFIX}1")))?;
-    let (Some(roster), status) = (hosted.roster(), hosted.status()) else { return Err(alone()) };
+    let (Some(membership), status) = (hosted.membership_list(), hosted.status()) else { return Err(alone()) };
     if !status.voters.contains(&to) {
         let voters = status.voters.iter().map(StoreId::to_string).collect::<Vec<_>>().join(", ");
         let sentence = format!("store {to} is no voter of the coordinator: choose one of {voters}");
@@ -66,7 +66,7 @@ pub(super) async fn transfer(State(bridge): State<Bridge>, Path(name): Path<Stri
     }
     // A new leader makes no operator for the system region before its own store has reported the region.
     bridge.wait_for(|view| view.system_region().is_some()).await?;
-    let (region, admin_request) = (roster.system.id, Box::new(AdminRequest::TransferLeader { to }));
+    let (region, admin_request) = (membership.system.id, Box::new(AdminRequest::TransferLeader { to }));
     bridge.ask(|reply| Request::Admin { region, admin_request, reply }).await?;
     Ok(done("The transfer has begun."))
 }

@@ -7,7 +7,7 @@ mod returns;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::discovery::Roster;
+use coordinator::discovery::MembershipList;
 
 use super::LIVENESS_BOUND;
 use super::settle::SETTLE_BOUND;
@@ -58,14 +58,16 @@ pub(super) fn play(simulation: &mut Simulation, steps: u64) -> Result<(), Wrong>
     if simulation.disaster.dice.one_in(4) { Ok(()) } else { returns::return_together(simulation) }
 }
 
-/// Whether all first stores run, and know each other. A server without a roster on its disk knows of no hosted coordinator.
+/// Whether all first stores run, and know each other. A server without a membership list on its disk knows of no hosted coordinator.
 fn is_founded(world: &World) -> bool {
-    let is_complete = |roster: Arc<Roster>| roster.stores.len() == world.shape.stores;
-    let has_roster = |at: usize| world.nodes[at].hosted().is_none_or(|own| own.roster().is_some_and(is_complete));
-    let is_stored =
-        |running: &Running| store::stored_roster(running.stepper.handle().engines()).is_ok_and(|it| it.is_some());
+    let is_complete = |membership: Arc<MembershipList>| membership.stores.len() == world.shape.stores;
+    let has_membership_list =
+        |at: usize| world.nodes[at].hosted().is_none_or(|own| own.membership_list().is_some_and(is_complete));
+    let is_stored = |running: &Running| {
+        store::stored_membership_list(running.stepper.handle().engines()).is_ok_and(|it| it.is_some())
+    };
     world.is_born()
-        && (0..world.shape.stores).all(|at| world.nodes[at].running().is_some() && has_roster(at))
+        && (0..world.shape.stores).all(|at| world.nodes[at].running().is_some() && has_membership_list(at))
         && static_cluster::can_replace(world, world.home())
         && (!world.hosting.is_on() || world.nodes[..world.shape.stores].iter().filter_map(Node::running).all(is_stored))
 }

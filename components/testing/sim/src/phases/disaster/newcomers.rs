@@ -1,4 +1,4 @@
-//! Servers join, and are lost with the others. The survivors may be off meanwhile, so their rosters lack these stores (U11).
+//! Servers join, and are lost with the others. The survivors may be off meanwhile, so their membership lists lack these stores (U11).
 
 use std::time::Duration;
 
@@ -37,10 +37,10 @@ pub(super) fn strike_with_newcomers(
     let newcomers: Vec<usize> = simulation.world.spares().take(MOST).collect();
     newcomers.iter().for_each(|_| losses::buy(&mut simulation.world, Duration::ZERO));
     if !simulation.disaster.dice.one_in(4) {
-        let has_roster =
-            |node: &Node| node.running().is_some() && node.hosted().is_none_or(|own| own.roster().is_some());
+        let has_membership_list =
+            |node: &Node| node.running().is_some() && node.hosted().is_none_or(|own| own.membership_list().is_some());
         pass_calmly(simulation, JOIN_BOUND, |simulation| {
-            Ok(newcomers.iter().all(|at| has_roster(&simulation.world.nodes[*at])))
+            Ok(newcomers.iter().all(|at| has_membership_list(&simulation.world.nodes[*at])))
         })?;
     }
     let time = simulation.disaster.dice.millis(0, 3000);
@@ -60,15 +60,15 @@ pub(super) fn strike_with_newcomers(
     Ok(())
 }
 
-/// `ctl store remove --lost`, until one of the `others` has the removal in its roster. Clients rest, because the wait is long.
+/// `ctl store remove --lost`, until one of the `others` has the removal in its membership list. Clients rest, because the wait is long.
 fn remove_survivor(simulation: &mut Simulation, store: StoreId, others: &[usize]) -> Result<(), Wrong> {
     simulation.disaster.has_removed_survivor = true;
     hosting::excuse_burial(&mut simulation.world, store);
     simulation.clients.ask(&mut simulation.world, |workload, _, _| workload.stop());
     simulation.clients.let_transactions_run(&simulation.world, false);
     let is_removed = |node: &Node| {
-        let roster = node.hosted().and_then(|hosted| hosted.roster());
-        roster.is_some_and(|roster| roster.stores.get(&store).is_some_and(|entry| entry.is_removed))
+        let membership = node.hosted().and_then(|hosted| hosted.membership_list());
+        membership.is_some_and(|membership| membership.stores.get(&store).is_some_and(|entry| entry.is_removed))
     };
     pass_calmly(simulation, REMOVAL_BOUND, |simulation| {
         let removal = Change::LoseStore { store, reply: Reply::new(drop) };

@@ -8,14 +8,14 @@ use types::StoreId;
 use crate::observation::{Event, RecoveryEvent};
 use crate::phases::LIVENESS_BOUND;
 use crate::profiles::disaster;
-use crate::profiles::disaster::{FIRST_MEETING, INTERVAL};
+use crate::profiles::disaster::{FIRST_GOSSIP, INTERVAL};
 use crate::simulation::Simulation;
 use crate::world::{World, Wrong};
 
-/// How long a failed store may run. Its meetings and its heartbeats may be 10 s apart.
+/// How long a failed store may run. Its gossip and its heartbeats may be 10 s apart.
 const STOP_BOUND: Duration = Duration::from_secs(30);
 
-/// Each of the stores must stop by itself, and leave no trace in a roster.
+/// Each of the stores must stop by itself, and leave no trace in a membership list.
 pub(super) fn return_together(simulation: &mut Simulation) -> Result<(), Wrong> {
     simulation.until(LIVENESS_BOUND, "the stores of the recovered cluster run", |simulation| {
         let runs = |at: usize| {
@@ -60,10 +60,10 @@ pub(super) fn return_together(simulation: &mut Simulation) -> Result<(), Wrong> 
 }
 
 fn await_stops(simulation: &mut Simulation, lost: &[usize]) -> Result<(), Wrong> {
-    let (earliest, deadline) = (simulation.world.now + FIRST_MEETING, simulation.world.now + STOP_BOUND);
+    let (earliest, deadline) = (simulation.world.now + FIRST_GOSSIP, simulation.world.now + STOP_BOUND);
     loop {
         simulation.pass(INTERVAL)?;
-        check_rosters(&simulation.world)?;
+        check_membership_lists(&simulation.world)?;
         match lost.iter().find(|at| simulation.world.nodes[**at].running().is_some()) {
             Some(at) if simulation.world.now > deadline => {
                 return Err(format!(
@@ -77,16 +77,19 @@ fn await_stops(simulation: &mut Simulation, lost: &[usize]) -> Result<(), Wrong>
     }
 }
 
-/// No roster of a member has another member as removed. Clients would find no coordinator while that member leads.
-fn check_rosters(world: &World) -> Result<(), Wrong> {
+/// No membership list of a member has another member as removed. Clients would find no coordinator while that member leads.
+fn check_membership_lists(world: &World) -> Result<(), Wrong> {
     let members = world.homes();
     for at in disaster::survivors(world) {
-        let Some(roster) = world.nodes[at].hosted().and_then(|hosted| hosted.roster()) else { continue };
-        let is_removed = |store: &&StoreId| roster.stores.get(store).is_some_and(|entry| entry.is_removed);
-        // A store that joins may have an old roster until it meets a member.
-        let is_current = Some(roster.system.id) == world.hosting.region;
+        let Some(membership) = world.nodes[at].hosted().and_then(|hosted| hosted.membership_list()) else { continue };
+        let is_removed = |store: &&StoreId| membership.stores.get(store).is_some_and(|entry| entry.is_removed);
+        // A store that joins may have an old membership list until it gossips with a member.
+        let is_current = Some(membership.system.id) == world.hosting.region;
         if let Some(member) = members.iter().find(is_removed).filter(|_| is_current) {
-            return Err(format!("owners: the roster of store {} lacks the member {member}", world.nodes[at].store));
+            return Err(format!(
+                "owners: the membership list of store {} lacks the member {member}",
+                world.nodes[at].store
+            ));
         }
     }
     Ok(())

@@ -31,8 +31,8 @@ const RETURNS_ONE_IN: u64 = 15;
 
 const FAILS_ONE_IN: u64 = 25;
 
-/// Clients reach the failed stores only after this time. Until its first meeting, a store may serve a client with an old route.
-pub(crate) const FIRST_MEETING: Duration = Duration::from_secs(2);
+/// Clients reach the failed stores only after this time. Until its first gossip, a store may serve a client with an old route.
+pub(crate) const FIRST_GOSSIP: Duration = Duration::from_secs(2);
 
 /// The stores that fail in a run, and the person who recovers the cluster.
 pub(crate) struct Disaster {
@@ -109,7 +109,7 @@ impl Disaster {
             return false;
         }
         let has_client = [from, to].contains(&world.clients_endpoint());
-        self.returned_at.is_none_or(|at| has_client && world.now < at + FIRST_MEETING)
+        self.returned_at.is_none_or(|at| has_client && world.now < at + FIRST_GOSSIP)
     }
 
     /// One step of the person, and the mishaps of a recovery.

@@ -38,7 +38,10 @@ impl Bench {
     #[track_caller]
     fn assert_empty(&self) {
         for process in self.processes.values() {
-            assert_eq!((store::bootstrapped(&process.engines).unwrap(), process.hosted.roster()), (None, None));
+            assert_eq!(
+                (store::bootstrapped(&process.engines).unwrap(), process.hosted.membership_list()),
+                (None, None)
+            );
         }
     }
 
@@ -58,7 +61,7 @@ impl Bench {
         self.finish(self.init(disk))
     }
 
-    /// Four running stores at `old:1` to `old:4`, without rosters. The decision has voters on the first three.
+    /// Four running stores at `old:1` to `old:4`, without membership lists. The decision has voters on the first three.
     fn before_decision(&mut self) -> Decision {
         for disk in 1..=4 {
             let ident =
@@ -217,13 +220,13 @@ fn seeds_that_lose_their_disks_found_no_second_cluster() {
 }
 
 #[test]
-fn stores_without_a_roster_are_silent_and_write_nothing() {
+fn stores_without_a_membership_list_are_silent_and_write_nothing() {
     let mut bench = Bench::new(1);
     bench.before_decision();
     bench.start(5, "e:1", &["old:1"]);
     bench.pass(11);
     assert_eq!(*bench.world.questions.lock().unwrap(), 0);
-    assert!(bench.processes.values().all(|process| store::stored_roster(&process.engines).unwrap().is_none()));
+    assert!(bench.processes.values().all(|process| store::stored_membership_list(&process.engines).unwrap().is_none()));
 }
 
 #[test]
@@ -235,7 +238,7 @@ fn a_decision_is_refused_by_another_cluster_and_when_it_is_damaged() {
     for (cluster_id, decision, code) in [(8, decision, Code::OtherCluster), (7, damaged, Code::Invalid)] {
         let answer = bench.hosted(1).answer(Question { cluster_id, kind: Some(question::Kind::Decision(decision)) });
         let Ok(Answer { kind: Some(answer::Kind::Refusal(refusal)) }) = bench.finish(answer) else { panic!("taken") };
-        assert_eq!((refusal.code(), bench.hosted(1).roster()), (code, None));
+        assert_eq!((refusal.code(), bench.hosted(1).membership_list()), (code, None));
     }
 }
 
@@ -258,7 +261,10 @@ fn all_stores_find_each_other_at_new_addresses_beside_another_cluster() {
     let knows =
         |bench: &Bench, (at, of): (u64, u64)| bench.hosted(at).address_of(of.into()) == Some(format!("new:{of}"));
     bench.within(8, |bench| (0..16).all(|pair| knows(bench, (pair / 4 + 1, pair % 4 + 1))).then_some(()));
-    assert_eq!(bench.hosted(9).roster().map(|roster| (roster.cluster, roster.stores.len())), Some((other, 1)));
+    assert_eq!(
+        bench.hosted(9).membership_list().map(|membership| (membership.cluster, membership.stores.len())),
+        Some((other, 1))
+    );
 }
 
 #[test]
@@ -273,9 +279,9 @@ fn a_successor_tells_the_stores_that_wait_for_a_vanished_leader() {
     assert_eq!(bench.hosted(4).former_leader(), Some(old.store));
 }
 
-/// A coordinator serves only after it has met its voters, so their addresses must not need a coordinator.
+/// A coordinator serves only after it has gossiped with its voters, so their addresses must not need a coordinator.
 #[test]
-fn a_new_member_of_the_system_region_enters_the_roster_without_a_coordinator() {
+fn a_new_member_of_the_system_region_enters_the_membership_list_without_a_coordinator() {
     let mut bench = Bench::new(1).cluster();
     let (leader, (done, registered)) = (bench.leader(0).store.0, oneshot::channel());
     let store = Box::new(StoreDescription { instance: Some(InstanceId(5)), ..description(5) });
@@ -288,7 +294,7 @@ fn a_new_member_of_the_system_region_enters_the_roster_without_a_coordinator() {
     drop(store);
 
     let follower = leader % 3 + 1;
-    bench.within(1, |bench| bench.hosted(follower).roster().unwrap().system.peer_on(StoreId(5)).map(drop));
+    bench.within(1, |bench| bench.hosted(follower).membership_list().unwrap().system.peer_on(StoreId(5)).map(drop));
     (1..=3).filter(|disk| *disk != follower).for_each(|disk| drop(bench.kill(disk)));
     assert_eq!(bench.within(2, |bench| bench.hosted(follower).address_of(StoreId(5))), description(5).address);
 }

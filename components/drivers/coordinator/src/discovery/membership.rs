@@ -1,8 +1,8 @@
-//! The roster: the address cache of a cluster with a hosted coordinator (C7).
+//! The membership list: the address cache of a cluster with a hosted coordinator (C7).
 //!
 //! A merge takes the greater of two values, for the descriptor and for each store. So the order of merges does not matter, and all
-//! stores that meet end with the same roster. A recovery gives the system region a higher version, and its roster replaces all
-//! earlier ones (U11).
+//! stores that gossip end with the same membership list. A recovery gives the system region a higher version, and its membership list
+//! replaces all earlier ones (U11).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::error::HostedError;
 
 /// The system region, and the stores of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Roster {
+pub struct MembershipList {
     /// The cluster.
     pub cluster: ClusterId,
     /// The newest known descriptor of the system region.
@@ -27,7 +27,7 @@ pub struct Roster {
     pub stores: BTreeMap<StoreId, Entry>,
 }
 
-/// A store in a roster. Of two entries the greater one wins, so the order of the fields matters.
+/// A store in a membership list. Of two entries the greater one wins, so the order of the fields matters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// Whether the store was removed. All other fields are then empty, except for the instance of a banned store.
@@ -68,7 +68,7 @@ impl Entry {
     }
 }
 
-impl Roster {
+impl MembershipList {
     /// The stores with a voter of the system region, in either configuration of a joint one.
     pub fn voters(&self) -> impl Iterator<Item = StoreId> + '_ {
         self.system.peers.iter().filter(|peer| peer.role != PeerRole::Learner).map(|peer| peer.store_id)
@@ -104,10 +104,10 @@ impl Roster {
         self.system.epoch.version
     }
 
-    /// Whether this roster shows that a recovery has gone on without a member, whose own roster is `own` (U11).
+    /// Whether this membership list shows that a recovery has gone on without a member, whose own membership list is `own` (U11).
     ///
-    /// The first records of a recovery name all survivors, and no earlier roster names a store that has joined later. A roster
-    /// without stores shows nothing: its store has not read these records yet.
+    /// The first records of a recovery name all survivors, and no earlier membership list names a store that has joined later. A
+    /// membership list without stores shows nothing: its store has not read these records yet.
     pub(super) fn shuts_out(&self, store: StoreId, instance: InstanceId, own: &Self) -> bool {
         let is_newer = self.version() > own.version() && !self.stores.is_empty();
         let is_left_out = is_newer && own.names(store, instance) && !self.names(store, instance);
@@ -116,8 +116,8 @@ impl Roster {
         own.fits(self) && (is_banned || is_left_out)
     }
 
-    /// Whether another roster can be of the same cluster. Two embedded clusters may have the same id, but never the same disks. Two
-    /// sides that have recovered without each other may have the same version, but not the same system region.
+    /// Whether another membership list can be of the same cluster. Two embedded clusters may have the same id, but never the same
+    /// disks. Two sides that have recovered without each other may have the same version, but not the same system region.
     pub(super) fn fits(&self, other: &Self) -> bool {
         let disk = |entry: &Entry| Some(entry.instance).filter(|disk| !entry.is_removed && *disk != InstanceId(0));
         let is_other_side = self.version() == other.version() && self.system.id != other.system.id;
@@ -127,9 +127,9 @@ impl Roster {
         self.cluster == other.cluster && !is_other_side && !self.stores.iter().any(differs)
     }
 
-    /// Takes all that is newer in another roster of the same cluster.
+    /// Takes all that is newer in another membership list of the same cluster.
     pub(crate) fn merge(&mut self, other: &Self) {
-        assert_eq!(self.cluster, other.cluster, "rosters of different clusters are never merged");
+        assert_eq!(self.cluster, other.cluster, "membership lists of different clusters are never merged");
         // A recovery may bring a removed store back, and gives up stores that it does not know.
         match other.version().cmp(&self.version()) {
             Ordering::Less => return,
@@ -147,12 +147,12 @@ impl Roster {
         }
     }
 
-    /// Differs between two rosters that differ, but for a chance of 2⁻³².
+    /// Differs between two membership lists that differ, but for a chance of 2⁻³².
     pub(super) fn digest(&self) -> u32 {
         crc32fast::hash(&self.encode())
     }
 
-    pub(super) fn to_message(&self) -> cluster::Roster {
+    pub(super) fn to_message(&self) -> cluster::MembershipList {
         let entry = |(store, entry): (&StoreId, &Entry)| cluster::Entry {
             store_id: store.0,
             instance: entry.instance.0,
@@ -162,10 +162,10 @@ impl Roster {
             is_removed: entry.is_removed,
         };
         let stores = self.stores.iter().map(entry).collect();
-        cluster::Roster { cluster_id: self.cluster.0, system: Some((&self.system).into()), stores }
+        cluster::MembershipList { cluster_id: self.cluster.0, system: Some((&self.system).into()), stores }
     }
 
-    pub(super) fn from_message(message: cluster::Roster) -> Result<Self, HostedError> {
+    pub(super) fn from_message(message: cluster::MembershipList) -> Result<Self, HostedError> {
         let system = message.system.ok_or_else(|| invalid("it has no system region"))?;
         let system = RegionDescriptor::try_from(system).map_err(invalid)?;
         if message.cluster_id == 0 || !system.is_system() || !system.has_sound_members() {
@@ -189,12 +189,12 @@ impl Roster {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HostedError> {
-        Self::from_message(cluster::Roster::decode(bytes).map_err(invalid)?)
+        Self::from_message(cluster::MembershipList::decode(bytes).map_err(invalid)?)
     }
 }
 
 fn invalid(cause: impl ToString) -> HostedError {
-    HostedError::Roster { cause: cause.to_string() }
+    HostedError::MembershipList { cause: cause.to_string() }
 }
 
 #[cfg(test)]
@@ -206,18 +206,18 @@ mod tests {
     const RECOVERED: u64 = 2_000_000;
 
     /// Each store's disk has the number of the store.
-    fn roster(version: u64, live: &[u64], removed: &[u64], banned: &[u64]) -> Roster {
+    fn membership_list(version: u64, live: &[u64], removed: &[u64], banned: &[u64]) -> MembershipList {
         let (epoch, peers) = (RegionEpoch { conf_ver: 1, version }, vec![Peer::voter(9.into(), 1.into())]);
         let system = RegionDescriptor { id: version.into(), range: KeyRange::system(), epoch, peers };
         let live = live.iter().map(|id| (*id, Entry { instance: InstanceId(*id), ..Entry::default() }));
         let gone = removed.iter().chain(banned).map(|id| (*id, Entry::removed(banned.contains(id))));
         let stores = live.chain(gone).map(|(id, entry)| (StoreId(id), entry)).collect();
-        Roster { cluster: ClusterId(7), system, stores }
+        MembershipList { cluster: ClusterId(7), system, stores }
     }
 
     #[test]
-    fn the_roster_of_a_recovery_replaces_all_earlier_ones() {
-        let (old, new) = (roster(1, &[2, 3, 4], &[1], &[]), roster(RECOVERED, &[1], &[], &[2, 3]));
+    fn the_membership_list_of_a_recovery_replaces_all_earlier_ones() {
+        let (old, new) = (membership_list(1, &[2, 3, 4], &[1], &[]), membership_list(RECOVERED, &[1], &[], &[2, 3]));
         for (mut own, other) in [(old.clone(), &new), (new.clone(), &old)] {
             own.merge(other);
             assert_eq!(own, new);
@@ -226,29 +226,32 @@ mod tests {
 
     #[test]
     fn a_ban_wins_against_a_removal_and_stays_on_disk() {
-        let mut own = roster(1, &[1], &[2, 3], &[]);
-        own.merge(&roster(1, &[1, 3], &[], &[2]));
-        assert_eq!(Roster::decode(&own.encode()), Ok(roster(1, &[1], &[3], &[2])));
+        let mut own = membership_list(1, &[1], &[2, 3], &[]);
+        own.merge(&membership_list(1, &[1, 3], &[], &[2]));
+        assert_eq!(MembershipList::decode(&own.encode()), Ok(membership_list(1, &[1], &[3], &[2])));
     }
 
     #[test]
-    fn only_a_later_roster_of_the_same_cluster_shuts_a_store_out() {
-        let is_out = |own: &Roster, other: Roster| other.shuts_out(StoreId(4), InstanceId(4), own);
-        let own = roster(1, &[1, 2, 4], &[], &[]);
-        assert!(is_out(&own, roster(RECOVERED, &[1], &[], &[2])), "no survivor knew it");
-        assert!(is_out(&own, roster(1, &[1, 2], &[], &[4])), "the coordinator has kept its quorum");
-        assert!(!is_out(&own, roster(RECOVERED, &[1, 4], &[], &[2])), "a survivor");
-        assert!(!is_out(&own, roster(RECOVERED, &[], &[], &[])), "the records are not read yet");
-        assert!(!is_out(&own, roster(1, &[1, 2], &[], &[])), "it has just joined");
-        let before_it_joined = roster(1, &[1, 2], &[], &[]);
-        assert!(!is_out(&before_it_joined, roster(RECOVERED, &[1], &[], &[2])), "it has joined after the recovery");
-        let mut stranger = roster(RECOVERED, &[1], &[], &[4]);
+    fn only_a_later_membership_list_of_the_same_cluster_shuts_a_store_out() {
+        let is_out = |own: &MembershipList, other: MembershipList| other.shuts_out(StoreId(4), InstanceId(4), own);
+        let own = membership_list(1, &[1, 2, 4], &[], &[]);
+        assert!(is_out(&own, membership_list(RECOVERED, &[1], &[], &[2])), "no survivor knew it");
+        assert!(is_out(&own, membership_list(1, &[1, 2], &[], &[4])), "the coordinator has kept its quorum");
+        assert!(!is_out(&own, membership_list(RECOVERED, &[1, 4], &[], &[2])), "a survivor");
+        assert!(!is_out(&own, membership_list(RECOVERED, &[], &[], &[])), "the records are not read yet");
+        assert!(!is_out(&own, membership_list(1, &[1, 2], &[], &[])), "it has just joined");
+        let before_it_joined = membership_list(1, &[1, 2], &[], &[]);
+        assert!(
+            !is_out(&before_it_joined, membership_list(RECOVERED, &[1], &[], &[2])),
+            "it has joined after the recovery"
+        );
+        let mut stranger = membership_list(RECOVERED, &[1], &[], &[4]);
         stranger.stores.insert(StoreId(1), Entry { instance: InstanceId(99), ..Entry::default() });
         assert!(!is_out(&own, stranger), "another cluster with the same id");
 
-        let own = roster(RECOVERED, &[1, 4], &[], &[2]);
-        assert!(is_out(&own, roster(RECOVERED + 1_000_000, &[1], &[], &[2])), "a second recovery");
-        let mut other_side = roster(RECOVERED, &[5], &[], &[1, 4]);
+        let own = membership_list(RECOVERED, &[1, 4], &[], &[2]);
+        assert!(is_out(&own, membership_list(RECOVERED + 1_000_000, &[1], &[], &[2])), "a second recovery");
+        let mut other_side = membership_list(RECOVERED, &[5], &[], &[1, 4]);
         other_side.system.id.0 += 1;
         assert!(!is_out(&own, other_side), "a lost disk was recovered alone");
     }

@@ -3,7 +3,7 @@
 use coordinator::discovery::HostedError;
 use engine::StoreIdent;
 use futures::FutureExt;
-use proto::cluster::{Answer, Meet, Question, answer, question};
+use proto::cluster::{Answer, Gossip, Question, answer, question};
 use types::{ClusterKind, StoreId};
 
 use super::CLUSTER;
@@ -12,7 +12,7 @@ use super::bench::Bench;
 const OLD_SEEDS: [&str; 3] = ["old:1", "old:2", "old:3"];
 
 impl Bench {
-    /// Only store 4 is left. It calls its three seeds, which its roster still names.
+    /// Only store 4 is left. It calls its three seeds, which its membership list still names.
     fn without_seeds() -> Self {
         let mut bench = Self::new(1).cluster();
         (1..=4).for_each(|disk| drop(bench.kill(disk)));
@@ -20,10 +20,10 @@ impl Bench {
         bench
     }
 
-    fn meet(&mut self, disk: u64, meet: Meet) -> Meet {
-        let question = Question { cluster_id: meet.cluster_id, kind: Some(question::Kind::Meet(meet)) };
+    fn gossip(&mut self, disk: u64, gossip: Gossip) -> Gossip {
+        let question = Question { cluster_id: gossip.cluster_id, kind: Some(question::Kind::Gossip(gossip)) };
         match self.finish(self.hosted(disk).answer(question)) {
-            Ok(Answer { kind: Some(answer::Kind::Meet(meet)) }) => meet,
+            Ok(Answer { kind: Some(answer::Kind::Gossip(gossip)) }) => gossip,
             other => panic!("{other:?}"),
         }
     }
@@ -37,7 +37,7 @@ fn a_new_cluster_on_old_seeds_neither_joins_nor_is_founded_while_a_member_calls(
         bench.pass(3);
         let disks = 5..5 + seeds.len() as u64;
         for disk in disks.clone() {
-            assert_eq!(bench.hosted(disk).roster(), None, "{seeds:?}");
+            assert_eq!(bench.hosted(disk).membership_list(), None, "{seeds:?}");
             let refusal = bench.found(disk).unwrap_err();
             assert!(
                 matches!(&refusal, HostedError::SeedOfOther { cluster: CLUSTER, caller, .. } if caller == "old:4"),
@@ -51,26 +51,29 @@ fn a_new_cluster_on_old_seeds_neither_joins_nor_is_founded_while_a_member_calls(
         let new = bench.found(5).unwrap().cluster;
         bench.start(4, "old:4", &[seeds[0]]);
         bench.pass(3);
-        assert_eq!([4, 5].map(|disk| bench.hosted(disk).roster().unwrap().cluster), [CLUSTER, new]);
+        assert_eq!([4, 5].map(|disk| bench.hosted(disk).membership_list().unwrap().cluster), [CLUSTER, new]);
     }
 }
 
 #[test]
-fn an_empty_seed_with_the_same_seeds_in_another_order_takes_the_roster() {
+fn an_empty_seed_with_the_same_seeds_in_another_order_takes_the_membership_list() {
     let mut bench = Bench::without_seeds();
     bench.start(5, "old:3", &["old:3", "old:1", "old:2"]);
-    assert_eq!(bench.within(3, |bench| bench.hosted(5).roster()).cluster, CLUSTER);
+    assert_eq!(bench.within(3, |bench| bench.hosted(5).membership_list()).cluster, CLUSTER);
     assert_eq!(bench.hosted(5).check_callers(), Ok(()));
 }
 
 #[test]
-fn a_caller_of_an_earlier_release_is_followed_only_if_its_roster_names_all_seeds() {
+fn a_caller_of_an_earlier_release_is_followed_only_if_its_membership_list_names_all_seeds() {
     for (seeds, takes) in [(&OLD_SEEDS[..], true), (&["old:2", "old:3", "new:1"], false)] {
         let mut bench = Bench::without_seeds();
-        let told = bench.meet(4, Meet::default());
+        let told = bench.gossip(4, Gossip::default());
         bench.start(5, "old:3", seeds);
-        bench.meet(5, Meet { is_for_seed: true, seeds: Vec::new(), uptime_us: None, ..told });
-        assert_eq!((bench.hosted(5).roster().is_some(), bench.hosted(5).check_callers().is_ok()), (takes, takes));
+        bench.gossip(5, Gossip { is_for_seed: true, seeds: Vec::new(), uptime_us: None, ..told });
+        assert_eq!(
+            (bench.hosted(5).membership_list().is_some(), bench.hosted(5).check_callers().is_ok()),
+            (takes, takes)
+        );
     }
 }
 
@@ -89,7 +92,7 @@ fn an_empty_store_joins_no_cluster_while_its_seeds_lead_to_two() {
 
     // Another cluster may have the address of the leader that a member has named.
     let met = bench.start(7, "old:3", &OLD_SEEDS);
-    bench.within(3, |_| met.roster());
+    bench.within(3, |_| met.membership_list());
     assert!(matches!(bench.finish(met.check_cluster(new)), Err(HostedError::TwoClusters { other: CLUSTER, .. })));
 }
 
@@ -119,7 +122,7 @@ fn a_store_that_reaches_itself_or_another_store_at_its_former_address_is_no_copy
 }
 
 #[test]
-fn of_two_copies_that_meet_in_the_roster_the_later_one_ends() {
+fn of_two_copies_that_meet_in_the_membership_list_the_later_one_ends() {
     let mut bench = Bench::new(1).cluster();
     let ident = StoreIdent { cluster: CLUSTER, store: StoreId(4), instance: 4.into(), kind: ClusterKind::Raw };
     bench.start(5, "", &[]);

@@ -16,7 +16,7 @@ use crate::phases::founding;
 use crate::process::starting;
 
 /// Members meet their seeds within this time.
-const MEETING: Duration = Duration::from_secs(13);
+const GOSSIP_ROUND: Duration = Duration::from_secs(13);
 
 /// All stores start again at new addresses, and do not reach each other at first. The old addresses belong to another cluster now.
 pub(super) fn all_stores_move(stage: &mut StagedCluster<'_>) -> Played {
@@ -83,7 +83,7 @@ pub(super) fn an_empty_seed_gets_an_init(stage: &mut StagedCluster<'_>) -> Playe
     // The new store would join a leader that the third store still believes in.
     stage.pass(Duration::from_secs(3))?;
     hosted::replace_disk(&mut stage.simulation.world, 0);
-    stage.pass(MEETING)?;
+    stage.pass(GOSSIP_ROUND)?;
     let init = founding::init(&mut stage.simulation.world, 3)?;
     founding::await_inits(stage.simulation, &[init]).map(drop)
 }
@@ -132,9 +132,9 @@ pub(super) fn one_voter_gets_the_decision(stage: &mut StagedCluster<'_>) -> Play
     })?;
     (0..2).for_each(|node| faults::cut(&mut stage.simulation.world, home, node, SILENCE));
     stage.until("the third store has its voter, and has met the others", |simulation| {
-        let has_roster = |node: &Node| node.hosted().is_some_and(|hosted| hosted.roster().is_some());
+        let has_membership_list = |node: &Node| node.hosted().is_some_and(|hosted| hosted.membership_list().is_some());
         simulation.world.nodes[2].running().is_some_and(Running::has_system_peer)
-            && simulation.world.nodes[..3].iter().all(has_roster)
+            && simulation.world.nodes[..3].iter().all(has_membership_list)
     })?;
     stage.turn_off(home);
     let fault = HostingFault::NewAddresses { nodes: u64::MAX, swaps: false, to_strangers: false };
