@@ -293,7 +293,7 @@ impl Leader {
         }
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
         let higher = stats.known.filter(|known| known.max(bounds) != bounds);
-        if let Some(known) = higher.filter(|known| self.is_recovered() && known.ids <= bounds.ids) {
+        if let Some(known) = higher.filter(|known| self.is_successor() && known.ids <= bounds.ids) {
             // U7: the lost coordinator has given later timestamps than the recovery knew of.
             self.oracle.pass(Timestamp::from_parts(believed(known.timestamps_ms), 0));
         } else if let Some(known) = higher {
@@ -318,8 +318,8 @@ impl Leader {
         Ok(StoreAnswer { state, cluster_version, bounds })
     }
 
-    /// The terms of a system region's successor begin at its version (U7).
-    fn is_recovered(&self) -> bool {
+    /// Whether a recovery has made this system region. The terms of a successor begin at its version (U7).
+    fn is_successor(&self) -> bool {
         self.admission.is_some() && self.term.0 >= RECOVERY_FENCE_STEP
     }
 
@@ -450,7 +450,8 @@ impl Leader {
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
-        let ends_founding = std::mem::take(&mut self.is_founded) && self.meta.is_founding;
+        let ends_founding = self.is_founded && self.meta.is_founding;
+        self.is_founded = false;
         let is_due = needs_bound || needs_ids || ends_founding || self.meta.scheduling.is_due(latest.now);
         if self.changes.is_empty() && !is_due {
             return None;
@@ -460,7 +461,7 @@ impl Leader {
         let mut meta_update = MetaUpdate {
             config,
             admission: self.admission,
-            is_recovered: self.is_recovered(),
+            is_successor: self.is_successor(),
             heard: &self.heard,
             ids: &mut self.ids,
             id_ceiling,

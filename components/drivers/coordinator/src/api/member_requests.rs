@@ -7,11 +7,11 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, join_all, ready};
 use metadata::routing::PAGE_REGIONS;
-use metadata::{Change, CoordinatorError, IdBatch, Reply, Request, StoreHealth, StoreView, View};
+use metadata::{Change, CoordinatorError, IdBatch, Reply, StoreHealth, StoreView, View};
 use placement::{RegionCommand, RegionInfo};
 use proto::cluster::{Answer, Refusal, answer, refusal};
-use proto::remote::request::Kind as Asked;
-use proto::remote::response::Kind as Told;
+use proto::remote::request::Kind as Request;
+use proto::remote::response::Kind as Response;
 use proto::{pdpb, remote};
 use types::{KeyRange, NewRegionIds, RegionDescriptor, SafePoints, Timestamp};
 
@@ -21,7 +21,7 @@ use crate::{Coordinator, ROUTE_PATIENCE};
 /// Most region reports in one request (C6).
 pub(crate) const MAX_REPORTS: usize = 256;
 
-type Outcome = Result<Told, CoordinatorError>;
+type Outcome = Result<Response, CoordinatorError>;
 type Pending = BoxFuture<'static, Outcome>;
 
 /// Hands a request to the coordinator at once, so that reports keep their order.
@@ -29,17 +29,17 @@ pub(crate) fn answer(coordinator: Option<Coordinator>, request: remote::Request)
     let begun = match (coordinator, request.kind) {
         (None, _) => Err(CoordinatorError::NotLeader),
         (_, None) => Err(invalid("the request is of a later release")),
-        (Some(coordinator), Some(asked)) => begin(&coordinator, asked),
+        (Some(coordinator), Some(request)) => begin(&coordinator, request),
     };
     Box::pin(begun.unwrap_or_else(|error| Box::pin(ready(Err(error)))).map(|outcome| match outcome {
-        Ok(told) => response(told),
+        Ok(response) => to_answer(response),
         Err(error @ CoordinatorError::NotLeader) => {
             let refusal = Refusal { code: refusal::Code::NotLeader.into(), reason: error.to_string() };
             Answer { kind: Some(answer::Kind::Refusal(refusal)) }
         }
         Err(error) => {
             let refusal = convert::header_type(&error);
-            response(Told::Failure(remote::Failure { refusal: refusal.map(Into::into), reason: in_words(&error) }))
+            to_answer(Response::Failure(remote::Failure { refusal: refusal.map(Into::into), reason: in_words(&error) }))
         }
     }))
 }
@@ -55,68 +55,74 @@ fn in_words(error: &CoordinatorError) -> String {
     }
 }
 
-pub(crate) fn response(told: Told) -> Answer {
-    Answer { kind: Some(answer::Kind::Response(remote::Response { kind: Some(told) })) }
+pub(crate) fn to_answer(response: Response) -> Answer {
+    Answer { kind: Some(answer::Kind::Response(remote::Response { kind: Some(response) })) }
 }
 
-pub(crate) fn done<T>(_: T) -> Told {
-    Told::Done(remote::Nothing {})
+pub(crate) fn done<T>(_: T) -> Response {
+    Response::Done(remote::Nothing {})
 }
 
-fn begin(coordinator: &Coordinator, asked: Asked) -> Result<Pending, CoordinatorError> {
+fn begin(coordinator: &Coordinator, request: Request) -> Result<Pending, CoordinatorError> {
     let (sender, receiver) = oneshot::channel();
     let end = End(sender);
-    match asked {
-        Asked::Survey(_) | Asked::Orders(_) => {
+    match request {
+        Request::Survey(_) | Request::Orders(_) => {
             return Err(invalid("the request is for a member, not for the coordinator"));
         }
-        Asked::PutStore(store) => {
+        Request::PutStore(store) => {
             let (kind, store) = (convert::kind(&store.kind)?, Box::new(convert::store_description(store)));
             coordinator.request(Change::PutStore { store, kind, reply: end.reply(done) });
         }
-        Asked::StoreHeartbeat(stats) => {
-            let reply = end.reply(|answer| Told::StoreHeartbeat(convert::store_answer(answer)));
-            coordinator.request(Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
+        Request::StoreHeartbeat(stats) => {
+            let reply = end.reply(|answer| Response::StoreHeartbeat(convert::store_answer(answer)));
+            coordinator
+                .request(metadata::Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
         }
-        Asked::Reports(remote::Reports { reports }) if reports.is_empty() => {
-            coordinator.query(end.look(|_| Ok(Told::Orders(remote::Orders::default()))));
+        Request::Reports(remote::Reports { reports }) if reports.is_empty() => {
+            coordinator.query(end.look(|_| Ok(Response::Orders(remote::Orders::default()))));
         }
-        Asked::Reports(remote::Reports { reports }) => return report(coordinator, reports),
-        Asked::RegionById(id) => coordinator.query(end.look(move |view| Ok(regions(view.region(id.into()))))),
-        Asked::AskSplit(remote::AskSplit { region, count }) => {
+        Request::Reports(remote::Reports { reports }) => return report(coordinator, reports),
+        Request::RegionById(id) => coordinator.query(end.look(move |view| Ok(regions(view.region(id.into()))))),
+        Request::AskSplit(remote::AskSplit { region, count }) => {
             let region = Box::new(RegionDescriptor::try_from(region.unwrap_or_default()).map_err(invalid)?);
             coordinator.request(Change::AskSplit { region, count, reply: end.reply(split_ids) });
         }
-        Asked::CancelOperator(id) => {
-            coordinator.request(Request::CancelOperator { region: id.into(), reply: end.reply(done) })
+        Request::CancelOperator(id) => {
+            coordinator.request(metadata::Request::CancelOperator { region: id.into(), reply: end.reply(done) })
         }
-        Asked::RouteAt(key) => route(coordinator, key, |view, key| view.route_at(key), end),
-        Asked::RouteBefore(key) => route(coordinator, key, route_below, end),
-        Asked::RoutesFrom(key) => coordinator.query(end.look(move |view| Ok(page(view, key)))),
-        Asked::Stores(_) => coordinator.query(end.look(|view| Ok(stores(view)))),
-        Asked::Set(remote::Setting { name, value }) => {
+        Request::RouteAt(key) => route(coordinator, key, |view, key| view.route_at(key), end),
+        Request::RouteBefore(key) => route(coordinator, key, route_below, end),
+        Request::RoutesFrom(key) => coordinator.query(end.look(move |view| Ok(page(view, key)))),
+        Request::Stores(_) => coordinator.query(end.look(|view| Ok(stores(view)))),
+        Request::Set(remote::Setting { name, value }) => {
             coordinator.request(Change::Configure { settings: vec![(name, value)], reply: end.reply(done) });
         }
-        Asked::RemoveStore(id) => coordinator.request(Change::RemoveStore { store: id.into(), reply: end.reply(done) }),
-        Asked::BanStore(id) => coordinator.request(Change::BanStore { store: id.into(), reply: end.reply(done) }),
-        Asked::AllocateIds(count) => {
-            coordinator.request(Change::AllocateIds { count, reply: end.reply(|ids: IdBatch| Told::LastId(ids.last)) });
+        Request::RemoveStore(id) => {
+            coordinator.request(Change::RemoveStore { store: id.into(), reply: end.reply(done) })
         }
-        Asked::Timestamps(count) => {
+        Request::BanStore(id) => coordinator.request(Change::BanStore { store: id.into(), reply: end.reply(done) }),
+        Request::AllocateIds(count) => {
             coordinator
-                .request(Request::Timestamps { count, reply: end.reply(|last: Timestamp| Told::Timestamp(last.0)) });
+                .request(Change::AllocateIds { count, reply: end.reply(|ids: IdBatch| Response::LastId(ids.last)) });
         }
-        Asked::SafePoints(_) => {
-            let told = |SafePoints { gc, txn }| Told::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0 });
-            coordinator.request(Request::SafePoints { reply: end.reply(told) });
+        Request::Timestamps(count) => {
+            coordinator.request(metadata::Request::Timestamps {
+                count,
+                reply: end.reply(|last: Timestamp| Response::Timestamp(last.0)),
+            });
         }
-        Asked::AdvanceTxn(to) => {
+        Request::SafePoints(_) => {
+            let response = |SafePoints { gc, txn }| Response::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0 });
+            coordinator.request(metadata::Request::SafePoints { reply: end.reply(response) });
+        }
+        Request::AdvanceTxn(to) => {
             coordinator.request(Change::AdvanceTxnSafePoint { target: Timestamp(to), reply: end.reply(done) });
         }
-        Asked::AdvanceGc(to) => {
+        Request::AdvanceGc(to) => {
             coordinator.request(Change::AdvanceGcSafePoint { target: Timestamp(to), reply: end.reply(done) });
         }
-        Asked::Barrier(remote::Barrier { name, timestamp, ttl_ms }) => {
+        Request::Barrier(remote::Barrier { name, timestamp, ttl_ms }) => {
             let (name, at, ttl) = (convert::detached(&name), Timestamp(timestamp), Duration::from_millis(ttl_ms));
             coordinator.request(Change::SetBarrier { name, at, ttl, reply: end.reply(done) });
         }
@@ -128,8 +134,8 @@ fn begin(coordinator: &Coordinator, asked: Asked) -> Result<Pending, Coordinator
 struct End(oneshot::Sender<Outcome>);
 
 impl End {
-    fn reply<T: Send + 'static>(self, told: fn(T) -> Told) -> Reply<T> {
-        Reply::new(move |result: Result<T, CoordinatorError>| drop(self.0.send(result.map(told))))
+    fn reply<T: Send + 'static>(self, response: fn(T) -> Response) -> Reply<T> {
+        Reply::new(move |result: Result<T, CoordinatorError>| drop(self.0.send(result.map(response))))
     }
 
     fn look(
@@ -155,7 +161,7 @@ fn report(coordinator: &Coordinator, reports: Vec<pdpb::RegionHeartbeatRequest>)
             (Box::new(convert::region_report(report).map_err(invalid)?), oneshot::channel());
         let reply =
             Reply::new(move |result: Result<Option<RegionCommand>, CoordinatorError>| drop(sender.send(result)));
-        coordinator.request(Request::RegionHeartbeat { report, reply });
+        coordinator.request(metadata::Request::RegionHeartbeat { report, reply });
         answers.push(answer);
     }
     Ok(Box::pin(async move {
@@ -167,7 +173,7 @@ fn report(coordinator: &Coordinator, reports: Vec<pdpb::RegionHeartbeatRequest>)
                 Err(_) => {}
             }
         }
-        Ok(Told::Orders(remote::Orders { orders }))
+        Ok(Response::Orders(remote::Orders { orders }))
     }))
 }
 
@@ -194,15 +200,15 @@ fn route_below<'a>(view: View<'a>, end: &[u8]) -> Option<&'a RegionInfo> {
 }
 
 /// The known regions from a key on. They may have gaps: a region without a quorum never reports to a new leader.
-fn page(view: View<'_>, start: Bytes) -> Told {
+fn page(view: View<'_>, start: Bytes) -> Response {
     regions(view.scan_regions(&KeyRange::new(start, Bytes::new()), PAGE_REGIONS))
 }
 
-fn regions<'a>(infos: impl IntoIterator<Item = &'a RegionInfo>) -> Told {
-    Told::Regions(remote::Regions { regions: infos.into_iter().map(convert::region).collect() })
+fn regions<'a>(infos: impl IntoIterator<Item = &'a RegionInfo>) -> Response {
+    Response::Regions(remote::Regions { regions: infos.into_iter().map(convert::region).collect() })
 }
 
-fn stores(view: View<'_>) -> Told {
+fn stores(view: View<'_>) -> Response {
     let store = |store: StoreView<'_>| {
         let (counts, described) = (view.store_counts(store.record.description.id), convert::store(&store));
         remote::Store {
@@ -214,15 +220,15 @@ fn stores(view: View<'_>) -> Told {
             leaders: counts.leaders,
         }
     };
-    Told::Stores(remote::Stores { stores: view.stores(false).map(store).collect() })
+    Response::Stores(remote::Stores { stores: view.stores(false).map(store).collect() })
 }
 
-fn split_ids(ids: Vec<NewRegionIds>) -> Told {
+fn split_ids(ids: Vec<NewRegionIds>) -> Response {
     let split = |NewRegionIds { region, peers }| pdpb::SplitId {
         new_region_id: region.0,
         new_peer_ids: peers.iter().map(|peer| peer.0).collect(),
     };
-    Told::SplitIds(remote::SplitIds { ids: ids.into_iter().map(split).collect() })
+    Response::SplitIds(remote::SplitIds { ids: ids.into_iter().map(split).collect() })
 }
 
 fn invalid(reason: impl std::fmt::Display) -> CoordinatorError {

@@ -16,7 +16,7 @@ use types::{PeerRole, Responder, StoreId, Term};
 use super::clock::{self, ClusterClock};
 use super::gossip::{gossip_with, in_turn};
 use super::membership::{Entry, MembershipList};
-use super::shared::Discovery;
+use super::state::Discovery;
 use super::wire::{Destination, unless, within};
 use crate::Coordinator;
 
@@ -28,19 +28,22 @@ const OUTDATED_PER_ROUND: usize = 64;
 const HAND_OVER_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(1));
 
 /// Tells the coordinator of each leadership of its store, and does the leader's work meanwhile. Never ends.
-pub(super) async fn lead(shared: &Discovery, coordinator: &Coordinator, clock: &ClusterClock) {
+pub(super) async fn lead(discovery: &Discovery, coordinator: &Coordinator, clock: &ClusterClock) {
     loop {
-        let term = shared.until(&|state| state.known.leads()).await;
-        let work =
-            join3(clock::keep(shared, coordinator, clock, term), announce(shared, coordinator), give_way(shared));
-        unless(deposed(shared, term), work).await;
+        let term = discovery.until(&|state| state.known.leads()).await;
+        let work = join3(
+            clock::keep(discovery, coordinator, clock, term),
+            announce(discovery, coordinator),
+            give_way(discovery),
+        );
+        unless(deposed(discovery, term), work).await;
         coordinator.deposed();
-        shared.change(|state| (state.clocks_off_ms, state.must_hand_over) = (None, false));
+        discovery.change(|state| (state.clocks_off_ms, state.must_hand_over) = (None, false));
     }
 }
 
-async fn deposed(shared: &Discovery, term: Term) {
-    shared.until(&|state| (state.known.leads() != Some(term)).then_some(())).await;
+async fn deposed(discovery: &Discovery, term: Term) {
+    discovery.until(&|state| (state.known.leads() != Some(term)).then_some(())).await;
 }
 
 /// The coordinator's records of the stores.
@@ -52,18 +55,18 @@ struct Recorded {
 }
 
 /// Gossips with the stores that may not know this leader or its membership list. Runs until it is dropped.
-async fn announce(shared: &Discovery, coordinator: &Coordinator) {
+async fn announce(discovery: &Discovery, coordinator: &Coordinator) {
     let (mut recorded, mut digests, mut cursor) = (Recorded::default(), BTreeMap::new(), StoreId(0));
     let mut exchanges = FuturesUnordered::new();
     loop {
-        let (id, membership, digest) = shared
+        let (id, membership, digest) = discovery
             .until(&|state| Some((state.known.id()?, state.known.membership_list().cloned()?, state.known.digest())))
             .await;
         let others = membership.live().map(|(store, _)| store).filter(|store| *store != id);
         let (mut outdated, mut due): (Vec<_>, Vec<_>) = others.partition(|store| recorded.reported.contains(store));
         outdated.retain(|store| digests.get(store) != Some(&digest));
         due.extend(in_turn(outdated, &mut cursor, OUTDATED_PER_ROUND));
-        exchanges.extend(due.into_iter().map(|store| gossip_with(shared, recorded.destination(&membership, store))));
+        exchanges.extend(due.into_iter().map(|store| gossip_with(discovery, recorded.destination(&membership, store))));
 
         // A call to a silent store goes on in the next round, and delays no other store.
         let hear_all = async {
@@ -72,12 +75,14 @@ async fn announce(shared: &Discovery, coordinator: &Coordinator) {
             }
             pending::<()>().await;
         };
-        within(shared.executor(), INTERVAL, hear_all).await;
+        within(discovery.executor(), INTERVAL, hear_all).await;
 
-        if let Some(Ok(Some(newer))) = within(shared.executor(), INTERVAL, read_records(shared, coordinator)).await {
+        if let Some(Ok(Some(newer))) =
+            within(discovery.executor(), INTERVAL, read_records(discovery, coordinator)).await
+        {
             recorded = newer;
             let membership = MembershipList { stores: recorded.entries.clone(), ..MembershipList::clone(&membership) };
-            shared.change(|state| state.known.merge(&membership));
+            discovery.change(|state| state.known.merge(&membership));
         }
     }
 }
@@ -95,7 +100,7 @@ impl Recorded {
 }
 
 /// Gives `None` while the coordinator does not serve.
-fn read_records(shared: &Discovery, coordinator: &Coordinator) -> oneshot::Receiver<Option<Recorded>> {
+fn read_records(discovery: &Discovery, coordinator: &Coordinator) -> oneshot::Receiver<Option<Recorded>> {
     let (done, recorded) = oneshot::channel();
     let look = move |view: Result<View<'_>, CoordinatorError>| {
         let recorded = view.ok().map(|view| {
@@ -111,31 +116,31 @@ fn read_records(shared: &Discovery, coordinator: &Coordinator) -> oneshot::Recei
     };
     // A query may step the machine. A panic there must not end this task, which then has to hand over (C6).
     let coordinator = coordinator.clone();
-    shared.executor().spawn(Box::pin(async move { coordinator.query(look) }));
+    discovery.executor().spawn(Box::pin(async move { coordinator.query(look) }));
     recorded
 }
 
 /// Hands over each time that the coordinator asks for that. Runs until it is dropped.
-async fn give_way(shared: &Discovery) {
+async fn give_way(discovery: &Discovery) {
     loop {
-        shared.until(&|state| state.must_hand_over.then_some(())).await;
-        hand_over(shared).await;
-        shared.change(|state| state.must_hand_over = false);
+        discovery.until(&|state| state.must_hand_over.then_some(())).await;
+        hand_over(discovery).await;
+        discovery.change(|state| state.must_hand_over = false);
     }
 }
 
 /// Gives the leadership to another voter, if the store leads and a voter answers.
-pub(super) async fn hand_over(shared: &Discovery) {
-    let Some(term) = shared.read(|state| state.known.leads()) else { return };
-    let transfers = unless(deposed(shared, term), transfer(shared));
-    if within(shared.executor(), HAND_OVER_TIMEOUTS.0, transfers).await.is_none() {
-        warn!(shared.logger(), "no other voter has taken the coordinator over");
+pub(super) async fn hand_over(discovery: &Discovery) {
+    let Some(term) = discovery.read(|state| state.known.leads()) else { return };
+    let transfers = unless(deposed(discovery, term), transfer(discovery));
+    if within(discovery.executor(), HAND_OVER_TIMEOUTS.0, transfers).await.is_none() {
+        warn!(discovery.logger(), "no other voter has taken the coordinator over");
     }
 }
 
 /// Offers the leadership to the voters that answer, first to the one with the longest log.
-async fn transfer(shared: &Discovery) -> Option<()> {
-    let store = shared.store()?;
+async fn transfer(discovery: &Discovery) -> Option<()> {
+    let store = discovery.store()?;
     let region = store.system_region()?.descriptor.id;
     let (done, status) = oneshot::channel();
     store.inspect(region, Responder::new(move |status| drop(done.send(status))));
@@ -144,9 +149,9 @@ async fn transfer(shared: &Discovery) -> Option<()> {
     members.retain(|member| member.active && member.peer.role == PeerRole::Voter && member.peer.id != status.peer.id);
     members.sort_by_key(|member| Reverse(member.matched));
     for to in members.into_iter().map(|member| member.peer.store_id) {
-        info!(shared.logger(), "the store hands the coordinator over"; "to" => to.0);
+        info!(discovery.logger(), "the store hands the coordinator over"; "to" => to.0);
         store.transfer_leader_when_caught_up(region, to, Responder::new(drop));
-        shared.sleep(HAND_OVER_TIMEOUTS.1).await;
+        discovery.sleep(HAND_OVER_TIMEOUTS.1).await;
     }
     Some(())
 }

@@ -7,8 +7,8 @@ use proto::cluster::{Answer, Question, answer};
 use types::RequestError;
 use types::backoff::Backoff;
 
-use super::knowledge::Leader;
-use super::shared::Discovery;
+use super::local_view::Leader;
+use super::state::Discovery;
 use super::wire::{Wire, unless, within};
 
 /// How long a question waits for a leader that serves (C9).
@@ -20,41 +20,46 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_m
 
 /// Repeats the question only after a certain refusal. `wire` also reaches this store itself.
 pub(super) async fn ask_leader(
-    shared: &Discovery,
+    discovery: &Discovery,
     wire: &dyn Wire,
     mut question: Question,
 ) -> Result<Answer, RequestError> {
-    let executor = shared.executor();
+    let executor = discovery.executor();
     let (deadline, mut pauses) = (executor.now() + HOLD, None);
     loop {
         let (leader, id, cluster) =
-            shared.read(|state| (state.known.leader(), state.known.id(), state.known.cluster()));
+            discovery.read(|state| (state.known.leader(), state.known.id(), state.known.cluster()));
         if let Some(leader) = leader {
             question.cluster_id = cluster.unwrap_or_default().0;
             let reply = wire.ask(&leader.destination(), question.clone());
-            let answer = if id == Some(leader.store) { reply.await } else { await_other(shared, &leader, reply).await };
+            let answer =
+                if id == Some(leader.store) { reply.await } else { await_other(discovery, &leader, reply).await };
             if !is_elsewhere(&answer) {
                 return answer;
             }
             let pauses = pauses.get_or_insert_with(|| Backoff::new(PAUSES.0, PAUSES.1, executor.seed()));
-            shared.sleep(pauses.pause()).await;
+            discovery.sleep(pauses.pause()).await;
         }
         let left = deadline.since(executor.now());
-        if left.is_zero() || within(executor, left, shared.until(&|state| state.known.leader())).await.is_none() {
+        if left.is_zero() || within(executor, left, discovery.until(&|state| state.known.leader())).await.is_none() {
             return Err(RequestError::ServerIsBusy { reason: "the coordinator has no leader that serves" });
         }
     }
 }
 
 /// The machine of a former leader may have vanished, and its answer must not come after that of its successor (C12).
-async fn await_other(shared: &Discovery, leader: &Leader, reply: layer::Reply<Answer>) -> Result<Answer, RequestError> {
+async fn await_other(
+    discovery: &Discovery,
+    leader: &Leader,
+    reply: layer::Reply<Answer>,
+) -> Result<Answer, RequestError> {
     let term = leader.term;
-    let succeeded = async { shared.until(&|state| (state.known.newest_term() > term).then_some(())).await };
-    let answer = within(shared.executor(), TIMEOUT, unless(succeeded, reply)).await.flatten();
+    let succeeded = async { discovery.until(&|state| (state.known.newest_term() > term).then_some(())).await };
+    let answer = within(discovery.executor(), TIMEOUT, unless(succeeded, reply)).await.flatten();
     let answer = answer.unwrap_or(Err(RequestError::Undetermined { reason: "the coordinator has not answered" }));
     let is_unreached = matches!(answer, Err(RequestError::Undetermined { .. } | RequestError::ServerIsBusy { .. }));
     if is_unreached || refusal_code(&answer) == Some(Code::OtherCluster) {
-        shared.change(|state| state.known.doubt(term));
+        discovery.change(|state| state.known.doubt(term));
     }
     answer
 }

@@ -15,7 +15,7 @@ use types::{Instant, Peer, RegionDescriptor, StoreId, Term};
 
 use super::gossip::gossip_with;
 use super::membership::MembershipList;
-use super::shared::Discovery;
+use super::state::Discovery;
 use super::wire::Destination;
 use crate::Coordinator;
 
@@ -74,42 +74,42 @@ pub(super) fn differing(clocks: &Clocks, median: u64) -> BTreeMap<StoreId, i64> 
 }
 
 /// Sets the cluster's clock again and again. The coordinator hears of its election after the first time. Runs until it is dropped.
-pub(super) async fn keep(shared: &Discovery, coordinator: &Coordinator, clock: &ClusterClock, term: Term) {
+pub(super) async fn keep(discovery: &Discovery, coordinator: &Coordinator, clock: &ClusterClock, term: Term) {
     let set = |median, at| {
         clock.set(median, at);
         coordinator.elected(term);
     };
-    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, shared.executor().seed());
+    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, discovery.executor().seed());
     loop {
         let (id, membership) =
-            shared.until(&|state| state.known.id().zip(state.known.membership_list().cloned())).await;
-        let has_read = read(shared, id, &membership, &set).await;
-        shared.sleep(if has_read { INTERVAL } else { pauses.pause() }).await;
+            discovery.until(&|state| state.known.id().zip(state.known.membership_list().cloned())).await;
+        let has_read = read(discovery, id, &membership, &set).await;
+        discovery.sleep(if has_read { INTERVAL } else { pauses.pause() }).await;
     }
 }
 
 /// Gossips with the voters, and calls `set` as soon as a quorum agrees. Clocks that differ make it wait for the other voters, which show
 /// which clock is wrong. False if no quorum has answered.
 async fn read(
-    shared: &Discovery,
+    discovery: &Discovery,
     id: StoreId,
     membership: &MembershipList,
     set: &(dyn Fn(u64, Instant) + Sync),
 ) -> bool {
-    let machine = &shared.around.machine;
+    let machine = &discovery.env.machine;
     // The wall clock first: a pause between both readings must not put the cluster's clock ahead.
     let (own, now) = (machine.wall_clock.unix_ms(), machine.clock.now());
     let at_start = |(unix_ms, at): (u64, Instant)| unix_ms.saturating_sub(at.since(now).as_millis() as u64);
     let mut clocks = Clocks::from([(id, own)]);
     let others = membership.voters().filter(|voter| *voter != id);
     let mut exchanges: FuturesUnordered<_> =
-        others.map(|voter| gossip_with(shared, Destination::in_membership_list(membership, voter))).collect();
+        others.map(|voter| gossip_with(discovery, Destination::in_membership_list(membership, voter))).collect();
     loop {
         if let Some(unix_ms) = median(&membership.system, &clocks) {
             let off = differing(&clocks, unix_ms);
             if off.is_empty() || exchanges.is_empty() {
                 set(unix_ms, now);
-                show(shared, off, exchanges.is_empty());
+                show(discovery, off, exchanges.is_empty());
             }
         }
         match exchanges.next().await {
@@ -120,13 +120,13 @@ async fn read(
 }
 
 /// Notes the clocks that differ. Only a complete reading replaces an earlier one.
-fn show(shared: &Discovery, off: BTreeMap<StoreId, i64>, is_complete: bool) {
-    let before = shared.read(|state| state.clocks_off_ms.clone());
+fn show(discovery: &Discovery, off: BTreeMap<StoreId, i64>, is_complete: bool) {
+    let before = discovery.read(|state| state.clocks_off_ms.clone());
     for (store, ahead_ms) in off.iter().filter(|(store, _)| !before.iter().any(|known| known.contains_key(*store))) {
-        warn!(shared.logger(), "the clock of a voter differs from the cluster's clock: synchronize the clocks";
+        warn!(discovery.logger(), "the clock of a voter differs from the cluster's clock: synchronize the clocks";
             "voter" => store.0, "ahead_ms" => ahead_ms);
     }
     if is_complete || before.is_none() {
-        shared.change(|state| state.clocks_off_ms = Some(off));
+        discovery.change(|state| state.clocks_off_ms = Some(off));
     }
 }

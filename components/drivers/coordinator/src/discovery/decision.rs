@@ -17,9 +17,9 @@ use types::{Records, RegionDescriptor, RegionEpoch, StoreId, Term};
 
 use super::error::HostedError;
 use super::gossip::tell;
-use super::knowledge::Leader;
+use super::local_view::Leader;
 use super::membership::{Entry, MembershipList};
-use super::shared::{Discovery, State};
+use super::state::{Discovery, State};
 use super::wire::{Destination, Wire, ask_for_gossip, refusal, unless};
 
 /// The longest wait for a voter, which flushes its state engine.
@@ -123,15 +123,15 @@ async fn deliver_to(
 }
 
 /// Takes the membership list of a decision, and creates the store's peer if the store is a first voter.
-pub(super) async fn take(shared: &Discovery, decision: Decision) -> Answer {
+pub(super) async fn take(discovery: &Discovery, decision: Decision) -> Answer {
     let Decision { membership, records } = decision;
-    let Some(store) = shared.store() else { return refusal(Code::Busy, "the store is not open") };
-    if !shared.read(|state| state.known.is_in(&membership)) {
+    let Some(store) = discovery.store() else { return refusal(Code::Busy, "the store is not open") };
+    if !discovery.read(|state| state.known.is_in(&membership)) {
         return refusal(Code::Invalid, "the records do not name this store with its disk");
     }
-    shared.change(|state| state.known.merge(&membership));
-    match shared.job(move || store.create_system_peer(membership.system, records)).await {
-        Some(Ok(())) => Answer { kind: Some(answer::Kind::Gossip(tell(shared, Some(&Gossip::default())))) },
+    discovery.change(|state| state.known.merge(&membership));
+    match discovery.job(move || store.create_system_peer(membership.system, records)).await {
+        Some(Ok(())) => Answer { kind: Some(answer::Kind::Gossip(tell(discovery, Some(&Gossip::default())))) },
         Some(Err(error)) => refusal(Code::Invalid, error),
         None => refusal(Code::Busy, "the store stops"),
     }
@@ -139,7 +139,7 @@ pub(super) async fn take(shared: &Discovery, decision: Decision) -> Answer {
 
 /// A first voter without a leader gives its decision to the other first voters. The first sender may be lost, or may know only
 /// their old addresses. Never ends.
-pub(super) async fn pass_on(shared: &Discovery) {
+pub(super) async fn pass_on(discovery: &Discovery) {
     let lacks_first_leader = |State { known, store, .. }: &State| {
         let (id, membership) = known.id().zip(known.membership_list())?;
         let is_first_voter =
@@ -147,15 +147,15 @@ pub(super) async fn pass_on(shared: &Discovery) {
         (is_first_voter && membership.voters().count() > 1 && store.is_some() && known.leader().is_none()).then_some(id)
     };
     loop {
-        let id = shared.until(&lacks_first_leader).await;
+        let id = discovery.until(&lacks_first_leader).await;
         let pass = async {
-            shared.sleep(PASS_PAUSE).await;
-            let store = shared.store()?;
-            let decision = shared.job(move || stored(&store)).await??;
+            discovery.sleep(PASS_PAUSE).await;
+            let store = discovery.store()?;
+            let decision = discovery.job(move || stored(&store)).await??;
             let others = decision.membership.voters().filter(|voter| *voter != id);
-            Some(join_all(others.map(|voter| pass_to(shared, voter, &decision))).await)
+            Some(join_all(others.map(|voter| pass_to(discovery, voter, &decision))).await)
         };
-        unless(shared.until(&|state| state.known.leader()), pass).await;
+        unless(discovery.until(&|state| state.known.leader()), pass).await;
     }
 }
 
@@ -168,14 +168,14 @@ fn stored(store: &StoreHandle) -> Option<Decision> {
 }
 
 /// Each try takes the voter's newest address.
-async fn pass_to(shared: &Discovery, voter: StoreId, decision: &Decision) {
+async fn pass_to(discovery: &Discovery, voter: StoreId, decision: &Decision) {
     loop {
-        let membership = shared.until(&|state| state.known.membership_list().cloned()).await;
-        let reply = shared.around.wire.ask(&Destination::in_membership_list(&membership, voter), decision.question());
+        let membership = discovery.until(&|state| state.known.membership_list().cloned()).await;
+        let reply = discovery.env.wire.ask(&Destination::in_membership_list(&membership, voter), decision.question());
         // Another store may have the voter's former address.
-        if ask_for_gossip(reply, shared.executor(), TIMEOUT).await.is_ok_and(|gossip| gossip.store_id == voter.0) {
+        if ask_for_gossip(reply, discovery.executor(), TIMEOUT).await.is_ok_and(|gossip| gossip.store_id == voter.0) {
             return;
         }
-        shared.sleep(PASS_PAUSE).await;
+        discovery.sleep(PASS_PAUSE).await;
     }
 }

@@ -16,9 +16,9 @@ use super::clock::MAX_OFFSET_MS;
 use super::decision::Decision;
 use super::error::HostedError;
 use super::gossip::{call, tell};
-use super::knowledge::{JoinState, Knowledge};
+use super::local_view::{JoinState, LocalView};
 use super::seeds;
-use super::shared::Discovery;
+use super::state::Discovery;
 use super::wire::Destination;
 
 /// What a founder needs.
@@ -38,37 +38,37 @@ pub struct Founding {
 }
 
 /// Must run to its end: a founder that is dropped keeps its mark.
-pub(super) async fn found(shared: &Discovery, founding: Founding) -> Result<StoreIdent, HostedError> {
+pub(super) async fn found(discovery: &Discovery, founding: Founding) -> Result<StoreIdent, HostedError> {
     let Founding { engines, instance, store, replicas, kind, asks_seeds } = founding;
-    let own = &shared.around.address;
-    shared.read(|state| check_empty(&state.known, own))?;
-    let mut config = CoordinatorConfig { replicas, kind, ..shared.around.config.clone() };
+    let own = &discovery.env.address;
+    discovery.read(|state| check_empty(&state.known, own))?;
+    let mut config = CoordinatorConfig { replicas, kind, ..discovery.env.config.clone() };
     config.expected_stores = config.expected_stores.max(replicas);
     config.validate()?;
-    let (first, mut regions) = for_founding(&config, store, instance, shared.around.machine.wall_clock.unix_ms())?;
+    let (first, mut regions) = for_founding(&config, store, instance, discovery.env.machine.wall_clock.unix_ms())?;
     let store = first.system.peers[0].store_id;
     let ident = StoreIdent { cluster: first.cluster, store, instance, kind: first.kind };
 
-    shared.change(|state| check_empty(&state.known, own).map(|()| state.known.stage = JoinState::Asking))?;
-    let agreed = if asks_seeds { ask_seeds(shared, kind).await } else { Ok(()) };
-    shared.change(|state| {
+    discovery.change(|state| check_empty(&state.known, own).map(|()| state.known.join_state = JoinState::Asking))?;
+    let agreed = if asks_seeds { ask_seeds(discovery, kind).await } else { Ok(()) };
+    discovery.change(|state| {
         // A member may have gossiped with this store meanwhile.
-        state.known.stage = JoinState::Empty;
-        check_empty(&state.known, own).and(agreed).map(|()| state.known.stage = JoinState::Founding)
+        state.known.join_state = JoinState::Empty;
+        check_empty(&state.known, own).and(agreed).map(|()| state.known.join_state = JoinState::Founding)
     })?;
 
     regions.push(first.system.clone());
     let Decision { records, membership } = Decision::from(first);
     let stored = membership.encode();
-    let written = shared.job(move || store::bootstrap_system(&engines, ident, &regions, &records, stored)).await;
+    let written = discovery.job(move || store::bootstrap_system(&engines, ident, &regions, &records, stored)).await;
     let ended = || HostedError::Founding { address: own.clone() };
     if let Err(failure) = written.ok_or_else(ended)?.map_err(HostedError::from) {
-        error!(shared.logger(), "the store has failed to found a cluster: restart it"; "error" => %failure);
-        shared.change(|state| state.known.stage = JoinState::Broken(failure.clone()));
+        error!(discovery.logger(), "the store has failed to found a cluster: restart it"; "error" => %failure);
+        discovery.change(|state| state.known.join_state = JoinState::Broken(failure.clone()));
         return Err(failure);
     }
-    info!(shared.logger(), "the store has founded a cluster"; "cluster_id" => ident.cluster.0, "replicas" => replicas);
-    shared.change(|state| {
+    info!(discovery.logger(), "the store has founded a cluster"; "cluster_id" => ident.cluster.0, "replicas" => replicas);
+    discovery.change(|state| {
         state.known.enter(JoinState::Member(ident));
         state.known.merge(&membership);
         state.known.has_founded = true;
@@ -76,8 +76,8 @@ pub(super) async fn found(shared: &Discovery, founding: Founding) -> Result<Stor
     Ok(ident)
 }
 
-fn check_empty(known: &Knowledge, address: &str) -> Result<(), HostedError> {
-    match (&known.stage, known.cluster()) {
+fn check_empty(known: &LocalView, address: &str) -> Result<(), HostedError> {
+    match (&known.join_state, known.cluster()) {
         (_, Some(cluster)) => Err(HostedError::InCluster { cluster, address: address.to_owned() }),
         (JoinState::Broken(failure), _) => Err(failure.clone()),
         (JoinState::Empty, _) => Ok(()),
@@ -86,20 +86,20 @@ fn check_empty(known: &Knowledge, address: &str) -> Result<(), HostedError> {
 }
 
 /// Of several refusals, a cluster that exists comes first, and then a mistake that a person must mend.
-async fn ask_seeds(shared: &Discovery, kind: ClusterKind) -> Result<(), HostedError> {
-    let answers = join_all(shared.around.seeds.iter().map(|seed| ask_seed(shared, seed))).await;
+async fn ask_seeds(discovery: &Discovery, kind: ClusterKind) -> Result<(), HostedError> {
+    let answers = join_all(discovery.env.seeds.iter().map(|seed| ask_seed(discovery, seed))).await;
     let others = answers.iter().filter_map(|answer| match answer {
         Ok(Seed::Other { address, kind }) => Some((address, *kind)),
         _ => None,
     });
     let checks =
-        [check_kinds([(&shared.around.address, kind)].into_iter().chain(others)), seeds::check_callers(shared)];
+        [check_kinds([(&discovery.env.address, kind)].into_iter().chain(others)), seeds::check_callers(discovery)];
     let refusals = answers.iter().filter_map(|answer| answer.clone().err());
     let refusals = refusals.chain(checks.into_iter().filter_map(Result::err));
     match refusals.min_by_key(|refusal| (!matches!(refusal, HostedError::InCluster { .. }), refusal.is_retryable())) {
         Some(refusal) => Err(refusal),
         None if answers.contains(&Ok(Seed::Founder)) => Ok(()),
-        None => Err(HostedError::NoSeed { seeds: shared.seed_list().join(",") }),
+        None => Err(HostedError::NoSeed { seeds: discovery.seed_list().join(",") }),
     }
 }
 
@@ -110,29 +110,29 @@ enum Seed {
     Other { address: String, kind: ClusterKind },
 }
 
-async fn ask_seed(shared: &Discovery, seed: &Destination) -> Result<Seed, HostedError> {
+async fn ask_seed(discovery: &Discovery, seed: &Destination) -> Result<Seed, HostedError> {
     let address = seed.address.clone();
-    if address == shared.around.address {
+    if address == discovery.env.address {
         return Ok(Seed::Founder);
     }
-    let own = tell(shared, None);
-    let gossip = match call(shared, seed, own.clone()).await {
+    let own = tell(discovery, None);
+    let gossip = match call(discovery, seed, own.clone()).await {
         Ok(gossip) => gossip,
         Err(cause) => return Err(HostedError::SeedSilent { address, cause }),
     };
     // The seed has read its clock at some moment during the call.
-    let nearest_ms = gossip.unix_ms.max(own.unix_ms).min(shared.around.machine.wall_clock.unix_ms());
+    let nearest_ms = gossip.unix_ms.max(own.unix_ms).min(discovery.env.machine.wall_clock.unix_ms());
     let ahead_ms = gossip.unix_ms.wrapping_sub(nearest_ms).cast_signed();
     match gossip.empty {
         None => Err(HostedError::InCluster { cluster: gossip.cluster_id.into(), address }),
-        Some(empty) if empty.process == shared.process => Ok(Seed::Founder),
+        Some(empty) if empty.process == discovery.process => Ok(Seed::Founder),
         Some(empty) if empty.seeds != own.seeds => {
             Err(HostedError::OtherSeeds { address, theirs: empty.seeds.join(","), own: own.seeds.join(",") })
         }
         Some(Empty { caller: Some(caller), .. }) => Err(seeds::called(address, caller)),
         // At first the founder is the only voter, so no quorum corrects its clock (C13).
         Some(_) if ahead_ms.unsigned_abs() > MAX_OFFSET_MS => {
-            Err(HostedError::OtherClock { address, ahead_ms, founder: shared.around.address.clone() })
+            Err(HostedError::OtherClock { address, ahead_ms, founder: discovery.env.address.clone() })
         }
         Some(empty) if empty.is_founding => Err(HostedError::Founding { address }),
         Some(empty) => {

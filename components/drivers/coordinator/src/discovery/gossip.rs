@@ -15,9 +15,9 @@ use types::backoff::Backoff;
 use types::{Instant, StoreId};
 
 use super::error::HostedError;
-use super::knowledge::JoinState;
+use super::local_view::JoinState;
 use super::membership::MembershipList;
-use super::shared::{Discovery, State};
+use super::state::{Discovery, State};
 use super::wire::{Destination, ask_for_gossip, refusal, unless};
 
 /// The longest wait for one call of a gossip exchange.
@@ -39,35 +39,35 @@ pub(super) struct GossipResult {
 }
 
 /// This store's side of a gossip exchange. The membership list goes along if the other side is known to have another one, or none.
-pub(super) fn tell(shared: &Discovery, other: Option<&Gossip>) -> Gossip {
-    let (mut gossip, membership, stage) =
-        shared.read(|state| (state.known.tell(), state.known.membership_list().cloned(), state.known.stage.clone()));
-    gossip.unix_ms = shared.around.machine.wall_clock.unix_ms();
-    gossip.seeds = shared.seed_list();
-    gossip.uptime_us = Some(shared.uptime_us());
+pub(super) fn tell(discovery: &Discovery, other: Option<&Gossip>) -> Gossip {
+    let (mut gossip, membership, join_state) = discovery
+        .read(|state| (state.known.tell(), state.known.membership_list().cloned(), state.known.join_state.clone()));
+    gossip.unix_ms = discovery.env.machine.wall_clock.unix_ms();
+    gossip.seeds = discovery.seed_list();
+    gossip.uptime_us = Some(discovery.uptime_us());
     if other.is_some_and(|other| other.digest != gossip.digest && [0, gossip.cluster_id].contains(&other.cluster_id)) {
         gossip.membership = membership.map(|membership| membership.to_message());
     }
     if gossip.cluster_id == 0 {
-        let is_founding = !matches!(stage, JoinState::Empty);
-        gossip.empty = Some(super::seeds::describe(shared, is_founding));
+        let is_founding = !matches!(join_state, JoinState::Empty);
+        gossip.empty = Some(super::seeds::describe(discovery, is_founding));
     }
     gossip
 }
 
 /// The store has a ban before the membership list has it (U3), and the membership list is there before the store opens.
-fn has_banned(shared: &Discovery, other: StoreId) -> bool {
-    shared.read(|state| state.known.membership_list().is_some_and(|membership| membership.bans(other)))
-        || shared.store().is_some_and(|store| store.is_banned(other))
+fn has_banned(discovery: &Discovery, other: StoreId) -> bool {
+    discovery.read(|state| state.known.membership_list().is_some_and(|membership| membership.bans(other)))
+        || discovery.store().is_some_and(|store| store.is_banned(other))
 }
 
 /// Takes the other side of a gossip exchange. Returns whether that side is known to be of the same cluster.
-fn hear(shared: &Discovery, gossip: &mut Gossip) -> Result<bool, HostedError> {
+fn hear(discovery: &Discovery, gossip: &mut Gossip) -> Result<bool, HostedError> {
     let membership = gossip.membership.take().map(MembershipList::from_message).transpose()?;
-    if has_banned(shared, gossip.store_id.into()) {
+    if has_banned(discovery, gossip.store_id.into()) {
         return Ok(false);
     }
-    Ok(shared.change(|state| {
+    Ok(discovery.change(|state| {
         if let Some((own, theirs)) = state.known.membership_list().zip(membership.as_ref()) {
             if state.known.ident().is_some_and(|ident| theirs.shuts_out(ident.store, ident.instance, own)) {
                 state.banned_by = Some(gossip.store_id.into());
@@ -85,78 +85,78 @@ fn hear(shared: &Discovery, gossip: &mut Gossip) -> Result<bool, HostedError> {
 }
 
 /// Stops the store as soon as it is open, if gossip has told of its ban. Never ends.
-async fn obey_ban(shared: &Discovery) {
+async fn obey_ban(discovery: &Discovery) {
     loop {
-        let by = shared.until(&|state| state.store.as_ref().and(state.banned_by)).await;
-        shared.change(|state| state.banned_by = None);
-        if let Some(store) = shared.store() {
-            shared.job(move || store.hear_of_ban(by)).await;
+        let by = discovery.until(&|state| state.store.as_ref().and(state.banned_by)).await;
+        discovery.change(|state| state.banned_by = None);
+        if let Some(store) = discovery.store() {
+            discovery.job(move || store.hear_of_ban(by)).await;
         }
     }
 }
 
 /// Answers the caller of a gossip exchange.
-pub(super) fn answer(shared: &Discovery, mut gossip: Gossip) -> Answer {
-    match hear(shared, &mut gossip) {
-        Ok(_) => Answer { kind: Some(answer::Kind::Gossip(tell(shared, Some(&gossip)))) },
+pub(super) fn answer(discovery: &Discovery, mut gossip: Gossip) -> Answer {
+    match hear(discovery, &mut gossip) {
+        Ok(_) => Answer { kind: Some(answer::Kind::Gossip(tell(discovery, Some(&gossip)))) },
         Err(error) => refusal(Code::Invalid, error),
     }
 }
 
 /// One call, without any effect on this store.
-pub(super) async fn call(shared: &Discovery, to: &Destination, gossip: Gossip) -> Result<Gossip, String> {
+pub(super) async fn call(discovery: &Discovery, to: &Destination, gossip: Gossip) -> Result<Gossip, String> {
     let question = Question { cluster_id: gossip.cluster_id, kind: Some(question::Kind::Gossip(gossip)) };
-    ask_for_gossip(shared.around.wire.ask(to, question), shared.executor(), TIMEOUT).await
+    ask_for_gossip(discovery.env.wire.ask(to, question), discovery.executor(), TIMEOUT).await
 }
 
 /// Gossips with a store. `None` if no store of this cluster answers, or another store than the destination names.
-pub(super) fn gossip_with(shared: &Discovery, to: Destination) -> BoxFuture<'_, Option<GossipResult>> {
+pub(super) fn gossip_with(discovery: &Discovery, to: Destination) -> BoxFuture<'_, Option<GossipResult>> {
     Box::pin(async move {
-        let heard = exchange(shared, &to).await;
-        let heard = heard.inspect_err(|cause| debug!(shared.logger(), "no gossip"; "with" => ?to, "cause" => cause));
+        let heard = exchange(discovery, &to).await;
+        let heard = heard.inspect_err(|cause| debug!(discovery.logger(), "no gossip"; "with" => ?to, "cause" => cause));
         heard.ok().filter(|heard| to.store.is_none_or(|store| store == heard.store))
     })
 }
 
-async fn exchange(shared: &Discovery, to: &Destination) -> Result<GossipResult, String> {
-    let is_for_seed = shared.around.seeds.iter().any(|seed| seed.is_same(to));
-    let mut theirs = call(shared, to, Gossip { is_for_seed, ..tell(shared, None) }).await?;
-    let clock = (theirs.unix_ms, shared.around.machine.clock.now());
+async fn exchange(discovery: &Discovery, to: &Destination) -> Result<GossipResult, String> {
+    let is_for_seed = discovery.env.seeds.iter().any(|seed| seed.is_same(to));
+    let mut theirs = call(discovery, to, Gossip { is_for_seed, ..tell(discovery, None) }).await?;
+    let clock = (theirs.unix_ms, discovery.env.machine.clock.now());
     theirs.is_for_seed = false;
-    if has_banned(shared, theirs.store_id.into()) {
-        call(shared, to, tell(shared, Some(&theirs))).await?;
+    if has_banned(discovery, theirs.store_id.into()) {
+        call(discovery, to, tell(discovery, Some(&theirs))).await?;
         return Err(format!("a recovery has banned store {}", theirs.store_id));
     }
     let has_differed = theirs.membership.is_some();
-    let is_ours = hear(shared, &mut theirs).map_err(|error| error.to_string())?;
+    let is_ours = hear(discovery, &mut theirs).map_err(|error| error.to_string())?;
 
-    let own = Gossip { is_for_seed, ..tell(shared, Some(&theirs)) };
+    let own = Gossip { is_for_seed, ..tell(discovery, Some(&theirs)) };
     if ![0, own.cluster_id].contains(&theirs.cluster_id) || has_differed && !is_ours {
         return Err(format!("the store there belongs to another cluster, with the id {}", theirs.cluster_id));
     }
     let (store, mut digest) = (StoreId(theirs.store_id), theirs.digest);
     if has_differed || own.membership.is_some() && (is_for_seed || theirs.cluster_id != 0) {
-        digest = call(shared, to, own).await?.digest;
+        digest = call(discovery, to, own).await?.digest;
     }
     Ok(GossipResult { store, digest, clock })
 }
 
 /// Gossips with other stores, and obeys a ban that they tell of. Never ends.
-pub(super) async fn keep_in_touch(shared: &Discovery) {
-    join(gossip_regularly(shared), obey_ban(shared)).await;
+pub(super) async fn keep_in_touch(discovery: &Discovery) {
+    join(gossip_regularly(discovery), obey_ban(discovery)).await;
 }
 
 /// Gossips with the seeds and the leader now and then, and searches while there is no leader. Never ends.
-async fn gossip_regularly(shared: &Discovery) {
-    shared.until(&|state| (state.known.membership_list().is_some() || state.known.searches).then_some(())).await;
+async fn gossip_regularly(discovery: &Discovery) {
+    discovery.until(&|state| (state.known.membership_list().is_some() || state.known.searches).then_some(())).await;
     loop {
-        unless(shared.until(&|state| state.known.leader()), search(shared)).await;
-        let Some(leader) = shared.read(|state| state.known.leader()) else { continue };
-        info!(shared.logger(), "the coordinator has a leader"; "leader" => leader.store.0, "term" => leader.term.0);
+        unless(discovery.until(&|state| state.known.leader()), search(discovery)).await;
+        let Some(leader) = discovery.read(|state| state.known.leader()) else { continue };
+        info!(discovery.logger(), "the coordinator has a leader"; "leader" => leader.store.0, "term" => leader.term.0);
         loop {
-            let round = join(gossip_with_all(shared, [leader.store].into_iter()), shared.sleep(INTERVAL));
+            let round = join(gossip_with_all(discovery, [leader.store].into_iter()), discovery.sleep(INTERVAL));
             let has_changed = |state: &State| (state.known.leader().as_ref() != Some(&leader)).then_some(());
-            if unless(shared.until(&has_changed), round).await.is_none() {
+            if unless(discovery.until(&has_changed), round).await.is_none() {
                 break;
             }
         }
@@ -164,29 +164,29 @@ async fn gossip_regularly(shared: &Discovery) {
 }
 
 /// Runs until it is dropped.
-async fn search(shared: &Discovery) {
-    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, shared.executor().seed());
+async fn search(discovery: &Discovery) {
+    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, discovery.executor().seed());
     // The voters and the seeds come first. Any other store may know where they have gone.
     let (mut others, mut cursor) = (0, StoreId(0));
     loop {
         let mut stores = Vec::new();
-        if let Some(membership) = shared.read(|state| state.known.membership_list().cloned()) {
+        if let Some(membership) = discovery.read(|state| state.known.membership_list().cloned()) {
             stores.extend(membership.voters());
             let live = membership.live().map(|(store, _)| store).filter(|store| !stores.contains(store)).collect();
             stores.extend(in_turn(live, &mut cursor, others));
         }
-        join(gossip_with_all(shared, stores.into_iter()), shared.sleep(pauses.pause())).await;
+        join(gossip_with_all(discovery, stores.into_iter()), discovery.sleep(pauses.pause())).await;
         others = OTHERS_PER_ROUND;
     }
 }
 
 /// Gossips with the seeds and these stores at once, each one once.
-fn gossip_with_all(shared: &Discovery, stores: impl Iterator<Item = StoreId>) -> BoxFuture<'_, ()> {
+fn gossip_with_all(discovery: &Discovery, stores: impl Iterator<Item = StoreId>) -> BoxFuture<'_, ()> {
     let (id, membership, leader) =
-        shared.read(|state| (state.known.id(), state.known.membership_list().cloned(), state.known.leader()));
-    let mut all = vec![Destination { store: id, address: shared.around.address.clone() }];
+        discovery.read(|state| (state.known.id(), state.known.membership_list().cloned(), state.known.leader()));
+    let mut all = vec![Destination { store: id, address: discovery.env.address.clone() }];
     let named = stores.filter_map(|store| Some(Destination::in_membership_list(membership.as_deref()?, store)));
-    for to in named.chain(shared.around.seeds.iter().cloned()) {
+    for to in named.chain(discovery.env.seeds.iter().cloned()) {
         if !all.iter().any(|known| known.is_same(&to)) {
             all.push(to);
         }
@@ -194,8 +194,8 @@ fn gossip_with_all(shared: &Discovery, stores: impl Iterator<Item = StoreId>) ->
     let visit = move |to: Destination| {
         let leader = leader.clone().filter(|leader| to.store == Some(leader.store));
         async move {
-            if let (None, Some(leader)) = (gossip_with(shared, to).await, leader) {
-                shared.change(|state| state.known.doubt(leader.term));
+            if let (None, Some(leader)) = (gossip_with(discovery, to).await, leader) {
+                discovery.change(|state| state.known.doubt(leader.term));
             }
         }
     };

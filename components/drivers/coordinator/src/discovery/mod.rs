@@ -13,7 +13,7 @@
 //! - **C14.** An empty store takes a membership list only from a member with the same seeds.
 //! - A store founds or joins, never both. Of the stores with the same seeds, at most one founds.
 //!
-//! Reading order: `membership`, `wire`, `knowledge`, `shared`, `gossip`, `seeds`, `copies`, `asking`, `clock`, `announce`, `decision`,
+//! Reading order: `membership`, `wire`, `local_view`, `state`, `gossip`, `seeds`, `copies`, `asking`, `clock`, `announce`, `decision`,
 //! `founding`, `tasks`.
 
 mod announce;
@@ -24,10 +24,10 @@ mod decision;
 mod error;
 mod founding;
 mod gossip;
-mod knowledge;
+mod local_view;
 mod membership;
 mod seeds;
-mod shared;
+mod state;
 mod tasks;
 mod wire;
 
@@ -48,11 +48,11 @@ use types::{ClusterId, StoreId};
 pub use self::decision::{Decision, deliver};
 pub use self::error::HostedError;
 pub use self::founding::Founding;
-pub use self::knowledge::Leader;
-use self::knowledge::{JoinState, Knowledge};
+pub use self::local_view::Leader;
+use self::local_view::{JoinState, LocalView};
 pub use self::membership::{Entry, MembershipList};
-use self::shared::{Discovery, State};
-pub use self::shared::{DiscoveryEnv, Jobs};
+use self::state::{Discovery, State};
+pub use self::state::{DiscoveryEnv, Jobs};
 pub(crate) use self::wire::answer_recovery;
 pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal, within};
 use crate::Coordinator;
@@ -80,33 +80,28 @@ impl Hosted {
     ///
     /// # Errors
     /// Impossible settings, an error of the log engine, or a membership list that cannot be read.
-    pub fn new(around: DiscoveryEnv, engines: &Engines, intent: Option<StoreIdent>) -> Result<Self, HostedError> {
-        Self::of_records(
-            around,
-            store::bootstrapped(engines)?,
-            store::stored_membership_list(engines)?.as_deref(),
-            intent,
-        )
+    pub fn new(env: DiscoveryEnv, engines: &Engines, intent: Option<StoreIdent>) -> Result<Self, HostedError> {
+        Self::of_records(env, store::bootstrapped(engines)?, store::stored_membership_list(engines)?.as_deref(), intent)
     }
 
     /// The same for a caller that has read the records, and so keeps the disk's own errors.
     pub(crate) fn of_records(
-        around: DiscoveryEnv,
+        env: DiscoveryEnv,
         ident: Option<StoreIdent>,
         membership: Option<&[u8]>,
         intent: Option<StoreIdent>,
     ) -> Result<Self, HostedError> {
-        around.config.validate()?;
+        env.config.validate()?;
         let joining = intent.map_or(JoinState::Empty, |intent| JoinState::Joining(intent.cluster));
-        let stage = ident.map_or(joining, JoinState::Member);
-        let mut known = Knowledge::new(stage, around.address.clone(), around.status_address.clone());
+        let join_state = ident.map_or(joining, JoinState::Member);
+        let mut known = LocalView::new(join_state, env.address.clone(), env.status_address.clone());
         // A founder that crashed before its ident was durable has founded nothing.
         if let Some(stored) = known.ident().and(membership) {
             known.merge(&MembershipList::decode(stored)?);
         }
-        let shared = Arc::new(Discovery::new(around, known));
-        shared.executor().spawn(tasks::run(Arc::clone(&shared)));
-        Ok(Self(shared))
+        let discovery = Arc::new(Discovery::new(env, known));
+        discovery.executor().spawn(tasks::run(Arc::clone(&discovery)));
+        Ok(Self(discovery))
     }
 
     /// Answers the question of another store.
@@ -124,8 +119,8 @@ impl Hosted {
             }
             Some(question::Kind::Decision(message)) => match Decision::try_from(message) {
                 Ok(decision) => {
-                    let shared = Arc::clone(&self.0);
-                    return Box::pin(async move { Ok(decision::take(&shared, decision).await) });
+                    let discovery = Arc::clone(&self.0);
+                    return Box::pin(async move { Ok(decision::take(&discovery, decision).await) });
                 }
                 Err(error) => refusal(Code::Invalid, error),
             },
@@ -139,9 +134,9 @@ impl Hosted {
 
     /// Founds a cluster. When the result is `Ok`, the store's bootstrap is durable. The founding goes on if the future is dropped.
     pub fn found(&self, founding: Founding) -> BoxFuture<'static, Result<StoreIdent, HostedError>> {
-        let (shared, (done, result)) = (Arc::clone(&self.0), oneshot::channel());
-        self.0.executor().spawn(Box::pin(async move { drop(done.send(founding::found(&shared, founding).await)) }));
-        let address = self.0.around.address.clone();
+        let (discovery, (done, result)) = (Arc::clone(&self.0), oneshot::channel());
+        self.0.executor().spawn(Box::pin(async move { drop(done.send(founding::found(&discovery, founding).await)) }));
+        let address = self.0.env.address.clone();
         Box::pin(async move { result.await.unwrap_or(Err(HostedError::Founding { address })) })
     }
 
@@ -160,8 +155,8 @@ impl Hosted {
 
     /// Asks the seeds of an empty store whether one of them knows another cluster than the one that the store has found (C14).
     pub fn check_cluster(&self, found: ClusterId) -> BoxFuture<'static, Result<(), HostedError>> {
-        let shared = Arc::clone(&self.0);
-        Box::pin(async move { seeds::check_cluster(&shared, found).await })
+        let discovery = Arc::clone(&self.0);
+        Box::pin(async move { seeds::check_cluster(&discovery, found).await })
     }
 
     /// Checks that the store does not still run at its former address (C15). Takes at most 2 s, and no time without a new address.
@@ -176,7 +171,7 @@ impl Hosted {
 
     /// Says that the store is about to join a cluster, so that it founds none. False if it founds or has founded one.
     pub fn join(&self, cluster: ClusterId) -> bool {
-        self.0.change(|state| match state.known.stage {
+        self.0.change(|state| match state.known.join_state {
             JoinState::Empty | JoinState::Joining(_) => {
                 state.known.enter(JoinState::Joining(cluster));
                 true
@@ -226,11 +221,11 @@ impl Hosted {
     pub fn adopt(&self, decision: Decision) -> BoxFuture<'static, ()> {
         let hosted = self.clone();
         Box::pin(async move {
-            let shared = &*hosted.0;
-            decision::take(shared, decision.clone()).await;
+            let discovery = &*hosted.0;
+            decision::take(discovery, decision.clone()).await;
             let delivered = async {
-                let (_, membership) = deliver(&hosted, shared.executor(), &decision, shared.logger()).await;
-                shared.change(|state| state.known.is_in(&membership).then(|| state.known.merge(&membership)));
+                let (_, membership) = deliver(&hosted, discovery.executor(), &decision, discovery.logger()).await;
+                discovery.change(|state| state.known.is_in(&membership).then(|| state.known.merge(&membership)));
             };
             wire::unless(hosted.next_leader(None), delivered).await;
         })
@@ -238,8 +233,8 @@ impl Hosted {
 
     /// Gives the leadership of the system region to another voter, before a stop (C6). Takes at most 3 s.
     pub fn hand_over(&self) -> BoxFuture<'static, ()> {
-        let shared = Arc::clone(&self.0);
-        Box::pin(async move { announce::hand_over(&shared).await })
+        let discovery = Arc::clone(&self.0);
+        Box::pin(async move { announce::hand_over(&discovery).await })
     }
 
     /// Has the leader's store answer a question. Without a leader that serves, the question waits for 1.5 s.
@@ -276,7 +271,7 @@ impl Hosted {
     }
 
     fn answer_recovery(&self, request: recovery::Request) -> Reply<Answer> {
-        let (store, wall_clock) = (self.0.store(), Arc::clone(&self.0.around.machine.wall_clock));
+        let (store, wall_clock) = (self.0.store(), Arc::clone(&self.0.env.machine.wall_clock));
         // A store that starts has not failed (U1).
         if store.is_none() && self.ident().is_some_and(|ident| ident.store.0 == request.store_id) {
             return Box::pin(ready(Ok(refusal(Code::Busy, "it is starting"))));
@@ -323,8 +318,8 @@ impl Hosted {
     }
 
     fn until<T: 'static>(&self, find: impl Fn(&State) -> Option<T> + Send + Sync + 'static) -> BoxFuture<'static, T> {
-        let shared = Arc::clone(&self.0);
-        Box::pin(async move { shared.until(&find).await })
+        let discovery = Arc::clone(&self.0);
+        Box::pin(async move { discovery.until(&find).await })
     }
 }
 
@@ -332,7 +327,7 @@ impl Hosted {
 impl Wire for Hosted {
     fn ask(&self, to: &Destination, question: Question) -> Reply<Answer> {
         let is_here = to.store.is_some() && to.store == self.0.read(|state| state.known.id());
-        if is_here { self.answer(question) } else { self.0.around.wire.ask(to, question) }
+        if is_here { self.answer(question) } else { self.0.env.wire.ask(to, question) }
     }
 }
 

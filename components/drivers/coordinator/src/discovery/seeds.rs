@@ -12,30 +12,30 @@ use types::{ClusterId, planted};
 use super::error::HostedError;
 use super::gossip::{call, tell};
 use super::membership::MembershipList;
-use super::shared::Discovery;
+use super::state::Discovery;
 use super::wire::Destination;
 
 /// How long the call of a member with other seeds keeps a store from founding. Members call every 12 s at the latest.
 pub(super) const CALLER_MEMORY: Duration = Duration::from_secs(30);
 
 /// Lets an empty store count as the caller's seed only if both have the same seeds. Remembers each other caller.
-pub(super) fn screen(shared: &Discovery, gossip: &mut Gossip) {
-    if !gossip.is_for_seed || shared.read(|state| state.known.cluster().is_some()) {
+pub(super) fn screen(discovery: &Discovery, gossip: &mut Gossip) {
+    if !gossip.is_for_seed || discovery.read(|state| state.known.cluster().is_some()) {
         return;
     }
     let Some(Ok(membership)) = gossip.membership.clone().map(MembershipList::from_message) else { return };
     if planted!("any-caller-is-joined") {
         return;
     }
-    if has_seeds(gossip, &membership, &shared.seed_list()) {
+    if has_seeds(gossip, &membership, &discovery.seed_list()) {
         return;
     }
     gossip.is_for_seed = false;
     // An empty or a removed store has no address in the membership list, and speaks for no cluster.
     if let Some(address) = membership.address_of(gossip.store_id.into()) {
         let caller = Caller { cluster_id: membership.cluster.0, address: address.to_owned() };
-        let forgotten_at = shared.executor().now() + CALLER_MEMORY;
-        shared.change(|state| state.caller = Some((caller, forgotten_at)));
+        let forgotten_at = discovery.executor().now() + CALLER_MEMORY;
+        discovery.change(|state| state.caller = Some((caller, forgotten_at)));
     }
 }
 
@@ -46,25 +46,25 @@ fn has_seeds(caller: &Gossip, membership: &MembershipList, seeds: &[String]) -> 
 }
 
 /// The member with other seeds that has called this store lately.
-fn caller(shared: &Discovery) -> Option<Caller> {
-    let (caller, forgotten_at) = shared.read(|state| state.caller.clone())?;
-    (shared.executor().now() < forgotten_at).then_some(caller)
+fn caller(discovery: &Discovery) -> Option<Caller> {
+    let (caller, forgotten_at) = discovery.read(|state| state.caller.clone())?;
+    (discovery.executor().now() < forgotten_at).then_some(caller)
 }
 
 /// What an empty store tells a founder.
-pub(super) fn describe(shared: &Discovery, is_founding: bool) -> Empty {
+pub(super) fn describe(discovery: &Discovery, is_founding: bool) -> Empty {
     Empty {
-        process: shared.process,
-        seeds: shared.seed_list(),
+        process: discovery.process,
+        seeds: discovery.seed_list(),
         is_founding,
-        kind: shared.around.config.kind.to_string(),
-        caller: caller(shared),
+        kind: discovery.env.config.kind.to_string(),
+        caller: caller(discovery),
     }
 }
 
 /// Refuses while a member with other seeds calls this store.
-pub(super) fn check_callers(shared: &Discovery) -> Result<(), HostedError> {
-    caller(shared).map_or(Ok(()), |caller| Err(called(shared.around.address.clone(), caller)))
+pub(super) fn check_callers(discovery: &Discovery) -> Result<(), HostedError> {
+    caller(discovery).map_or(Ok(()), |caller| Err(called(discovery.env.address.clone(), caller)))
 }
 
 pub(super) fn called(address: String, caller: Caller) -> HostedError {
@@ -72,14 +72,14 @@ pub(super) fn called(address: String, caller: Caller) -> HostedError {
 }
 
 /// Refuses if this store, or a seed that answers, knows another cluster than the one that the store has found.
-pub(super) async fn check_cluster(shared: &Discovery, found: ClusterId) -> Result<(), HostedError> {
-    let own = &shared.around.address;
+pub(super) async fn check_cluster(discovery: &Discovery, found: ClusterId) -> Result<(), HostedError> {
+    let own = &discovery.env.address;
     let ask = async |seed: &Destination| {
-        let gossip = call(shared, seed, tell(shared, None)).await.ok()?;
+        let gossip = call(discovery, seed, tell(discovery, None)).await.ok()?;
         Some((seed.address.clone(), ClusterId(gossip.cluster_id)))
     };
-    let mut known = join_all(shared.around.seeds.iter().filter(|seed| seed.address != *own).map(ask)).await;
-    known.push(shared.read(|state| state.known.cluster()).map(|cluster| (own.clone(), cluster)));
+    let mut known = join_all(discovery.env.seeds.iter().filter(|seed| seed.address != *own).map(ask)).await;
+    known.push(discovery.read(|state| state.known.cluster()).map(|cluster| (own.clone(), cluster)));
     match known.into_iter().flatten().find(|(_, cluster)| ![ClusterId(0), found].contains(cluster)) {
         Some((address, other)) => Err(HostedError::TwoClusters { found, address, other }),
         None => Ok(()),

@@ -15,7 +15,7 @@ use super::announce::lead;
 use super::clock::ClusterClock;
 use super::gossip::keep_in_touch;
 use super::membership::{Entry, MembershipList};
-use super::shared::Discovery;
+use super::state::Discovery;
 use super::{copies, decision};
 use crate::{Coordinator, HandOver, Hosting, SystemJournal};
 
@@ -23,21 +23,21 @@ use crate::{Coordinator, HandOver, Hosting, SystemJournal};
 const READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs until the executor drops it.
-pub(super) fn run(shared: Arc<Discovery>) -> BoxFuture<'static, ()> {
+pub(super) fn run(discovery: Arc<Discovery>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let shared = &shared;
+        let discovery = &discovery;
         let exchanges = async {
             // A copy must not spread its address (C15).
-            shared.until(&|state| state.original.clone()?.ok()).await;
-            keep_in_touch(shared).await;
+            discovery.until(&|state| state.original.clone()?.ok()).await;
+            keep_in_touch(discovery).await;
         };
-        let exchanges = join(copies::watch(shared), exchanges);
+        let exchanges = join(copies::watch(discovery), exchanges);
         join5(
             exchanges,
-            complete_membership_list(shared),
-            keep_on_disk(shared),
-            host(shared),
-            decision::pass_on(shared),
+            complete_membership_list(discovery),
+            keep_on_disk(discovery),
+            host(discovery),
+            decision::pass_on(discovery),
         )
         .await;
     })
@@ -45,9 +45,9 @@ pub(super) fn run(shared: Arc<Discovery>) -> BoxFuture<'static, ()> {
 
 /// Adds the stores in the records of the store's own system peer, while the membership list lacks a member of that region (C8).
 /// This must not need a coordinator, because a coordinator serves only after it has gossiped with its voters (C13).
-async fn complete_membership_list(shared: &Discovery) {
+async fn complete_membership_list(discovery: &Discovery) {
     loop {
-        shared
+        discovery
             .until(&|state| {
                 let membership = state.store.as_ref().and(state.known.membership_list())?;
                 let lacks_one =
@@ -55,11 +55,11 @@ async fn complete_membership_list(shared: &Discovery) {
                 lacks_one.then_some(())
             })
             .await;
-        let Some(store) = shared.store() else { return };
-        if let Some(Some(membership)) = shared.job(move || recorded_membership_list(&store)).await {
-            shared.change(|state| state.known.merge(&membership));
+        let Some(store) = discovery.store() else { return };
+        if let Some(Some(membership)) = discovery.job(move || recorded_membership_list(&store)).await {
+            discovery.change(|state| state.known.merge(&membership));
         }
-        shared.sleep(READ_PAUSE).await;
+        discovery.sleep(READ_PAUSE).await;
     }
 }
 
@@ -78,13 +78,13 @@ fn recorded_membership_list(store: &StoreHandle) -> Option<MembershipList> {
 
 /// Writes each new membership list to the log engine, with its instances (C8) and bans (U11). A membership list on disk makes its
 /// store a member at the next start, so only a membership list that names the store's disk is written.
-async fn keep_on_disk(shared: &Discovery) {
+async fn keep_on_disk(discovery: &Discovery) {
     let mut written: Option<Arc<MembershipList>> = None;
     loop {
         let is_new = |membership: &Arc<MembershipList>| {
             !written.as_ref().is_some_and(|written| Arc::ptr_eq(written, membership))
         };
-        let membership = shared
+        let membership = discovery
             .until(&|state| {
                 let membership = state
                     .known
@@ -93,10 +93,10 @@ async fn keep_on_disk(shared: &Discovery) {
                 state.store.as_ref().and(membership).cloned()
             })
             .await;
-        let Some(store) = shared.store() else { return };
+        let Some(store) = discovery.store() else { return };
         written = Some(Arc::clone(&membership));
-        if let Some(Err(failure)) = shared.job(move || write(&store, &membership)).await {
-            error!(shared.logger(), "the membership list is not written"; "code" => %failure.code(), "error" => %failure);
+        if let Some(Err(failure)) = discovery.job(move || write(&store, &membership)).await {
+            error!(discovery.logger(), "the membership list is not written"; "code" => %failure.code(), "error" => %failure);
         }
     }
 }
@@ -112,27 +112,27 @@ fn write(store: &StoreHandle, membership: &MembershipList) -> Result<(), StoreEr
 }
 
 /// Makes the coordinator as soon as the store is open and has a membership list.
-async fn host(shared: &Arc<Discovery>) {
-    shared.until(&|state| state.store.as_ref().and(state.known.membership_list()).map(drop)).await;
-    let Some(journal) = shared.store().map(SystemJournal::new) else { return };
-    let (around, weak) = (&shared.around, Arc::downgrade(shared));
+async fn host(discovery: &Arc<Discovery>) {
+    discovery.until(&|state| state.store.as_ref().and(state.known.membership_list()).map(drop)).await;
+    let Some(journal) = discovery.store().map(SystemJournal::new) else { return };
+    let (env, weak) = (&discovery.env, Arc::downgrade(discovery));
     let hand_over = Box::new(move |cause: HandOver| {
-        if let Some(shared) = weak.upgrade() {
-            warn!(shared.logger(), "the coordinator asks for another leader"; "cause" => %cause);
-            shared.change(|state| state.must_hand_over = true);
+        if let Some(discovery) = weak.upgrade() {
+            warn!(discovery.logger(), "the coordinator asks for another leader"; "cause" => %cause);
+            discovery.change(|state| state.must_hand_over = true);
         }
     });
-    let hosting = Hosting { executor: Arc::clone(&around.executor), admission: around.admission, hand_over };
-    let clock = Arc::new(ClusterClock::new(Arc::clone(&around.machine.clock), Arc::clone(&around.machine.wall_clock)));
-    let machine = crate::CoordinatorEnv { wall_clock: clock.clone(), ..around.machine.clone() };
-    let coordinator = Coordinator::hosted(around.config.clone(), journal, machine, hosting);
+    let hosting = Hosting { executor: Arc::clone(&env.executor), admission: env.admission, hand_over };
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&env.machine.clock), Arc::clone(&env.machine.wall_clock)));
+    let machine = crate::CoordinatorEnv { wall_clock: clock.clone(), ..env.machine.clone() };
+    let coordinator = Coordinator::hosted(env.config.clone(), journal, machine, hosting);
     let coordinator = coordinator.expect("the settings were checked at the start");
-    if let Some(commands) = &around.commands {
+    if let Some(commands) = &env.commands {
         coordinator.send_commands_by(Arc::clone(commands));
     }
-    let _release = Release(shared);
-    shared.change(|state| state.coordinator = Some(coordinator.clone()));
-    lead(shared, &coordinator, &clock).await;
+    let _release = Release(discovery);
+    discovery.change(|state| state.coordinator = Some(coordinator.clone()));
+    lead(discovery, &coordinator, &clock).await;
 }
 
 /// Lets go of the coordinator when the task is dropped. The coordinator keeps the store open, whose network may hold the state.
@@ -149,8 +149,8 @@ pub(super) struct Observer(pub(super) Weak<Discovery>);
 
 impl StoreObserver for Observer {
     fn region_changed(&self, view: &RegionView) {
-        if let Some(shared) = view.descriptor.is_system().then(|| self.0.upgrade()).flatten() {
-            shared.change(|state| {
+        if let Some(discovery) = view.descriptor.is_system().then(|| self.0.upgrade()).flatten() {
+            discovery.change(|state| {
                 state.has_seen_peer = state.store.is_some();
                 state.known.see(view);
             });
@@ -158,15 +158,17 @@ impl StoreObserver for Observer {
     }
 
     fn region_gone(&self, region: RegionId) {
-        let Some(shared) = self.0.upgrade() else { return };
-        if shared.read(|state| state.known.membership_list().is_some_and(|membership| membership.system.id == region)) {
-            shared.change(|state| state.known.lose_peer());
+        let Some(discovery) = self.0.upgrade() else { return };
+        if discovery
+            .read(|state| state.known.membership_list().is_some_and(|membership| membership.system.id == region))
+        {
+            discovery.change(|state| state.known.lose_peer());
         }
     }
 
     fn store_failed(&self, _: &StoreError) {
-        if let Some(shared) = self.0.upgrade() {
-            shared.change(|state| state.known.lose_peer());
+        if let Some(discovery) = self.0.upgrade() {
+            discovery.change(|state| state.known.lose_peer());
         }
     }
 }

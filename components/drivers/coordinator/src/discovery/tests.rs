@@ -14,7 +14,7 @@ use types::{ClusterId, ClusterKind, KeyRange, Peer, PeerRole, RegionDescriptor, 
 
 use super::clock::{Clocks, ClusterClock, differing, median};
 use super::gossip::in_turn;
-use super::knowledge::{JoinState, Knowledge};
+use super::local_view::{JoinState, LocalView};
 use super::membership::{Entry, MembershipList};
 
 const CLUSTER: ClusterId = ClusterId(7);
@@ -130,9 +130,9 @@ fn impossible_membership_lists_are_refused() {
 }
 
 /// Store 1 with instance 5, at `new:1`.
-fn member() -> Knowledge {
+fn member() -> LocalView {
     let ident = StoreIdent { cluster: CLUSTER, store: StoreId(1), instance: 5.into(), kind: ClusterKind::Raw };
-    Knowledge::new(JoinState::Member(ident), "new:1".to_owned(), String::new())
+    LocalView::new(JoinState::Member(ident), "new:1".to_owned(), String::new())
 }
 
 fn from(store_id: u64) -> Gossip {
@@ -165,7 +165,7 @@ fn a_store_does_not_enter_a_membership_list_by_itself() {
 #[test]
 fn an_empty_store_takes_a_membership_list_only_as_the_seed_of_a_member() {
     for (store, is_for_seed, takes) in [(2, false, false), (0, true, false), (2, true, true)] {
-        let mut known = Knowledge::new(JoinState::Empty, String::new(), String::new());
+        let mut known = LocalView::new(JoinState::Empty, String::new(), String::new());
         known.hear(&Gossip { is_for_seed, ..from(store) }, Some(&membership_list([])));
         assert_eq!(known.cluster().is_some(), takes);
         known.enter(JoinState::Joining(ClusterId(8)));
@@ -189,7 +189,7 @@ fn a_cluster_with_the_same_id_and_other_disks_gives_neither_stores_nor_a_leader(
 fn only_the_leader_or_a_successor_ends_a_doubt() {
     let mut known = member();
     known.merge(&membership_list([(1, entry(5, 0, "new:1"))]));
-    let hear = |known: &mut Knowledge, teller, store_id, term| {
+    let hear = |known: &mut LocalView, teller, store_id, term| {
         let leader = Some(cluster::Leader { store_id, term, is_doubted: false });
         known.hear(&Gossip { leader, digest: known.digest(), ..from(teller) }, None);
         known.leader().map(|leader| leader.store.0)

@@ -56,7 +56,7 @@ impl Pass {
 pub(super) enum Letter {
     Elected(Term),
     Input(Input),
-    Asked(Question, Pass),
+    Question(Question, Pass),
 }
 
 pub(super) enum Work {
@@ -128,7 +128,7 @@ impl Mailbox {
         if needs_confirmation {
             self.queues.unconfirmed.push(question);
         } else {
-            self.queues.letters.push_back(Letter::Asked(question, Pass::Free));
+            self.queues.letters.push_back(Letter::Question(question, Pass::Free));
         }
     }
 
@@ -142,7 +142,7 @@ impl Mailbox {
         let Queues { confirming, timestamps, letters, .. } = &mut self.queues;
         for question in confirming.drain(..) {
             let queue = if question.is_for_timestamps() { &mut *timestamps } else { &mut *letters };
-            queue.push_back(Letter::Asked(question, pass));
+            queue.push_back(Letter::Question(question, pass));
         }
     }
 
@@ -155,7 +155,7 @@ impl Mailbox {
             return Some(Work::Confirm);
         }
         let letter = queues.timestamps.pop_front().or_else(|| queues.letters.pop_front())?;
-        if matches!(letter, Letter::Asked(Question::Tick, _)) {
+        if matches!(letter, Letter::Question(Question::Tick, _)) {
             self.has_tick = false;
         }
         Some(Work::Step(letter))

@@ -68,9 +68,9 @@ impl Coordinator {
     pub fn new(
         config: CoordinatorConfig,
         journal: impl Journal,
-        around: CoordinatorEnv,
+        env: CoordinatorEnv,
     ) -> Result<Self, CoordinatorError> {
-        Ok(Self::assemble(Machine::new(config)?, Arc::new(journal), around, None))
+        Ok(Self::assemble(Machine::new(config)?, Arc::new(journal), env, None))
     }
 
     /// The coordinator of a store that may come to lead the system region. It serves once it is told that the store leads, and then
@@ -82,30 +82,17 @@ impl Coordinator {
     pub fn hosted(
         config: CoordinatorConfig,
         journal: impl ReplicatedJournal,
-        around: CoordinatorEnv,
+        env: CoordinatorEnv,
         hosting: Hosting,
     ) -> Result<Self, CoordinatorError> {
         let (machine, journal) = (Machine::hosted(config.clone(), hosting.admission)?, Arc::new(journal));
         let hosted = HostedParts { hosting, journal: journal.clone(), config };
-        Ok(Self::assemble(machine, journal, around, Some(hosted)))
+        Ok(Self::assemble(machine, journal, env, Some(hosted)))
     }
 
-    fn assemble(
-        machine: Machine,
-        journal: Arc<dyn Journal>,
-        around: CoordinatorEnv,
-        hosted: Option<HostedParts>,
-    ) -> Self {
+    fn assemble(machine: Machine, journal: Arc<dyn Journal>, env: CoordinatorEnv, hosted: Option<HostedParts>) -> Self {
         let (mailbox, commands, after_ticks) = (Mutex::new(Mailbox::new(machine)), OnceLock::new(), OnceLock::new());
-        Self(Arc::new_cyclic(|me| DriverState {
-            mailbox,
-            journal,
-            around,
-            hosted,
-            commands,
-            after_ticks,
-            me: me.clone(),
-        }))
+        Self(Arc::new_cyclic(|me| DriverState { mailbox, journal, env, hosted, commands, after_ticks, me: me.clone() }))
     }
 
     /// A reference that does not keep the coordinator and its store alive.
@@ -140,7 +127,8 @@ impl Coordinator {
     /// The region's peer here leads no more.
     pub fn deposed(&self) {
         let mut mailbox = self.0.mailbox.lock();
-        if mailbox.term.take().is_some() || self.0.hosted.is_none() {
+        let term = mailbox.term.take();
+        if term.is_some() || self.0.hosted.is_none() {
             mailbox.tell(Letter::Input(Input::Deposed));
             self.0.wake(mailbox);
         }
@@ -193,7 +181,7 @@ impl Coordinator {
         is_found: impl Fn(View<'_>) -> bool + Send + 'static,
         look: impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static,
     ) {
-        self.query_until(self.0.around.clock.now() + patience, Box::new(is_found), Box::new(look));
+        self.query_until(self.0.env.clock.now() + patience, Box::new(is_found), Box::new(look));
     }
 
     fn query_until(&self, deadline: Instant, is_found: Condition, look: Query) {
@@ -230,7 +218,7 @@ impl Coordinator {
 
     /// Updates the gauges of stores, regions and schedulers. Call it before the metrics are read.
     pub fn refresh_gauges(&self) {
-        let metrics = Arc::clone(&self.0.around.metrics);
+        let metrics = Arc::clone(&self.0.env.metrics);
         self.query(move |view| set_gauges(&metrics, view.ok()));
     }
 

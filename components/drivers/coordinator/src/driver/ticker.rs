@@ -38,7 +38,8 @@ pub(super) async fn lead(me: Weak<DriverState>, executor: Arc<dyn Executor>, ter
         if mailbox.is_lost && attempts > ATTEMPTS_AFTER_PANIC && mailbox.term == Some(term) {
             attempts = 0;
             driver.elect(mailbox, term);
-        } else if !mailbox.is_lost && !std::mem::replace(&mut mailbox.has_tick, true) {
+        } else if !mailbox.is_lost && !mailbox.has_tick {
+            mailbox.has_tick = true;
             mailbox.ask(Question::Tick, true);
             driver.wake(mailbox);
         }
@@ -46,7 +47,7 @@ pub(super) async fn lead(me: Weak<DriverState>, executor: Arc<dyn Executor>, ter
 }
 
 fn reason_to_hand_over(driver: &DriverState) -> Option<HandOver> {
-    let (now, mailbox) = (driver.around.clock.now(), driver.mailbox.lock());
+    let (now, mailbox) = (driver.env.clock.now(), driver.mailbox.lock());
     if mailbox.is_lost || mailbox.has_failed {
         return Some(HandOver::Failed);
     }

@@ -30,7 +30,7 @@ pub(super) struct HostedParts {
 pub(super) struct DriverState {
     pub(super) mailbox: Mutex<Mailbox>,
     pub(super) journal: Arc<dyn Journal>,
-    pub(super) around: CoordinatorEnv,
+    pub(super) env: CoordinatorEnv,
     pub(super) hosted: Option<HostedParts>,
     pub(super) commands: OnceLock<Arc<dyn CommandSink>>,
     pub(super) after_ticks: OnceLock<Watcher>,
@@ -40,7 +40,7 @@ pub(super) struct DriverState {
 
 impl DriverState {
     pub(super) fn moment(&self) -> Moment {
-        Moment { now: self.around.clock.now(), unix_ms: self.around.wall_clock.unix_ms() }
+        Moment { now: self.env.clock.now(), unix_ms: self.env.wall_clock.unix_ms() }
     }
 
     /// Steps the machine on this thread, unless another thread already does.
@@ -56,9 +56,10 @@ impl DriverState {
     /// other store leave that to a task (C6).
     pub(super) fn wake(&self, mut mailbox: MutexGuard<'_, Mailbox>) {
         let Some(hosted) = &self.hosted else { return self.run(mailbox) };
-        if mailbox.machine.is_none() || std::mem::replace(&mut mailbox.has_task, true) {
+        if mailbox.machine.is_none() || mailbox.has_task {
             return;
         }
+        mailbox.has_task = true;
         drop(mailbox);
         let me = self.me.clone();
         hosted.hosting.executor.spawn(Box::pin(async move {
@@ -92,14 +93,14 @@ impl DriverState {
     }
 
     fn count(&self, totals: Totals) {
-        self.around.metrics.timestamps.inc_by(totals.timestamps);
-        self.around.metrics.timestamp_windows.inc_by(totals.timestamp_windows);
-        self.around.metrics.ids.inc_by(totals.ids);
+        self.env.metrics.timestamps.inc_by(totals.timestamps);
+        self.env.metrics.timestamp_windows.inc_by(totals.timestamp_windows);
+        self.env.metrics.ids.inc_by(totals.ids);
         self.count_operators(&totals.placement);
     }
 
     fn count_operators(&self, totals: &placement::Totals) {
-        let metrics = &self.around.metrics;
+        let metrics = &self.env.metrics;
         for (event, count) in [
             (OperatorEvent::Created, totals.created),
             (OperatorEvent::Finished, totals.finished),
@@ -137,41 +138,41 @@ impl DriverState {
                 }));
             }
             Effect::Stalled { store, drain } => {
-                warn!(self.around.logger, "a store that is to leave cannot be emptied now"; "store_id" => store.0,
+                warn!(self.env.logger, "a store that is to leave cannot be emptied now"; "store_id" => store.0,
                     "regions" => drain.regions, "waiting" => drain.waiting.values().sum::<u64>(),
                     "because" => drain.main_obstacle().map_or("", Obstacle::why));
             }
             Effect::Unplaced { regions, obstacle } => {
-                warn!(self.around.logger, "regions need a new replica, and no store can take it";
+                warn!(self.env.logger, "regions need a new replica, and no store can take it";
                     "regions" => regions, "because" => obstacle.why());
             }
-            Effect::Notice(notice) => notice.log(&self.around.logger),
+            Effect::Notice(notice) => notice.log(&self.env.logger),
             Effect::Serving { term } => {
                 self.mailbox.lock().has_failed = false;
-                self.around.metrics.is_leader.set(1);
-                info!(self.around.logger, "coordinator serves"; "term" => term.0);
+                self.env.metrics.is_leader.set(1);
+                info!(self.env.logger, "coordinator serves"; "term" => term.0);
             }
             Effect::StoodDown => {
-                self.around.metrics.is_leader.set(0);
-                info!(self.around.logger, "coordinator serves no more");
+                self.env.metrics.is_leader.set(0);
+                info!(self.env.logger, "coordinator serves no more");
             }
             Effect::Sealed(first) => {
-                info!(self.around.logger, "coordinator is sealed: its records belong to the stores"; "region_id" => first.system.id.0);
+                info!(self.env.logger, "coordinator is sealed: its records belong to the stores"; "region_id" => first.system.id.0);
                 self.mailbox.lock().sealed = Some(first);
             }
             Effect::NotLoaded(cause) => {
-                warn!(self.around.logger, "coordinator cannot read its records, and tries again"; "error" => cause);
+                warn!(self.env.logger, "coordinator cannot read its records, and tries again"; "error" => cause);
             }
             Effect::Failed(error) => {
                 self.mailbox.lock().has_failed = true;
-                error!(self.around.logger, "coordinator failed"; "code" => %error.code(), "error" => %error);
+                error!(self.env.logger, "coordinator failed"; "code" => %error.code(), "error" => %error);
             }
         }
     }
 
     /// Notes that a write or a load begins. The result takes its end.
     fn begin_task(&self, life: Life) -> impl FnOnce(Input) + Send + use<> {
-        let (me, now) = (self.me.clone(), self.around.clock.now());
+        let (me, now) = (self.me.clone(), self.env.clock.now());
         self.mailbox.lock().task_began = Some(now);
         move |end| Self::answered(&me, life, |mailbox| mailbox.task_ended(end))
     }
@@ -191,7 +192,7 @@ impl Turn<'_> {
         for steps in 0.. {
             let mut mailbox = driver.mailbox.lock();
             let is_over = steps == MAX_STEPS && driver.hosted.is_some();
-            let work = if is_over { None } else { mailbox.next(&*driver.around.clock) };
+            let work = if is_over { None } else { mailbox.next(&*driver.env.clock) };
             let Some(work) = work else {
                 // Under the same lock, so that no letter is left.
                 mailbox.machine = self.machine.take();
@@ -228,12 +229,12 @@ impl Turn<'_> {
             Letter::Elected(term) => machine.step(Input::Elected { at, term }, effects),
             Letter::Input(input) => machine.step(input, effects),
             // The machine may have gone on to another term while the question waited.
-            Letter::Asked(question, pass) if !pass.holds_in(machine.leadership()) => {
+            Letter::Question(question, pass) if !pass.holds_in(machine.leadership()) => {
                 question.refuse(CoordinatorError::NotLeader);
             }
-            Letter::Asked(Question::Request(request), _) => machine.step(Input::Request { at, request }, effects),
-            Letter::Asked(Question::Query(look), _) => look(machine.view(at)),
-            Letter::Asked(Question::Tick, _) => {
+            Letter::Question(Question::Request(request), _) => machine.step(Input::Request { at, request }, effects),
+            Letter::Question(Question::Query(look), _) => look(machine.view(at)),
+            Letter::Question(Question::Tick, _) => {
                 machine.step(Input::Tick { at }, effects);
                 if let (Some(watcher), Ok(view)) = (driver.after_ticks.get(), machine.view(at)) {
                     watcher(view);
@@ -252,10 +253,10 @@ impl Drop for Turn<'_> {
             let letters = self.driver.mailbox.lock().lose_machine();
             match self.driver.hosted {
                 Some(_) => {
-                    error!(self.driver.around.logger, "coordinator panicked, and asks another store to take over")
+                    error!(self.driver.env.logger, "coordinator panicked, and asks another store to take over")
                 }
                 None => {
-                    error!(self.driver.around.logger, "coordinator panicked and answers nothing any more: restart it")
+                    error!(self.driver.env.logger, "coordinator panicked and no longer answers: restart it")
                 }
             }
             drop(letters);

@@ -10,13 +10,13 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt, StreamExt};
 use node::agent::{Agent, Answer, Call, CallError, CallErrorKind, Input, Outcome, Output};
 use placement::RegionCommand;
-use proto::remote::request::Kind as Asked;
-use proto::remote::response::Kind as Told;
+use proto::remote::request::Kind as Request;
+use proto::remote::response::Kind as Response;
 use proto::{pdpb, remote};
 use types::NewRegionIds;
 use types::backoff::Backoff;
 
-use super::link::{Link, regions, senseless};
+use super::link::{Link, regions, unexpected_response};
 use super::mailbox::Mailbox;
 use super::wire::MemberWire;
 use crate::CommandSink;
@@ -62,7 +62,7 @@ pub(super) async fn drive(mut agent: Agent, link: Arc<Link>, jobs: Jobs) {
 
 /// Takes the place of a server's stream of region heartbeats. One request is under way at a time, so reports keep their order.
 async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRequest>) {
-    let send = |reports| link.call(Asked::Reports(remote::Reports { reports }));
+    let send = |reports| link.call(Request::Reports(remote::Reports { reports }));
     let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, link.executor.seed());
     let mut batches = waiting.ready_chunks(MAX_REPORTS);
     loop {
@@ -73,7 +73,7 @@ async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRe
             link.mailbox.post(Input::StreamOpened);
             let mut successor = link.hosted.next_leader(Some(leader.clone()));
             while let Either::Right((Some(reports), _)) = select(&mut successor, batches.next()).await {
-                let Ok(Told::Orders(orders)) = send(reports).await else { break };
+                let Ok(Response::Orders(orders)) = send(reports).await else { break };
                 link.take_orders(leader.store, orders.orders);
                 pauses.reset();
             }
@@ -83,29 +83,29 @@ async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRe
 }
 
 fn call(link: &Link, call: Call) -> BoxFuture<'static, Outcome> {
-    let (asked, read): (Asked, fn(Told) -> Outcome) = match call {
-        Call::StoreHeartbeat { stats, .. } => (Asked::StoreHeartbeat(*stats), |told| match told {
-            Told::StoreHeartbeat(answer) => Ok(Answer::StoreHeartbeat(Box::new(answer))),
-            _ => Err(senseless()),
+    let (request, read): (Request, fn(Response) -> Outcome) = match call {
+        Call::StoreHeartbeat { stats, .. } => (Request::StoreHeartbeat(*stats), |response| match response {
+            Response::StoreHeartbeat(answer) => Ok(Answer::StoreHeartbeat(Box::new(answer))),
+            _ => Err(unexpected_response()),
         }),
-        Call::GetRegionById(region) => {
-            (Asked::RegionById(region.0), |told| Ok(Answer::Region(regions(told)?.pop().map(|(region, _)| region))))
-        }
+        Call::GetRegionById(region) => (Request::RegionById(region.0), |response| {
+            Ok(Answer::Region(regions(response)?.pop().map(|(region, _)| region)))
+        }),
         Call::AskSplit { region, count, .. } => {
-            (Asked::AskSplit(remote::AskSplit { region: Some((&region).into()), count }), split_ids)
+            (Request::AskSplit(remote::AskSplit { region: Some((&region).into()), count }), split_ids)
         }
-        Call::CancelOperator(region) => (Asked::CancelOperator(region.0), |_| Ok(Answer::Done)),
+        Call::CancelOperator(region) => (Request::CancelOperator(region.0), |_| Ok(Answer::Done)),
         // A member has its kind from the start, and registers before its agent runs.
         other => {
             let error = CallError::new(CallErrorKind::Failed, format!("an embedded member does not call {other:?}"));
             return Box::pin(ready(Err(error)));
         }
     };
-    Box::pin(link.call(asked).map(move |told| told.and_then(read)))
+    Box::pin(link.call(request).map(move |response| response.and_then(read)))
 }
 
-fn split_ids(told: Told) -> Outcome {
-    let Told::SplitIds(remote::SplitIds { ids }) = told else { return Err(senseless()) };
+fn split_ids(response: Response) -> Outcome {
+    let Response::SplitIds(remote::SplitIds { ids }) = response else { return Err(unexpected_response()) };
     let read = |ids: pdpb::SplitId| NewRegionIds {
         region: ids.new_region_id.into(),
         peers: ids.new_peer_ids.into_iter().map(Into::into).collect(),
@@ -135,7 +135,7 @@ impl CommandSink for Orders {
             self.mailbox.post_orders(orders);
         } else {
             // A lost order is given again when its region reports.
-            drop(self.wire.request(to, Asked::Orders(remote::Orders { orders })));
+            drop(self.wire.request(to, Request::Orders(remote::Orders { orders })));
         }
     }
 }

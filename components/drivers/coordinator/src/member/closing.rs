@@ -92,8 +92,9 @@ impl Closing<'_> {
         let standings = survey.standings;
 
         // By all answers: during a replacement, no single member may hold all regions or know all disks.
-        let hosts: BTreeSet<StoreId> = standings.values().flat_map(|told| &told.hosts).map(|id| StoreId(*id)).collect();
-        let met = standings.values().flat_map(|told| &told.met);
+        let hosts: BTreeSet<StoreId> =
+            standings.values().flat_map(|standing| &standing.hosts).map(|id| StoreId(*id)).collect();
+        let met = standings.values().flat_map(|standing| &standing.met);
         let met: BTreeMap<StoreId, InstanceId> = met.map(|disk| (disk.store_id.into(), disk.instance.into())).collect();
         let named = self.member.card().named;
         let mut needed = hosts.iter().chain(named.iter().filter(|id| met.contains_key(id)));
@@ -113,7 +114,8 @@ impl Closing<'_> {
         let mut members: Vec<_> = met.into_iter().map(member).collect();
         // The first three become the voters.
         members.sort_by_key(|member| !hosts.contains(&member.store));
-        let replicas = standings.values().map(|told| told.replicas as usize).fold(self.link.replicas, usize::max);
+        let replicas =
+            standings.values().map(|standing| standing.replicas as usize).fold(self.link.replicas, usize::max);
         let config = CoordinatorConfig { replicas, expected_stores: replicas, ..self.config.clone() };
         let first = first_records::for_members(&config, &members, next_id - 1, self.unix_ms);
         let first = first.map_err(|error| error.to_string())?;

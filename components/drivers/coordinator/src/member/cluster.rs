@@ -9,12 +9,12 @@ use node::Error;
 use node::agent::{CallError, CallErrorKind};
 use node::route::Operation;
 use proto::pdpb::ErrorType;
-use proto::remote::request::Kind as Asked;
-use proto::remote::response::Kind as Told;
+use proto::remote::request::Kind as Request;
+use proto::remote::response::Kind as Response;
 use proto::{metapb, remote};
 use types::{RegionDescriptor, RequestError, StoreId};
 
-use super::link::{Link, regions, senseless};
+use super::link::{Link, regions, unexpected_response};
 use super::oracle::MemberOracle;
 use crate::discovery::Hosted;
 
@@ -77,9 +77,9 @@ impl ClusterHandle {
     pub fn stores(&self) -> Operation<Vec<MemberInfo>> {
         let cluster = self.clone();
         Operation::new(async move {
-            match cluster.insist(Asked::Stores(remote::Nothing {})).await? {
-                Told::Stores(remote::Stores { stores }) => Ok(stores.into_iter().map(member).collect()),
-                _ => Err(refused(senseless())),
+            match cluster.insist(Request::Stores(remote::Nothing {})).await? {
+                Response::Stores(remote::Stores { stores }) => Ok(stores.into_iter().map(member).collect()),
+                _ => Err(refused(unexpected_response())),
             }
         })
     }
@@ -90,8 +90,8 @@ impl ClusterHandle {
         Operation::new(async move {
             let (mut routes, mut next) = (Vec::<RouteInfo>::new(), Bytes::new());
             loop {
-                let page = regions(cluster.insist(Asked::RoutesFrom(next)).await?).map_err(refused)?;
-                next = page.last().ok_or_else(senseless).map_err(refused)?.0.range.end.clone();
+                let page = regions(cluster.insist(Request::RoutesFrom(next)).await?).map_err(refused)?;
+                next = page.last().ok_or_else(unexpected_response).map_err(refused)?.0.range.end.clone();
                 let route = |(region, leader): (_, Option<types::Peer>)| RouteInfo {
                     region,
                     leader: leader.map(|peer| peer.store_id),
@@ -110,7 +110,7 @@ impl ClusterHandle {
     /// `Refused` for an unknown name or a wrong value, with the valid ones.
     pub fn set(&self, name: impl Into<String>, value: impl std::fmt::Display) -> Operation<()> {
         let (cluster, setting) = (self.clone(), remote::Setting { name: name.into(), value: value.to_string() });
-        Operation::new(async move { cluster.insist(Asked::Set(setting)).await.map(drop) })
+        Operation::new(async move { cluster.insist(Request::Set(setting)).await.map(drop) })
     }
 
     /// Moves all regions away from a member, and removes the member for good. It may be this member, or one whose disk is lost. Close
@@ -127,7 +127,7 @@ impl ClusterHandle {
             let (mut held, mut deadline) = (None, None);
             loop {
                 // Each time, because this request also removes a leaving member that has become empty.
-                cluster.insist(Asked::RemoveStore(store.0)).await?;
+                cluster.insist(Request::RemoveStore(store.0)).await?;
                 let leaving = cluster.stores().await.map_err(in_doubt)?.into_iter().find(|member| member.id == store);
                 let Some(MemberInfo { regions, .. }) = leaving.filter(|member| member.state != MemberState::Removed)
                 else {
@@ -135,7 +135,8 @@ impl ClusterHandle {
                 };
                 let link = cluster.link().map_err(in_doubt)?;
                 let now = link.executor.now();
-                if held.replace(regions) != Some(regions) {
+                if held != Some(regions) {
+                    held = Some(regions);
                     deadline = Some(now + cluster.timeout);
                 }
                 if deadline.is_some_and(|deadline| now >= deadline) {
@@ -174,24 +175,25 @@ impl ClusterHandle {
     }
 
     /// Asks until the coordinator answers, or the timeout is over.
-    async fn insist(&self, asked: Asked) -> Result<Told, Error> {
-        let is_removal = matches!(asked, Asked::RemoveStore(_));
-        let is_change = is_removal || matches!(asked, Asked::Set(_));
+    async fn insist(&self, request: Request) -> Result<Response, Error> {
+        let is_removal = matches!(request, Request::RemoveStore(_));
+        let is_change = is_removal || matches!(request, Request::Set(_));
         let deadline = self.link()?.executor.now() + self.timeout;
         loop {
             // The link is not held during a wait, so that the operation ends with its store.
-            let call = self.link().map(|link| select(link.call(asked.clone()), link.executor.sleep_until(deadline)))?;
+            let call =
+                self.link().map(|link| select(link.call(request.clone()), link.executor.sleep_until(deadline)))?;
             let error = match call.await {
-                Either::Left((Ok(told), _)) if has_gap(&asked, &told) => {
+                Either::Left((Ok(response), _)) if has_gap(&request, &response) => {
                     CallError::new(CallErrorKind::Unreachable, "some regions have not reported to the coordinator")
                 }
-                Either::Left((Ok(told), _)) => return Ok(told),
+                Either::Left((Ok(response), _)) => return Ok(response),
                 Either::Left((Err(error), _)) => error,
                 Either::Right(_) => CallError::new(CallErrorKind::Unreachable, "the coordinator has not answered"),
             };
             match error.kind {
                 CallErrorKind::Refused(ErrorType::StoreTombstone) if is_removal => {
-                    return Ok(Told::Done(remote::Nothing {}));
+                    return Ok(Response::Done(remote::Nothing {}));
                 }
                 CallErrorKind::Unreachable => {}
                 _ => return Err(refused(error)),
@@ -212,11 +214,13 @@ impl ClusterHandle {
 }
 
 /// Whether a page of routes lacks a region.
-fn has_gap(asked: &Asked, told: &Told) -> bool {
-    let (Asked::RoutesFrom(start), Told::Regions(remote::Regions { regions })) = (asked, told) else { return false };
-    let mut next = start;
-    let mut regions = regions.iter().filter_map(|route| route.region.as_ref()).peekable();
-    regions.peek().is_none() || regions.any(|region| region.start_key > *std::mem::replace(&mut next, &region.end_key))
+fn has_gap(request: &Request, response: &Response) -> bool {
+    let (Request::RoutesFrom(start), Response::Regions(remote::Regions { regions })) = (request, response) else {
+        return false;
+    };
+    let regions = || regions.iter().filter_map(|route| route.region.as_ref());
+    let ends = std::iter::once(start).chain(regions().map(|region| &region.end_key));
+    regions().next().is_none() || regions().zip(ends).any(|(region, end_before)| region.start_key > *end_before)
 }
 
 fn member(store: remote::Store) -> MemberInfo {

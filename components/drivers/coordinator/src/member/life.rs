@@ -12,7 +12,7 @@ use node::members::{IdAllocator, Member};
 use node::route::Writer;
 use proto::metapb;
 use proto::pdpb::ErrorType;
-use proto::remote::request::Kind as Asked;
+use proto::remote::request::Kind as Request;
 use slog::info;
 use types::backoff::Backoff;
 use types::{ClusterKind, StoreId, planted};
@@ -85,7 +85,7 @@ impl Life {
             }
             let state = if is_guest { metapb::NodeState::Preparing } else { metapb::NodeState::Serving };
             let description = metapb::Store { node_state: state.into(), ..self.description.clone() };
-            let Err(error) = link.call(Asked::PutStore(description)).await else { return true };
+            let Err(error) = link.call(Request::PutStore(description)).await else { return true };
             let id = self.member.id();
             match error.kind {
                 CallErrorKind::Refused(ErrorType::StoreTombstone) => self.member.turn_away(removed(id)),
@@ -108,12 +108,12 @@ impl Life {
     /// Refuses a guest that the answers of its seeds rule out.
     async fn check_seeds(&self) {
         let (survey, own) = (self.link.survey(self.seeds.clone()).await, self.link.wire.ident);
-        for (&seed, told) in &survey.standings {
-            let kind = ClusterKind::from_name(&told.kind).unwrap_or(ClusterKind::Open);
-            let (cluster, instance) = (told.cluster_id.into(), told.instance.into());
+        for (&seed, standing) in &survey.standings {
+            let kind = ClusterKind::from_name(&standing.kind).unwrap_or(ClusterKind::Open);
+            let (cluster, instance) = (standing.cluster_id.into(), standing.instance.into());
             self.member.compare_seed(StoreIdent { cluster, store: seed, instance, kind });
             let had_other_disk =
-                told.met.iter().any(|disk| disk.store_id == own.store.0 && disk.instance != own.instance.0);
+                standing.met.iter().any(|disk| disk.store_id == own.store.0 && disk.instance != own.instance.0);
             planted!("instances-unrecorded", had_other_disk = false);
             if had_other_disk {
                 self.member.refuse(seed);

@@ -16,8 +16,8 @@ use prost::Message;
 use proto::cluster::{Answer, Gossip, Question, answer, question};
 use proto::members::ClusterQuestion;
 use proto::pdpb;
-use proto::remote::request::Kind as Asked;
-use proto::remote::response::Kind as Told;
+use proto::remote::request::Kind as Request;
+use proto::remote::response::Kind as Response;
 use proto::remote::{self, Standing};
 use routes::Seek;
 use slog::{Logger, warn};
@@ -25,7 +25,7 @@ use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId, planted};
 
 use super::mailbox::Mailbox;
 use super::wire::MemberWire;
-use crate::api::member_requests::{done, response};
+use crate::api::member_requests::{done, to_answer};
 use crate::discovery::Hosted;
 
 /// How long a member may take to tell its standing.
@@ -58,19 +58,19 @@ pub(super) struct Survey {
 
 impl Link {
     /// One try of a request to the coordinator, wherever it leads.
-    pub(super) fn call(&self, asked: Asked) -> BoxFuture<'static, Result<Told, CallError>> {
-        Box::pin(self.hosted.ask_leader(self.wire.question(asked)).map(|answer| {
+    pub(super) fn call(&self, request: Request) -> BoxFuture<'static, Result<Response, CallError>> {
+        Box::pin(self.hosted.ask_leader(self.wire.question(request)).map(|answer| {
             let unreachable = |reason: String| CallError::new(CallErrorKind::Unreachable, reason);
             match answer.map_err(|error| unreachable(error.to_string()))?.kind {
-                Some(answer::Kind::Response(remote::Response { kind: Some(Told::Failure(failure)) })) => {
+                Some(answer::Kind::Response(remote::Response { kind: Some(Response::Failure(failure)) })) => {
                     let kind = failure
                         .refusal
                         .map_or(CallErrorKind::Unreachable, |_| CallErrorKind::Refused(failure.refusal()));
                     Err(CallError::new(kind, failure.reason))
                 }
-                Some(answer::Kind::Response(remote::Response { kind: Some(told) })) => Ok(told),
+                Some(answer::Kind::Response(remote::Response { kind: Some(response) })) => Ok(response),
                 Some(answer::Kind::Refusal(refusal)) => Err(unreachable(refusal.reason)),
-                _ => Err(senseless()),
+                _ => Err(unexpected_response()),
             }
         }))
     }
@@ -78,14 +78,14 @@ impl Link {
     /// Asks each of these members for its standing.
     pub(super) async fn survey(&self, members: Vec<StoreId>) -> Survey {
         let ask = |to: &StoreId| {
-            select(self.wire.request(*to, Asked::Survey(remote::Nothing {})), self.sleep(SURVEY_TIMEOUT))
+            select(self.wire.request(*to, Request::Survey(remote::Nothing {})), self.sleep(SURVEY_TIMEOUT))
         };
         let answers = join_all(members.iter().map(ask).collect::<Vec<_>>()).await;
         let mut survey = Survey::default();
         for (member, answer) in members.into_iter().zip(answers) {
             match answer {
                 Either::Left((Ok(Answer { kind: Some(answer::Kind::Response(response)) }), _)) => {
-                    if let Some(Told::Standing(standing)) = response.kind {
+                    if let Some(Response::Standing(standing)) = response.kind {
                         survey.standings.insert(member, standing);
                     }
                 }
@@ -147,8 +147,8 @@ impl Coordination for Link {
         match question.kind {
             _ if instance != 0 && instance != own.instance.0 => refuse(responder, "the member has another disk"),
             // Strangers too: the answer tells them why they cannot join.
-            Some(question::Kind::Request(remote::Request { kind: Some(Asked::Survey(_)) })) => {
-                give(responder, Ok(response(Told::Standing(self.standing(member)))));
+            Some(question::Kind::Request(remote::Request { kind: Some(Request::Survey(_)) })) => {
+                give(responder, Ok(to_answer(Response::Standing(self.standing(member)))));
             }
             // A banned member is not heard, and the answer tells it of its ban (U11).
             Some(question::Kind::Gossip(gossip)) if member.store().is_banned(from.store) => {
@@ -157,9 +157,9 @@ impl Coordination for Link {
                 self.executor.spawn(Box::pin(answer.map(move |answer| give(responder, answer))));
             }
             _ if is_stranger => refuse(responder, "the caller has another disk or cluster"),
-            Some(question::Kind::Request(remote::Request { kind: Some(Asked::Orders(orders)) })) => {
+            Some(question::Kind::Request(remote::Request { kind: Some(Request::Orders(orders)) })) => {
                 self.take_orders(from.store, orders.orders);
-                give(responder, Ok(response(done(()))));
+                give(responder, Ok(to_answer(done(()))));
             }
             _ => {
                 // Under a lease the answer is there at once, and a timestamp needs no switch between threads.
@@ -181,33 +181,33 @@ impl Coordination for Link {
     }
 
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
-        let asked = match seek {
-            Seek::At(key) => Asked::RouteAt(key.clone()),
-            Seek::Before(end) => Asked::RouteBefore(end.clone()),
+        let request = match seek {
+            Seek::At(key) => Request::RouteAt(key.clone()),
+            Seek::Before(end) => Request::RouteBefore(end.clone()),
         };
-        Box::pin(self.call(asked).map(|told| {
-            let found = told.and_then(regions).ok().and_then(|mut found| found.pop());
+        Box::pin(self.call(request).map(|response| {
+            let found = response.and_then(regions).ok().and_then(|mut found| found.pop());
             found.ok_or(RequestError::ServerIsBusy { reason: "the coordinator has given no route for the key" })
         }))
     }
 }
 
 /// The regions of a response, each with its leader.
-pub(super) fn regions(told: Told) -> Result<Vec<(RegionDescriptor, Option<Peer>)>, CallError> {
-    let Told::Regions(remote::Regions { regions }) = told else { return Err(senseless()) };
+pub(super) fn regions(response: Response) -> Result<Vec<(RegionDescriptor, Option<Peer>)>, CallError> {
+    let Response::Regions(remote::Regions { regions }) = response else { return Err(unexpected_response()) };
     let read = |found: pdpb::Region| {
         Some((
             RegionDescriptor::try_from(found.region?).ok()?,
             found.leader.and_then(|leader| Peer::try_from(leader).ok()),
         ))
     };
-    regions.into_iter().map(|found| read(found).ok_or_else(senseless)).collect()
+    regions.into_iter().map(|found| read(found).ok_or_else(unexpected_response)).collect()
 }
 
 /// The error for a response that does not fit its request.
-pub(super) fn senseless() -> CallError {
+pub(super) fn unexpected_response() -> CallError {
     CallError::new(
         CallErrorKind::Failed,
-        "the coordinator's answer makes no sense: use the same release at all members",
+        "the coordinator has given an unexpected response: use the same release at all members",
     )
 }

@@ -122,7 +122,7 @@ fn prepare(
     Replicas::check(count, config, &*environment.network)?;
     let Environment { engines, network, .. } = &*environment;
     let ident = config.identify(engines, &config.first_regions()?, environment.instance, &environment.logger)?;
-    if engines.log.told()?.is_some_and(|told| told.state == types::StoreState::Tombstone) {
+    if engines.log.response()?.is_some_and(|response| response.state == types::StoreState::Tombstone) {
         return Err(Error::Config(removed(ident.store)));
     }
     // Only the coordinator merges: it knows the regions that this member lacks.
@@ -142,7 +142,7 @@ fn prepare(
         logger: logger.clone(),
     };
     let mailbox = Arc::new(Mailbox::default());
-    let around = DiscoveryEnv {
+    let env = DiscoveryEnv {
         executor: Arc::clone(&executor),
         wire: wire.clone(),
         jobs: Arc::clone(&jobs),
@@ -155,7 +155,7 @@ fn prepare(
         commands: Some(Arc::new(Orders { wire: Arc::clone(&wire), mailbox: Arc::clone(&mailbox) })),
     };
     let membership = store::stored_membership_list(engines)?;
-    let hosted = Hosted::of_records(around, Some(ident), membership.as_deref(), None).map_err(|error| match error {
+    let hosted = Hosted::of_records(env, Some(ident), membership.as_deref(), None).map_err(|error| match error {
         HostedError::MembershipList { cause } => Error::Engine(EngineError::Corruption { engine: "log", cause }),
         error => Error::Config(error.to_string()),
     })?;

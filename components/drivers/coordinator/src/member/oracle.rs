@@ -9,14 +9,15 @@ use futures::FutureExt;
 use layer::Reply;
 use node::agent::CallErrorKind;
 use proto::remote;
-use proto::remote::request::Kind as Asked;
-use proto::remote::response::Kind as Told;
+use proto::remote::request::Kind as Request;
+use proto::remote::response::Kind as Response;
 use txn::Oracle;
 use types::{RequestError, SafePoints, Timestamp};
 
 use super::link::Link;
 
-const SENSELESS: RequestError = RequestError::ServerIsBusy { reason: "the coordinator's answer makes no sense" };
+const UNEXPECTED_RESPONSE: RequestError =
+    RequestError::ServerIsBusy { reason: "the coordinator has given an unexpected response" };
 
 #[derive(Clone)]
 pub(super) struct MemberOracle {
@@ -28,7 +29,7 @@ impl MemberOracle {
         Self { link }
     }
 
-    fn call(&self, asked: Asked) -> Reply<Told> {
+    fn call(&self, request: Request) -> Reply<Response> {
         let Some(link) = self.link.upgrade() else {
             return Box::pin(ready(Err(RequestError::Invalid { reason: "the store is closed".to_owned() })));
         };
@@ -36,8 +37,8 @@ impl MemberOracle {
             Some(_) => "the coordinator does not serve: check that most of its voters run",
             None => "the cluster has no coordinator yet: all first members must run, and ask for replicas",
         };
-        Box::pin(link.call(asked).map(move |told| {
-            told.map_err(|error| match error.kind {
+        Box::pin(link.call(request).map(move |response| {
+            response.map_err(|error| match error.kind {
                 CallErrorKind::Refused(_) => RequestError::Invalid { reason: error.to_string() },
                 _ => RequestError::ServerIsBusy { reason },
             })
@@ -47,18 +48,18 @@ impl MemberOracle {
 
 impl Oracle for MemberOracle {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        Box::pin(self.call(Asked::Timestamps(count)).map(|told| match told? {
-            Told::Timestamp(last) => Ok(Timestamp(last)),
-            _ => Err(SENSELESS),
+        Box::pin(self.call(Request::Timestamps(count)).map(|response| match response? {
+            Response::Timestamp(last) => Ok(Timestamp(last)),
+            _ => Err(UNEXPECTED_RESPONSE),
         }))
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {
-        Box::pin(self.call(Asked::SafePoints(remote::Nothing {})).map(|told| match told? {
-            Told::SafePoints(remote::SafePoints { gc, txn }) => {
+        Box::pin(self.call(Request::SafePoints(remote::Nothing {})).map(|response| match response? {
+            Response::SafePoints(remote::SafePoints { gc, txn }) => {
                 Ok(SafePoints { gc: Timestamp(gc), txn: Timestamp(txn) })
             }
-            _ => Err(SENSELESS),
+            _ => Err(UNEXPECTED_RESPONSE),
         }))
     }
 
@@ -66,11 +67,11 @@ impl Oracle for MemberOracle {
         let oracle = self.clone();
         Box::pin(async move {
             if to.txn > to.gc {
-                oracle.call(Asked::AdvanceTxn(to.txn.0)).await?;
+                oracle.call(Request::AdvanceTxn(to.txn.0)).await?;
             }
             // The txn safe point comes along.
             if to.gc > Timestamp::ZERO {
-                oracle.call(Asked::AdvanceGc(to.gc.0)).await?;
+                oracle.call(Request::AdvanceGc(to.gc.0)).await?;
             }
             oracle.safe_points().await
         })
@@ -79,7 +80,8 @@ impl Oracle for MemberOracle {
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         Box::pin(
-            self.call(Asked::Barrier(remote::Barrier { name, timestamp: at.0, ttl_ms })).map(|told| told.map(drop)),
+            self.call(Request::Barrier(remote::Barrier { name, timestamp: at.0, ttl_ms }))
+                .map(|response| response.map(drop)),
         )
     }
 }

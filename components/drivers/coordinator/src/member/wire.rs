@@ -13,7 +13,7 @@ use prost::Message;
 use proto::cluster::{Answer, Question, question};
 use proto::members::ClusterQuestion;
 use proto::remote;
-use proto::remote::request::Kind as Asked;
+use proto::remote::request::Kind as Request;
 use store::WeakStoreHandle;
 use types::{RequestError, StoreId};
 
@@ -28,14 +28,14 @@ pub(super) struct MemberWire {
 }
 
 impl MemberWire {
-    pub(super) fn question(&self, asked: Asked) -> Question {
-        let kind = Some(question::Kind::Request(remote::Request { kind: Some(asked) }));
+    pub(super) fn question(&self, request: Request) -> Question {
+        let kind = Some(question::Kind::Request(remote::Request { kind: Some(request) }));
         Question { cluster_id: self.ident.cluster.0, kind }
     }
 
     /// Sends a request to another member, within this call.
-    pub(super) fn request(&self, to: StoreId, asked: Asked) -> Reply<Answer> {
-        self.ask(&Destination::store(to), self.question(asked))
+    pub(super) fn request(&self, to: StoreId, request: Request) -> Reply<Answer> {
+        self.ask(&Destination::store(to), self.question(request))
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use layer::{BoxFuture, Executor};
 use proto::cluster::{Answer, Question, answer, question};
-use proto::remote::request::Kind as Asked;
-use proto::remote::response::Kind as Told;
+use proto::remote::request::Kind as Request;
+use proto::remote::response::Kind as Response;
 use proto::{metapb, remote};
 use types::{RegionDescriptor, StoreId};
 
@@ -49,20 +49,20 @@ pub(super) struct HostedDirectory {
 impl HostedDirectory {
     fn call<T: 'static>(
         &self,
-        asked: Asked,
-        read: impl Fn(Told) -> Option<T> + Send + 'static,
+        request: Request,
+        read: impl Fn(Response) -> Option<T> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, String>> {
         let question = Question {
             cluster_id: self.cluster_id,
-            kind: Some(question::Kind::Request(remote::Request { kind: Some(asked) })),
+            kind: Some(question::Kind::Request(remote::Request { kind: Some(request) })),
         };
         Box::pin(async move {
             for store in &self.survivors {
                 let answer = within(&*self.executor, TIMEOUT, self.wire.ask(store, question.clone())).await;
                 let Some(Ok(Answer { kind: Some(answer::Kind::Response(response)) })) = answer else { continue };
                 return match response.kind {
-                    Some(Told::Failure(failure)) => Err(failure.reason),
-                    told => told.and_then(read).ok_or_else(|| "its answer makes no sense".to_owned()),
+                    Some(Response::Failure(failure)) => Err(failure.reason),
+                    response => response.and_then(read).ok_or_else(|| "its answer makes no sense".to_owned()),
                 };
             }
             Err("it has no leader that serves".to_owned())
@@ -72,8 +72,8 @@ impl HostedDirectory {
 
 impl Directory for HostedDirectory {
     fn stores(&self) -> BoxFuture<'_, Result<Vec<Listed>, String>> {
-        self.call(Asked::Stores(remote::Nothing {}), |told| {
-            let Told::Stores(remote::Stores { stores }) = told else { return None };
+        self.call(Request::Stores(remote::Nothing {}), |response| {
+            let Response::Stores(remote::Stores { stores }) = response else { return None };
             let list = |store: remote::Store| Listed {
                 store: store.id.into(),
                 is_removed: store.state() == metapb::StoreState::Tombstone,
@@ -84,20 +84,20 @@ impl Directory for HostedDirectory {
     }
 
     fn routes_from(&self, key: Bytes) -> BoxFuture<'_, Result<Vec<RegionDescriptor>, String>> {
-        self.call(Asked::RoutesFrom(key), |told| {
-            let Told::Regions(remote::Regions { regions }) = told else { return None };
+        self.call(Request::RoutesFrom(key), |response| {
+            let Response::Regions(remote::Regions { regions }) = response else { return None };
             regions.into_iter().map(|route| route.region?.try_into().ok()).collect()
         })
     }
 
     fn allocate_ids(&self, count: u32) -> BoxFuture<'_, Result<Vec<u64>, String>> {
-        self.call(Asked::AllocateIds(count), move |told| {
-            let Told::LastId(last) = told else { return None };
+        self.call(Request::AllocateIds(count), move |response| {
+            let Response::LastId(last) = response else { return None };
             Some((last.checked_sub(count.into())? + 1..=last).collect())
         })
     }
 
     fn ban(&self, store: StoreId) -> BoxFuture<'_, Result<(), String>> {
-        self.call(Asked::BanStore(store.0), |_| Some(()))
+        self.call(Request::BanStore(store.0), |_| Some(()))
     }
 }

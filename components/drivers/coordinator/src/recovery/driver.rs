@@ -23,11 +23,11 @@ const MAX_ROUNDS: u32 = 64;
 
 /// Recovers a cluster without the `failed` stores, unless a key would lose more than `accept`. Without `accept` it is a dry run.
 pub fn recover(
-    around: RecoveryEnv,
+    env: RecoveryEnv,
     failed: BTreeSet<StoreId>,
     accept: Option<Loss>,
 ) -> BoxFuture<'static, Result<Recovery, RecoverError>> {
-    let stores = Stores::new(around, failed.clone());
+    let stores = Stores::new(env, failed.clone());
     let driver = Driver {
         stores,
         named: failed,
@@ -83,8 +83,8 @@ impl Driver {
                 {
                     (idle, last) = (idle + 1, error);
                     // By chance, so that two drivers do not outbid each other in step.
-                    let pauses = 1 + (self.stores.around.executor.seed() % 8) as u32;
-                    self.stores.sleep(self.stores.around.timing.pause * pauses).await;
+                    let pauses = 1 + (self.stores.env.executor.seed() % 8) as u32;
+                    self.stores.sleep(self.stores.env.timing.pause * pauses).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -166,7 +166,7 @@ impl Driver {
         }
         // These bans may be those of a banned disk that was recovered alone.
         new.extend(hearsay.into_iter().filter(|store| survey.bans_of(*store) < survey.reports.len()));
-        let silence = stores.around.timing.silence;
+        let silence = stores.env.timing.silence;
         let heard = new.iter().filter_map(|store| Some((survey.silence_of(*store)?, *store))).min();
         if self.is_checked {
             // A store counts time in ticks, which fall behind on a busy machine.

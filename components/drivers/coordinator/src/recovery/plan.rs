@@ -14,7 +14,7 @@ pub(super) struct Replica {
     pub(super) store: StoreId,
     pub(super) region: RegionDescriptor,
     /// As its store has reported it.
-    pub(super) told: recovery::Replica,
+    pub(super) reported: recovery::Replica,
 }
 
 /// The lost keys that one replica has won, or a hole.
@@ -33,24 +33,25 @@ impl Part {
 
 /// Gives each lost key to one part. `known` are the descriptors of all replicas, served regions and routes.
 pub(super) fn plan(lost: &KeySet, replicas: &[Replica], mut known: Vec<&RegionDescriptor>) -> Vec<Part> {
-    let mut replicas: Vec<&Replica> = replicas.iter().filter(|replica| !replica.told.is_fenced).collect();
-    replicas.sort_by_key(|Replica { store, region, told }| {
-        (Reverse((region.epoch.version, !told.is_quarantined, told.last_term, told.last_index)), *store)
+    let mut replicas: Vec<&Replica> = replicas.iter().filter(|replica| !replica.reported.is_fenced).collect();
+    replicas.sort_by_key(|Replica { store, region, reported }| {
+        (Reverse((region.epoch.version, !reported.is_quarantined, reported.last_term, reported.last_index)), *store)
     });
     known.sort_by_key(|region| (region.epoch.version, region.epoch.conf_ver));
     let newest: BTreeMap<_, _> = known.iter().map(|region| (region.id, *region)).collect();
 
     let (mut left, mut moved_on, mut parts) = (lost.clone(), KeySet::default(), Vec::new());
     for replica in replicas {
-        let Replica { region, told, .. } = replica;
+        let Replica { region, reported, .. } = replica;
         while let Some(later) = known.pop_if(|later| later.epoch.version > region.epoch.version) {
             moved_on.insert(&later.range);
         }
         let ranges: Vec<KeyRange> = left.within(&region.range).collect();
         if !ranges.is_empty() {
             left.remove(&region.range);
-            let is_member = newest.get(&region.id).unwrap_or(&region).peer(PeerId(told.peer_id)).is_some();
-            let is_old = !is_member || told.is_stranded || told.is_quarantined || moved_on.overlaps(&region.range);
+            let is_member = newest.get(&region.id).unwrap_or(&region).peer(PeerId(reported.peer_id)).is_some();
+            let is_old =
+                !is_member || reported.is_stranded || reported.is_quarantined || moved_on.overlaps(&region.range);
             parts.push(Part {
                 winner: Some(replica.clone()),
                 ranges,
@@ -85,7 +86,7 @@ mod tests {
         Replica {
             store: StoreId(store),
             region,
-            told: recovery::Replica { peer_id: store, last_term, last_index, ..Default::default() },
+            reported: recovery::Replica { peer_id: store, last_term, last_index, ..Default::default() },
         }
     }
 
@@ -116,9 +117,9 @@ mod tests {
     #[test]
     fn a_replica_that_differs_comes_last_and_a_fenced_one_never() {
         let mut replicas = [replica(1, ["", ""], 1, (9, 90)), replica(2, ["", ""], 1, (6, 20))];
-        replicas[0].told.is_quarantined = true;
+        replicas[0].reported.is_quarantined = true;
         assert_eq!(planned(&replicas, &[]), ["[[A, E)] 2 newest"]);
-        replicas[1].told.is_fenced = true;
+        replicas[1].reported.is_fenced = true;
         assert_eq!(planned(&replicas, &[]), ["[[A, E)] 1 old"]);
         assert_eq!(planned(&replicas[1..], &[]), ["[[A, E)] 0 all"]);
     }

@@ -51,7 +51,7 @@ impl Default for Timing {
 
 /// The stores of a cluster, as far as the driver has heard of them.
 pub(super) struct Stores {
-    pub(super) around: RecoveryEnv,
+    pub(super) env: RecoveryEnv,
     /// The stores that people have named as failed, and those that a survivor has banned.
     pub(super) failed: BTreeSet<StoreId>,
     /// Whether a whole survey has ended. Recovery fences that come later have hidden no survivor from this driver.
@@ -67,9 +67,9 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    pub(super) fn new(around: RecoveryEnv, failed: BTreeSet<StoreId>) -> Self {
+    pub(super) fn new(env: RecoveryEnv, failed: BTreeSet<StoreId>) -> Self {
         Self {
-            around,
+            env,
             failed,
             is_surveyed: false,
             membership: None,
@@ -98,7 +98,7 @@ impl Stores {
 
     /// The coordinator; `None` in a static cluster.
     pub(super) fn directory(&self) -> Option<Arc<dyn Directory>> {
-        let RecoveryEnv { executor, wire, directory, .. } = self.around.clone();
+        let RecoveryEnv { executor, wire, directory, .. } = self.env.clone();
         let survivors = self.survivors().map(|store| self.destination(store)).collect();
         if self.membership.is_some() {
             Some(Arc::new(HostedDirectory { executor, wire, cluster_id: self.cluster_id, survivors }))
@@ -108,18 +108,18 @@ impl Stores {
     }
 
     pub(super) fn tell(&self, step: &str) {
-        (self.around.tell)(step);
+        (self.env.tell)(step);
     }
 
     pub(super) async fn sleep(&self, time: Duration) {
-        self.around.executor.sleep_until(self.around.executor.now() + time).await;
+        self.env.executor.sleep_until(self.env.executor.now() + time).await;
     }
 
     /// Learns the stores from the seeds, and from a coordinator that has no part in the recovery.
     pub(super) async fn find(&mut self) -> Result<(), RecoverError> {
         let (mut cause, mut running) = ("no address was given".to_owned(), None);
         if self.survivors().next().is_none() {
-            let seeds = self.around.seeds.clone();
+            let seeds = self.env.seeds.clone();
             for (seed, answer) in seeds.iter().zip(join_all(seeds.iter().map(|seed| self.greet(seed))).await) {
                 match answer {
                     Ok(report) if self.failed.contains(&report.store_id.into()) => {
@@ -224,11 +224,11 @@ impl Stores {
 
     /// Asks who is there.
     pub(super) async fn greet(&self, to: &Destination) -> Result<Report, RecoverError> {
-        self.page(to, Survey::default(), self.around.timing.silence).await
+        self.page(to, Survey::default(), self.env.timing.silence).await
     }
 
     async fn report(&self, store: StoreId, keys: &KeySet) -> Result<Report, RecoverError> {
-        let (to, limit) = (self.destination(store), self.around.timing.patience);
+        let (to, limit) = (self.destination(store), self.env.timing.patience);
         let survey = Survey { keys: keys.ranges().map(Into::into).collect(), ..Survey::default() };
         let mut report = self.page(&to, survey.clone(), limit).await?;
         while let Some(from) = report.next.take() {
@@ -241,12 +241,15 @@ impl Stores {
     }
 
     async fn page(&self, to: &Destination, survey: Survey, limit: Duration) -> Result<Report, RecoverError> {
-        self.call(to, Kind::Survey(survey), limit).await?.report.ok_or_else(|| senseless(to.store.unwrap_or_default()))
+        self.call(to, Kind::Survey(survey), limit)
+            .await?
+            .report
+            .ok_or_else(|| unexpected_response(to.store.unwrap_or_default()))
     }
 
     /// One try of a request.
     pub(super) async fn ask(&self, store: StoreId, kind: Kind) -> Result<Response, RecoverError> {
-        self.call(&self.destination(store), kind, self.around.timing.patience).await
+        self.call(&self.destination(store), kind, self.env.timing.patience).await
     }
 
     /// One try of a request at each survivor.
@@ -258,21 +261,21 @@ impl Stores {
     async fn call(&self, to: &Destination, kind: Kind, limit: Duration) -> Result<Response, RecoverError> {
         let (store, cluster_id) = (to.store.unwrap_or_default(), self.cluster_id);
         let request = Request { cluster_id, store_id: store.0, kind: Some(kind) };
-        let reply = self.around.wire.ask(to, Question { cluster_id, kind: Some(question::Kind::Recovery(request)) });
-        let cause =
-            match within(&*self.around.executor, limit, reply).await.map(|answer| answer.map(|answer| answer.kind)) {
-                Some(Ok(Some(answer::Kind::Recovery(response)))) => return Ok(response),
-                Some(Ok(Some(answer::Kind::Refusal(refusal)))) if refusal.code() == refusal::Code::Busy => {
-                    return Err(RecoverError::Unfinished(format!("store {store} says: {}", refusal.reason)));
-                }
-                Some(Ok(Some(answer::Kind::Refusal(refusal)))) => refusal.reason,
-                Some(Ok(_)) => return Err(senseless(store)),
-                Some(Err(RequestError::ServerIsBusy { reason } | RequestError::Undetermined { reason })) => {
-                    reason.to_owned()
-                }
-                Some(Err(error)) => error.to_string(),
-                None => format!("no answer within {limit:?}"),
-            };
+        let reply = self.env.wire.ask(to, Question { cluster_id, kind: Some(question::Kind::Recovery(request)) });
+        let cause = match within(&*self.env.executor, limit, reply).await.map(|answer| answer.map(|answer| answer.kind))
+        {
+            Some(Ok(Some(answer::Kind::Recovery(response)))) => return Ok(response),
+            Some(Ok(Some(answer::Kind::Refusal(refusal)))) if refusal.code() == refusal::Code::Busy => {
+                return Err(RecoverError::Unfinished(format!("store {store} says: {}", refusal.reason)));
+            }
+            Some(Ok(Some(answer::Kind::Refusal(refusal)))) => refusal.reason,
+            Some(Ok(_)) => return Err(unexpected_response(store)),
+            Some(Err(RequestError::ServerIsBusy { reason } | RequestError::Undetermined { reason })) => {
+                reason.to_owned()
+            }
+            Some(Err(error)) => error.to_string(),
+            None => format!("no answer within {limit:?}"),
+        };
         Err(RecoverError::Survivor { store, cause })
     }
 
@@ -282,15 +285,15 @@ impl Stores {
         what: &str,
         call: impl Fn() -> F,
     ) -> Result<T, RecoverError> {
-        let Timing { patience, pause, .. } = self.around.timing;
-        let (deadline, mut paused) = (self.around.executor.now() + patience, Duration::ZERO);
+        let Timing { patience, pause, .. } = self.env.timing;
+        let (deadline, mut paused) = (self.env.executor.now() + patience, Duration::ZERO);
         loop {
             let cause = match call().await {
                 Ok(result) => return Ok(result),
                 Err(cause) => cause,
             };
             paused += pause;
-            if paused > patience || self.around.executor.now() > deadline {
+            if paused > patience || self.env.executor.now() > deadline {
                 return Err(RecoverError::Unfinished(format!("the wait for {what} is over ({cause})")));
             }
             self.tell(&format!("waiting for {what}"));
@@ -299,6 +302,6 @@ impl Stores {
     }
 }
 
-pub(super) fn senseless(store: StoreId) -> RecoverError {
+pub(super) fn unexpected_response(store: StoreId) -> RecoverError {
     RecoverError::Survivor { store, cause: "its answer makes no sense".to_owned() }
 }

@@ -15,7 +15,7 @@ use types::{KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId};
 use super::error::RecoverError;
 use super::plan::{Part, Replica};
 use super::records;
-use super::stores::{Stores, senseless};
+use super::stores::{Stores, unexpected_response};
 use super::survey::Survey;
 
 /// Most regions for which ids are taken at once, and most orders in a request. The orders of a request share their fences.
@@ -45,12 +45,12 @@ pub(super) async fn start_successors(
     mut parts: Vec<Part>,
 ) -> Result<(), RecoverError> {
     // First: a fenced peer has no data, but it keeps its keys from a hole's successor.
-    send(stores, version, survey.recovery_fenced().filter(|replica| replica.told.is_fenced).map(removal).collect())
+    send(stores, version, survey.recovery_fenced().filter(|replica| replica.reported.is_fenced).map(removal).collect())
         .await?;
 
     let survivors: Vec<StoreId> = survey.reports.keys().copied().collect();
     // By chance: a store may refuse a hole, because a peer there has not released the keys.
-    let spare = survivors[stores.around.executor.seed() as usize % survivors.len()];
+    let spare = survivors[stores.env.executor.seed() as usize % survivors.len()];
     let store_of = |part: &Part| part.source().store.unwrap_or(spare);
     let directory = stores.directory();
     let gives_ids = |range: &KeyRange| gives_ids(stores, range);
@@ -81,7 +81,7 @@ pub(super) async fn start_successors(
             None => stores.insist("the first region", from_counter).await?,
         };
         if taken.len() != count as usize {
-            return Err(senseless(counter));
+            return Err(unexpected_response(counter));
         }
         ids.extend(taken);
     }
@@ -117,7 +117,7 @@ async fn first_order(
         old = records::decode(read.into_iter().map(|record| (record.key, record.value.unwrap_or_default())))?;
     }
     // By chance, so that two sides that recover without each other get different system regions (U11).
-    let offset = if stores.membership.is_some() { stores.around.executor.seed() % BLOCK } else { 0 };
+    let offset = if stores.membership.is_some() { stores.env.executor.seed() % BLOCK } else { 0 };
     let margin = version * IDS_PER_VERSION + offset;
     let known = survey.largest_id().max(records::id_bound(&old));
     let first = known.checked_add(margin).filter(|first| *first < u64::MAX / 2);
@@ -148,7 +148,7 @@ fn order(part: &Part, store: StoreId, version: u64, ids: &mut dyn Iterator<Item 
             .into()
     };
     Order {
-        replica: part.winner.as_ref().map(|winner| winner.told.clone()),
+        replica: part.winner.as_ref().map(|winner| winner.reported.clone()),
         successors: part.ranges.iter().map(successor).collect(),
         ..Order::default()
     }
@@ -156,7 +156,7 @@ fn order(part: &Part, store: StoreId, version: u64, ids: &mut dyn Iterator<Item 
 
 /// The order that removes a replica.
 pub(super) fn removal(replica: &Replica) -> (StoreId, Order) {
-    (replica.store, Order { replica: Some(replica.told.clone()), ..Order::default() })
+    (replica.store, Order { replica: Some(replica.reported.clone()), ..Order::default() })
 }
 
 /// Tells the coordinator, if there is one, that the failed stores have left.

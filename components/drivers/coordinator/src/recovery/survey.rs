@@ -12,7 +12,7 @@ use types::{ClusterKind, KeyRange, KeySet, RecoveryFences, RegionDescriptor, Reg
 use super::directory::Directory;
 use super::error::RecoverError;
 use super::plan::{Part, Replica, plan};
-use super::stores::{Stores, senseless};
+use super::stores::{Stores, unexpected_response};
 use crate::discovery::MAX_MESSAGE_BYTES;
 
 /// A store that replays its logs has so many times the patience.
@@ -41,7 +41,7 @@ impl Survey {
     /// Asks until each key is served or lost. Does not wait again for the keys that an earlier survey has `given_up`.
     pub(super) async fn take(stores: &mut Stores, given_up: &KeySet) -> Result<Self, RecoverError> {
         stores.find().await?;
-        let (executor, timing) = (stores.around.executor.clone(), stores.around.timing);
+        let (executor, timing) = (stores.env.executor.clone(), stores.env.timing);
         let mut survey = Self { lost: all_keys(true), ..Self::default() };
         let mut progress_at = executor.now();
         loop {
@@ -81,7 +81,7 @@ impl Survey {
     fn add(&mut self, reports: BTreeMap<StoreId, Report>, is_hosted: bool) -> Result<(), RecoverError> {
         (self.reports, self.replicas) = (reports, Vec::new());
         for (&store, report) in &mut self.reports {
-            let read = |region| RegionDescriptor::try_from(region).map_err(|_| senseless(store));
+            let read = |region| RegionDescriptor::try_from(region).map_err(|_| unexpected_response(store));
             for recovery_fence in &report.recovery_fences {
                 self.recovery_fences.add(recovery_fence.version, &recovery_fence.keys.iter().cloned().collect());
             }
@@ -89,8 +89,12 @@ impl Survey {
                 let region = read(region)?;
                 self.served.insert((region.id, region.epoch.version), (store, region));
             }
-            for told in report.replicas.drain(..) {
-                self.replicas.push(Replica { store, region: read(told.region.clone().unwrap_or_default())?, told });
+            for reported in report.replicas.drain(..) {
+                self.replicas.push(Replica {
+                    store,
+                    region: read(reported.region.clone().unwrap_or_default())?,
+                    reported,
+                });
             }
         }
         self.served.retain(|_, (_, region)| !self.recovery_fences.cover(region));
@@ -144,7 +148,7 @@ impl Survey {
         let versions = self.descriptors().map(|region| region.epoch.version);
         // The terms of a new system region begin at its version.
         let system = self.replicas.iter().filter(|replica| replica.region.is_system());
-        let terms = system.map(|replica| replica.told.last_term);
+        let terms = system.map(|replica| replica.reported.last_term);
         (versions.chain(terms).fold(self.recovery_fences.newest(), u64::max) + RECOVERY_FENCE_STEP)
             .next_multiple_of(RECOVERY_FENCE_STEP)
     }

@@ -132,9 +132,9 @@ fn outcome(
     has_coordinator: bool,
     accept: Option<Loss>,
 ) -> Result<Recovery, RecoverError> {
-    let around = surroundings(answers, has_coordinator);
+    let env = surroundings(answers, has_coordinator);
     let failed = BTreeSet::from_iter(failed.iter().copied().map(StoreId));
-    futures::executor::block_on(recover(around, failed, accept))
+    futures::executor::block_on(recover(env, failed, accept))
 }
 
 /// The same report of a store with a peer of the system region, which has voters on the stores 1 to 3.

@@ -25,7 +25,8 @@ impl MetaUpdate<'_> {
             (Some(Admission::Closed), None) => {
                 return refuse("the cluster's only server runs with --single: restart that server with --join");
             }
-            (_, None) if has_joined && self.had_recovery() => {
+            // Each store that ran at a recovery has a record, so a member without a record was lost (U11).
+            (_, None) if has_joined && (self.is_successor || self.meta.has_bans()) => {
                 return Err(CoordinatorError::StoreBanned { store });
             }
             (Some(Admission::Members), None) if store.0 == 0 => return refuse("its id must not be 0"),
@@ -42,11 +43,6 @@ impl MetaUpdate<'_> {
             }
             (_, instance) => Ok(instance),
         }
-    }
-
-    /// Each store that ran at a recovery has a record, so a member without a record was lost (U11).
-    fn had_recovery(&self) -> bool {
-        self.is_recovered || self.meta.has_bans()
     }
 
     /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may return.

@@ -46,7 +46,7 @@ pub(crate) struct MetaUpdate<'a> {
     /// `None` for the single coordinator.
     pub(crate) admission: Option<Admission>,
     /// Whether this coordinator's system region is a successor (U7).
-    pub(crate) is_recovered: bool,
+    pub(crate) is_successor: bool,
     pub(crate) heard: &'a BTreeMap<StoreId, Heard>,
     pub(crate) ids: &'a mut IdAllocator,
     /// The largest bound that may be written for them.

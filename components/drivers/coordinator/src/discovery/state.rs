@@ -13,7 +13,7 @@ use store::{StoreHandle, WeakStoreHandle};
 use types::{Instant, StoreId};
 
 use super::error::HostedError;
-use super::knowledge::Knowledge;
+use super::local_view::LocalView;
 use super::wire::{Destination, Wire};
 use crate::{CommandSink, Coordinator};
 
@@ -45,7 +45,7 @@ pub struct DiscoveryEnv {
 }
 
 pub(super) struct State {
-    pub(super) known: Knowledge,
+    pub(super) known: LocalView,
     pub(super) store: Option<WeakStoreHandle>,
     /// Whether the observer has seen the store's system peer.
     pub(super) has_seen_peer: bool,
@@ -64,7 +64,7 @@ pub(super) struct State {
 }
 
 pub(super) struct Discovery {
-    pub(super) around: DiscoveryEnv,
+    pub(super) env: DiscoveryEnv,
     /// Tells this process from all others.
     pub(super) process: u64,
     started: Instant,
@@ -73,7 +73,7 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    pub(super) fn new(around: DiscoveryEnv, known: Knowledge) -> Self {
+    pub(super) fn new(env: DiscoveryEnv, known: LocalView) -> Self {
         let state = State {
             known,
             store: None,
@@ -86,7 +86,7 @@ impl Discovery {
             original: None,
             waiting: Vec::new(),
         };
-        Self { process: around.executor.seed(), started: around.executor.now(), around, state: Mutex::new(state) }
+        Self { process: env.executor.seed(), started: env.executor.now(), env, state: Mutex::new(state) }
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
@@ -127,11 +127,11 @@ impl Discovery {
     }
 
     pub(super) fn executor(&self) -> &dyn Executor {
-        &*self.around.executor
+        &*self.env.executor
     }
 
     pub(super) fn logger(&self) -> &slog::Logger {
-        &self.around.machine.logger
+        &self.env.machine.logger
     }
 
     pub(super) fn uptime_us(&self) -> u64 {
@@ -145,13 +145,13 @@ impl Discovery {
     /// The result of work on the disk; `None` if the process ends first.
     pub(super) async fn job<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (done, result) = oneshot::channel();
-        (self.around.jobs)(Box::new(move || drop(done.send(work()))));
+        (self.env.jobs)(Box::new(move || drop(done.send(work()))));
         result.await.ok()
     }
 
     /// The seeds' addresses, as stores compare them.
     pub(super) fn seed_list(&self) -> Vec<String> {
-        let mut seeds: Vec<String> = self.around.seeds.iter().map(|seed| seed.address.clone()).collect();
+        let mut seeds: Vec<String> = self.env.seeds.iter().map(|seed| seed.address.clone()).collect();
         seeds.sort();
         seeds.dedup();
         seeds

@@ -45,8 +45,8 @@ pub(super) enum JoinState {
     Member(StoreIdent),
 }
 
-pub(super) struct Knowledge {
-    pub(super) stage: JoinState,
+pub(super) struct LocalView {
+    pub(super) join_state: JoinState,
     /// Whether this process has founded the cluster.
     pub(super) has_founded: bool,
     /// Whether the store was told that its cluster has a hosted coordinator.
@@ -65,11 +65,11 @@ pub(super) struct Knowledge {
     leads: Option<Term>,
 }
 
-impl Knowledge {
-    pub(super) fn new(stage: JoinState, address: String, status_address: String) -> Self {
+impl LocalView {
+    pub(super) fn new(join_state: JoinState, address: String, status_address: String) -> Self {
         let own = Entry { address, status_address, ..Entry::default() };
         Self {
-            stage,
+            join_state,
             has_founded: false,
             searches: false,
             own,
@@ -82,7 +82,7 @@ impl Knowledge {
     }
 
     pub(super) fn ident(&self) -> Option<StoreIdent> {
-        match self.stage {
+        match self.join_state {
             JoinState::Member(ident) => Some(ident),
             _ => None,
         }
@@ -93,7 +93,7 @@ impl Knowledge {
     }
 
     pub(super) fn cluster(&self) -> Option<ClusterId> {
-        match self.stage {
+        match self.join_state {
             JoinState::Member(StoreIdent { cluster, .. }) | JoinState::Joining(cluster) => Some(cluster),
             _ => self.membership_list().map(|membership| membership.cluster),
         }
@@ -128,9 +128,9 @@ impl Knowledge {
             .is_some_and(|ident| ident.cluster == membership.cluster && membership.names(ident.store, ident.instance))
     }
 
-    /// Goes on to a stage in a cluster, and forgets what members of another cluster have told.
-    pub(super) fn enter(&mut self, stage: JoinState) {
-        self.stage = stage;
+    /// Goes on to a state in a cluster, and forgets what members of another cluster have told.
+    pub(super) fn enter(&mut self, join_state: JoinState) {
+        self.join_state = join_state;
         match self.membership_list().cloned() {
             Some(membership) if Some(membership.cluster) == self.cluster() => self.merge(&membership),
             _ => (self.membership, self.newest) = (None, None),
@@ -190,7 +190,7 @@ impl Knowledge {
     }
 
     fn takes(&self, membership: &MembershipList, gossip: &Gossip) -> bool {
-        match self.stage {
+        match self.join_state {
             _ if self.cluster().is_some_and(|cluster| cluster != membership.cluster) => false,
             _ if self.membership_list().is_some_and(|own| !own.fits(membership)) => false,
             JoinState::Founding | JoinState::Broken(_) => false,
