@@ -5,11 +5,11 @@
 
 use types::codec::{DecodeError, Reader, Writer};
 use types::{
-    Bounds, CommandKind, FrozenRegion, KeyRange, MemberChange, MemberChangeKind, NewRegion, Peer, PeerRole,
-    RegionDescriptor, RegionEpoch, RequestError, SplitPlan,
+    Bounds, CommandKind, FrozenRegion, KeyRange, MemberChange, MemberChangeKind, NewRegion, NewRegionIds, Peer,
+    PeerRole, RegionDescriptor, RegionEpoch, RequestError, SplitPlan,
 };
 
-use crate::{cluster, coordinator, errorpb, log, metapb, recovery};
+use crate::{cluster, coordinator, errorpb, log, metapb, pdpb, recovery};
 
 /// A message holds something that its meaning does not allow.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -115,6 +115,18 @@ impl From<Result<recovery::Response, RequestError>> for cluster::Answer {
             Err(error) => refusal(cluster::refusal::Code::Busy, error.to_string()),
         };
         Self { kind: Some(kind) }
+    }
+}
+
+impl From<NewRegionIds> for pdpb::SplitId {
+    fn from(ids: NewRegionIds) -> Self {
+        Self { new_region_id: ids.region.0, new_peer_ids: ids.peers.iter().map(|peer| peer.0).collect() }
+    }
+}
+
+impl From<pdpb::SplitId> for NewRegionIds {
+    fn from(ids: pdpb::SplitId) -> Self {
+        Self { region: ids.new_region_id.into(), peers: ids.new_peer_ids.into_iter().map(Into::into).collect() }
     }
 }
 

@@ -15,7 +15,7 @@
 //! | [`member`] | an embedded member under a hosted coordinator |
 //! | [`recovery`] | the recovery after a lost quorum |
 //! | [`discovery`] | a store's part of the hosted coordinator: founding, gossip, and the way to the leader |
-//! | [`api`] | the requests of stores and members, and their protobuf forms |
+//! | [`api`] | the protobuf forms of requests and errors, and the requests of members |
 //! | [`driver`] | the machine's mailbox, journal and ticks |
 
 pub mod api;

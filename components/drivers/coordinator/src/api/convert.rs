@@ -2,14 +2,11 @@
 
 use bytes::Bytes;
 use metadata::{Barrier, CoordinatorError, SplitSize, StoreAnswer, StoreDescription, StoreStats, StoreView};
-use node::agent::{CallError, CallErrorKind};
 use placement::{
-    CommandKind, DownPeer, Flow, PlacementError, Rates, RegionCommand, RegionInfo, RegionLoad, RegionReport, Sample,
-    SplitPolicy,
+    CommandKind, DownPeer, Flow, Rates, RegionCommand, RegionInfo, RegionLoad, RegionReport, Sample, SplitPolicy,
 };
 use proto::convert::ConvertError;
 use proto::coordinator::Merges;
-use proto::pdpb::ErrorType;
 use proto::{eraftpb, metapb, pdpb};
 use types::{
     ClusterKind, InstanceId, KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor, StoreState,
@@ -308,72 +305,6 @@ pub fn gc_barrier(name: &[u8], barrier: Barrier, unix_ms: u64) -> Option<pdpb::G
         barrier_ts: barrier.at.get(),
         ttl_seconds: barrier.ttl_seconds(unix_ms),
     })
-}
-
-/// An error as a store's agent gets it.
-pub fn call_error(error: CoordinatorError) -> CallError {
-    CallError::new(header_type(&error).map_or(CallErrorKind::Unreachable, CallErrorKind::Refused), error)
-}
-
-/// The header's type for an error, or `None` for one that fails the call.
-pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
-    use CoordinatorError as E;
-    match error {
-        E::NotLeader | E::Busy { .. } | E::NotWritten(_) | E::Undetermined | E::Failed { .. } | E::Config { .. } => {
-            None
-        }
-        E::NotBootstrapped { .. } | E::BootstrapByStore { .. } => Some(ErrorType::NotBootstrapped),
-        E::AlreadyBootstrapped => Some(ErrorType::AlreadyBootstrapped),
-        E::StoreTombstone { .. } | E::StoreBanned { .. } => Some(ErrorType::StoreTombstone),
-        E::IncompatibleVersion { .. } => Some(ErrorType::IncompatibleVersion),
-        E::DuplicateAddress { .. } | E::AddressInUse { .. } => Some(ErrorType::DuplicatedEntry),
-        E::RangeNotCovered => Some(ErrorType::RegionsNotContainAllKeyRange),
-        E::Count { .. }
-        | E::InvalidStore { .. }
-        | E::InvalidRegion { .. }
-        | E::Invalid { .. }
-        | E::Setting(_)
-        | E::Rule(_)
-        | E::WrongKind { .. }
-        | E::SafePointAhead { .. }
-        | E::SafePointBehind { .. } => Some(ErrorType::InvalidValue),
-        E::Exhausted { .. }
-        | E::StoreNotFound { .. }
-        | E::InstanceMismatch { .. }
-        | E::StoreBootstrapped { .. }
-        | E::TooFewStores { .. }
-        | E::TooFewStoresForRule { .. }
-        | E::NoStoreToLead { .. }
-        | E::RuleNotFound { .. }
-        | E::StoreNotSilent { .. }
-        | E::StoreNeeded { .. }
-        | E::RegionsUnheard { .. }
-        | E::SplitHalted
-        | E::RecordsFull { .. }
-        | E::CannotMoveIn { .. }
-        | E::StaleRegion { .. }
-        | E::TwoLeaders { .. } => Some(ErrorType::Unknown),
-        E::Placement(error) => placement_type(error),
-    }
-}
-
-fn placement_type(error: &PlacementError) -> Option<ErrorType> {
-    use PlacementError as P;
-    match error {
-        P::NoId | P::TooMany { .. } => None,
-        P::RegionUnknown { .. } | P::NoOperator { .. } => Some(ErrorType::RegionNotFound),
-        P::SplitKeys { .. } | P::NoMerge { .. } | P::System { .. } => Some(ErrorType::InvalidValue),
-        P::StoreUnknown { .. }
-        | P::StoreUnfit { .. }
-        | P::PeerExists { .. }
-        | P::PeerMissing { .. }
-        | P::Joint { .. }
-        | P::LosesQuorum { .. }
-        | P::LastVoter { .. }
-        | P::Occupied { .. }
-        | P::NoStore { .. }
-        | P::Nothing { .. } => Some(ErrorType::Unknown),
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The coordinator's side of the requests of embedded members. The members' side is [`member`](crate::member).
 
+use std::convert::identity;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,22 +8,22 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, join_all, ready};
 use metadata::routing::PAGE_REGIONS;
-use metadata::{Change, CoordinatorError, IdBatch, Reply, StoreHealth, StoreView, View};
-use placement::{RegionCommand, RegionInfo};
+use metadata::{Change, CoordinatorError, Reply, StoreHealth, StoreView, View};
+use placement::RegionInfo;
 use proto::cluster::{Answer, Refusal, answer, refusal};
 use proto::remote::request::Kind as Request;
 use proto::remote::response::Kind as Response;
 use proto::{pdpb, remote};
 use types::{KeyRange, NewRegionIds, RegionDescriptor, SafePoints, Timestamp};
 
-use crate::api::convert;
+use super::convert;
+use super::errors::header_type;
 use crate::{Coordinator, ROUTE_PATIENCE};
 
 /// Most region reports in one request (C6).
 pub(crate) const MAX_REPORTS: usize = 256;
 
-type Outcome = Result<Response, CoordinatorError>;
-type Pending = BoxFuture<'static, Outcome>;
+type Pending<T = Response> = BoxFuture<'static, Result<T, CoordinatorError>>;
 
 /// Hands a request to the coordinator at once, so that reports keep their order.
 pub(crate) fn answer(coordinator: Option<Coordinator>, request: remote::Request) -> BoxFuture<'static, Answer> {
@@ -38,7 +39,7 @@ pub(crate) fn answer(coordinator: Option<Coordinator>, request: remote::Request)
             Answer { kind: Some(answer::Kind::Refusal(refusal)) }
         }
         Err(error) => {
-            let refusal = convert::header_type(&error);
+            let refusal = header_type(&error);
             to_answer(Response::Failure(remote::Failure { refusal: refusal.map(Into::into), reason: in_words(&error) }))
         }
     }))
@@ -64,86 +65,85 @@ pub(crate) fn done<T>(_: T) -> Response {
 }
 
 fn begin(coordinator: &Coordinator, request: Request) -> Result<Pending, CoordinatorError> {
-    let (sender, receiver) = oneshot::channel();
-    let end = End(sender);
-    match request {
+    use metadata::Request::{CancelOperator, StoreHeartbeat, Timestamps};
+    Ok(match request {
         Request::Survey(_) | Request::Orders(_) => {
             return Err(invalid("the request is for a member, not for the coordinator"));
         }
         Request::PutStore(store) => {
-            let (kind, store) = (convert::kind(&store.kind)?, Box::new(convert::store_description(store)));
-            coordinator.request(Change::PutStore { store, kind, reply: end.reply(done) });
+            let kind = convert::kind(&store.kind)?;
+            let store = Box::new(convert::store_description(store));
+            call(coordinator, |reply| Change::PutStore { store, kind, reply }, done)
         }
         Request::StoreHeartbeat(stats) => {
-            let reply = end.reply(|answer| Response::StoreHeartbeat(convert::store_answer(answer)));
-            coordinator
-                .request(metadata::Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
+            let stats = Box::new(convert::store_stats(&stats));
+            let respond = |answer| Response::StoreHeartbeat(convert::store_answer(answer));
+            call(coordinator, |reply| StoreHeartbeat { stats, reply }, respond)
         }
         Request::Reports(remote::Reports { reports }) if reports.is_empty() => {
-            coordinator.query(end.look(|_| Ok(Response::Orders(remote::Orders::default()))));
+            query(coordinator, |_| Response::Orders(remote::Orders::default()))
         }
-        Request::Reports(remote::Reports { reports }) => return report(coordinator, reports),
-        Request::RegionById(id) => coordinator.query(end.look(move |view| Ok(regions(view.region(id.into()))))),
+        Request::Reports(remote::Reports { reports }) => report(coordinator, reports)?,
+        Request::RegionById(id) => query(coordinator, move |view| regions(view.region(id.into()))),
         Request::AskSplit(remote::AskSplit { region, count }) => {
             let region = Box::new(RegionDescriptor::try_from(region.unwrap_or_default()).map_err(invalid)?);
-            coordinator.request(Change::AskSplit { region, count, reply: end.reply(split_ids) });
+            call(coordinator, |reply| Change::AskSplit { region, count, reply }, split_ids)
         }
-        Request::CancelOperator(id) => {
-            coordinator.request(metadata::Request::CancelOperator { region: id.into(), reply: end.reply(done) })
-        }
-        Request::RouteAt(key) => route(coordinator, key, |view, key| view.route_at(key), end),
-        Request::RouteBefore(key) => route(coordinator, key, route_below, end),
-        Request::RoutesFrom(key) => coordinator.query(end.look(move |view| Ok(page(view, key)))),
-        Request::Stores(_) => coordinator.query(end.look(|view| Ok(stores(view)))),
+        Request::CancelOperator(id) => call(coordinator, |reply| CancelOperator { region: id.into(), reply }, done),
+        Request::RouteAt(key) => route(coordinator, key, |view, key| view.route_at(key)),
+        Request::RouteBefore(key) => route(coordinator, key, route_below),
+        Request::RoutesFrom(key) => query(coordinator, move |view| page(view, key)),
+        Request::Stores(_) => query(coordinator, stores),
         Request::Set(remote::Setting { name, value }) => {
-            coordinator.request(Change::Configure { settings: vec![(name, value)], reply: end.reply(done) });
+            call(coordinator, |reply| Change::Configure { settings: vec![(name, value)], reply }, done)
         }
-        Request::RemoveStore(id) => {
-            coordinator.request(Change::RemoveStore { store: id.into(), reply: end.reply(done) })
-        }
-        Request::BanStore(id) => coordinator.request(Change::BanStore { store: id.into(), reply: end.reply(done) }),
+        Request::RemoveStore(id) => call(coordinator, |reply| Change::RemoveStore { store: id.into(), reply }, done),
+        Request::BanStore(id) => call(coordinator, |reply| Change::BanStore { store: id.into(), reply }, done),
         Request::AllocateIds(count) => {
-            coordinator
-                .request(Change::AllocateIds { count, reply: end.reply(|ids: IdBatch| Response::LastId(ids.last)) });
+            call(coordinator, |reply| Change::AllocateIds { count, reply }, |ids| Response::LastId(ids.last))
         }
         Request::Timestamps(count) => {
-            coordinator.request(metadata::Request::Timestamps {
-                count,
-                reply: end.reply(|last: Timestamp| Response::Timestamp(last.0)),
-            });
+            call(coordinator, |reply| Timestamps { count, reply }, |last| Response::Timestamp(last.0))
         }
         Request::SafePoints(_) => {
-            let response = |SafePoints { gc, txn }| Response::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0 });
-            coordinator.request(metadata::Request::SafePoints { reply: end.reply(response) });
+            let respond = |SafePoints { gc, txn }| Response::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0 });
+            call(coordinator, |reply| metadata::Request::SafePoints { reply }, respond)
         }
         Request::AdvanceTxn(to) => {
-            coordinator.request(Change::AdvanceTxnSafePoint { target: Timestamp(to), reply: end.reply(done) });
+            call(coordinator, |reply| Change::AdvanceTxnSafePoint { target: Timestamp(to), reply }, done)
         }
         Request::AdvanceGc(to) => {
-            coordinator.request(Change::AdvanceGcSafePoint { target: Timestamp(to), reply: end.reply(done) });
+            call(coordinator, |reply| Change::AdvanceGcSafePoint { target: Timestamp(to), reply }, done)
         }
         Request::Barrier(remote::Barrier { name, timestamp, ttl_ms }) => {
-            let (name, at, ttl) = (convert::detached(&name), Timestamp(timestamp), Duration::from_millis(ttl_ms));
-            coordinator.request(Change::SetBarrier { name, at, ttl, reply: end.reply(done) });
+            let name = convert::detached(&name);
+            let ttl = Duration::from_millis(ttl_ms);
+            call(coordinator, |reply| Change::SetBarrier { name, at: Timestamp(timestamp), ttl, reply }, done)
         }
-    }
-    Ok(Box::pin(receiver.map(|outcome| outcome.unwrap_or(Err(CoordinatorError::Undetermined)))))
+    })
 }
 
-/// Where the outcome of a request goes. The caller may have stopped waiting.
-struct End(oneshot::Sender<Outcome>);
+/// Hands a request to the coordinator. `respond` converts the answer.
+fn call<T: Send + 'static, R: Into<metadata::Request>, U: Send + 'static>(
+    coordinator: &Coordinator,
+    request: impl FnOnce(Reply<T>) -> R,
+    respond: fn(T) -> U,
+) -> Pending<U> {
+    let (sender, outcome) = pending();
+    coordinator.request(request(Reply::new(move |result: Result<T, _>| drop(sender.send(result.map(respond))))));
+    outcome
+}
 
-impl End {
-    fn reply<T: Send + 'static>(self, response: fn(T) -> Response) -> Reply<T> {
-        Reply::new(move |result: Result<T, CoordinatorError>| drop(self.0.send(result.map(response))))
-    }
+fn query(coordinator: &Coordinator, look: impl FnOnce(View<'_>) -> Response + Send + 'static) -> Pending {
+    let (sender, outcome) = pending();
+    coordinator.query(move |view| drop(sender.send(view.map(look))));
+    outcome
+}
 
-    fn look(
-        self,
-        look: impl FnOnce(View<'_>) -> Outcome + Send + 'static,
-    ) -> impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static {
-        move |view| drop(self.0.send(view.and_then(look)))
-    }
+/// An outcome and its sender. The caller may stop waiting, and a coordinator that has panicked drops the sender.
+fn pending<T: Send + 'static>() -> (oneshot::Sender<Result<T, CoordinatorError>>, Pending<T>) {
+    let (sender, receiver) = oneshot::channel();
+    (sender, Box::pin(receiver.map(|outcome| outcome.unwrap_or(Err(CoordinatorError::Undetermined)))))
 }
 
 /// The request fails if a report was not looked at, so that the member reports all its regions again. A stale report is only dropped.
@@ -157,19 +157,15 @@ fn report(coordinator: &Coordinator, reports: Vec<pdpb::RegionHeartbeatRequest>)
     }
     let mut answers = Vec::new();
     for report in reports {
-        let (report, (sender, answer)) =
-            (Box::new(convert::region_report(report).map_err(invalid)?), oneshot::channel());
-        let reply =
-            Reply::new(move |result: Result<Option<RegionCommand>, CoordinatorError>| drop(sender.send(result)));
-        coordinator.request(metadata::Request::RegionHeartbeat { report, reply });
-        answers.push(answer);
+        let report = Box::new(convert::region_report(report).map_err(invalid)?);
+        answers.push(call(coordinator, |reply| metadata::Request::RegionHeartbeat { report, reply }, identity));
     }
     Ok(Box::pin(async move {
         let mut orders = Vec::new();
         for answer in join_all(answers).await {
-            match answer.unwrap_or(Err(CoordinatorError::Undetermined)) {
+            match answer {
                 Ok(command) => orders.extend(command.map(convert::region_command)),
-                Err(error) if convert::header_type(&error).is_none() => return Err(error),
+                Err(error) if header_type(&error).is_none() => return Err(error),
                 Err(_) => {}
             }
         }
@@ -180,10 +176,15 @@ fn report(coordinator: &Coordinator, reports: Vec<pdpb::RegionHeartbeatRequest>)
 type FindRoute = for<'a> fn(View<'a>, &[u8]) -> Option<&'a RegionInfo>;
 
 /// A new leader has no route until the region reports, so the request waits a moment.
-fn route(coordinator: &Coordinator, key: Bytes, find: FindRoute, end: End) {
+fn route(coordinator: &Coordinator, key: Bytes, find: FindRoute) -> Pending {
+    let (sender, outcome) = pending();
     let wanted = key.clone();
-    let look = end.look(move |view| Ok(regions(find(view, &key))));
-    coordinator.query_when(ROUTE_PATIENCE, move |view| find(view, &wanted).is_some(), look);
+    coordinator.query_when(
+        ROUTE_PATIENCE,
+        move |view| find(view, &wanted).is_some(),
+        move |view| drop(sender.send(view.map(|view| regions(find(view, &key))))),
+    );
+    outcome
 }
 
 /// The route for the keys just below the end of a range.
@@ -224,11 +225,7 @@ fn stores(view: View<'_>) -> Response {
 }
 
 fn split_ids(ids: Vec<NewRegionIds>) -> Response {
-    let split = |NewRegionIds { region, peers }| pdpb::SplitId {
-        new_region_id: region.0,
-        new_peer_ids: peers.iter().map(|peer| peer.0).collect(),
-    };
-    Response::SplitIds(remote::SplitIds { ids: ids.into_iter().map(split).collect() })
+    Response::SplitIds(remote::SplitIds { ids: ids.into_iter().map(Into::into).collect() })
 }
 
 fn invalid(reason: impl std::fmt::Display) -> CoordinatorError {

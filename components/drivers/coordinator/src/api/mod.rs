@@ -1,7 +1,5 @@
-//! The requests of stores and of embedded members, and their protobuf forms.
+//! The protobuf forms of requests, answers and errors, and the requests of embedded members.
 
 pub mod convert;
+pub mod errors;
 pub(crate) mod member_requests;
-mod serve;
-
-pub use self::serve::serve;

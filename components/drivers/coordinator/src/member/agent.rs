@@ -13,7 +13,6 @@ use placement::RegionCommand;
 use proto::remote::request::Kind as Request;
 use proto::remote::response::Kind as Response;
 use proto::{pdpb, remote};
-use types::NewRegionIds;
 use types::backoff::Backoff;
 
 use super::link::{Link, regions, unexpected_response};
@@ -106,11 +105,7 @@ fn call(link: &Link, call: Call) -> BoxFuture<'static, Outcome> {
 
 fn split_ids(response: Response) -> Outcome {
     let Response::SplitIds(remote::SplitIds { ids }) = response else { return Err(unexpected_response()) };
-    let read = |ids: pdpb::SplitId| NewRegionIds {
-        region: ids.new_region_id.into(),
-        peers: ids.new_peer_ids.into_iter().map(Into::into).collect(),
-    };
-    Ok(Answer::SplitIds(ids.into_iter().map(read).collect()))
+    Ok(Answer::SplitIds(ids.into_iter().map(Into::into).collect()))
 }
 
 /// Updates the gauges of the member's own coordinator, once there is one.

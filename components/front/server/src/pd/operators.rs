@@ -44,22 +44,18 @@ async fn ask_ids(bridge: &Bridge, region: Option<metapb::Region>, count: u32) ->
     Ok(bridge.ask(|reply| Change::AskSplit { region, count, reply }).await?)
 }
 
-fn numbers(ids: NewRegionIds) -> SplitId {
-    SplitId { new_region_id: ids.region.0, new_peer_ids: ids.peers.into_iter().map(|peer| peer.0).collect() }
-}
-
 pub(super) async fn ask_batch_split(
     bridge: Bridge,
     request: AskBatchSplitRequest,
 ) -> Result<AskBatchSplitResponse, Refusal> {
     let ids = ask_ids(&bridge, request.region, request.split_count).await?;
-    Ok(AskBatchSplitResponse { ids: ids.into_iter().map(numbers).collect(), ..Default::default() })
+    Ok(AskBatchSplitResponse { ids: ids.into_iter().map(SplitId::from).collect(), ..Default::default() })
 }
 
 /// The older form, for one new region.
 pub(super) async fn ask_split(bridge: Bridge, request: AskSplitRequest) -> Result<AskSplitResponse, Refusal> {
     let ids = ask_ids(&bridge, request.region, 1).await?;
-    let SplitId { new_region_id, new_peer_ids } = ids.into_iter().map(numbers).next().unwrap_or_default();
+    let SplitId { new_region_id, new_peer_ids } = ids.into_iter().map(SplitId::from).next().unwrap_or_default();
     Ok(AskSplitResponse { new_region_id, new_peer_ids, ..Default::default() })
 }
 

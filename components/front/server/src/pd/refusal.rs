@@ -7,9 +7,8 @@ use axum::Json;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use coordinator::api::convert::header_type;
+use coordinator::api::errors::{ErrorClass, classify, header_type};
 use metadata::CoordinatorError;
-use placement::PlacementError;
 use proto::convert::ConvertError;
 use proto::pdpb;
 use proto::pdpb::ErrorType;
@@ -76,54 +75,15 @@ pub(crate) fn http_status(status: &Status) -> StatusCode {
 
 /// An error as the end of a call, for services whose answers have no header and for streams that cannot go on.
 pub(crate) fn status(error: &CoordinatorError) -> Status {
-    use CoordinatorError as E;
-    let message = with_code(error);
-    match error {
-        E::NotLeader | E::NotWritten(_) | E::Undetermined => Status::unavailable(message),
-        E::Placement(PlacementError::NoId) => Status::unavailable(message),
-        E::Busy { .. } | E::Placement(PlacementError::TooMany { .. }) => Status::resource_exhausted(message),
-        E::Failed { .. } | E::Config { .. } | E::Exhausted { .. } => Status::internal(message),
-        E::StoreNotFound { .. }
-        | E::RuleNotFound { .. }
-        | E::Placement(
-            PlacementError::RegionUnknown { .. }
-            | PlacementError::StoreUnknown { .. }
-            | PlacementError::NoOperator { .. },
-        ) => Status::not_found(message),
-        E::Count { .. }
-        | E::InvalidStore { .. }
-        | E::InvalidRegion { .. }
-        | E::Invalid { .. }
-        | E::Setting(_)
-        | E::Rule(_)
-        | E::SafePointAhead { .. }
-        | E::Placement(PlacementError::SplitKeys { .. }) => Status::invalid_argument(message),
-        E::StoreTombstone { .. }
-        | E::StoreBanned { .. }
-        | E::DuplicateAddress { .. }
-        | E::IncompatibleVersion { .. }
-        | E::InstanceMismatch { .. }
-        | E::StoreBootstrapped { .. }
-        | E::TooFewStores { .. }
-        | E::TooFewStoresForRule { .. }
-        | E::NoStoreToLead { .. }
-        | E::StoreNotSilent { .. }
-        | E::StoreNeeded { .. }
-        | E::RegionsUnheard { .. }
-        | E::SplitHalted
-        | E::AddressInUse { .. }
-        | E::RecordsFull { .. }
-        | E::CannotMoveIn { .. }
-        | E::Placement(_)
-        | E::AlreadyBootstrapped
-        | E::NotBootstrapped { .. }
-        | E::BootstrapByStore { .. }
-        | E::StaleRegion { .. }
-        | E::TwoLeaders { .. }
-        | E::RangeNotCovered
-        | E::WrongKind { .. }
-        | E::SafePointBehind { .. } => Status::failed_precondition(message),
-    }
+    let code = match classify(error).0 {
+        ErrorClass::Unavailable => Code::Unavailable,
+        ErrorClass::ResourceExhausted => Code::ResourceExhausted,
+        ErrorClass::Internal => Code::Internal,
+        ErrorClass::NotFound => Code::NotFound,
+        ErrorClass::InvalidArgument => Code::InvalidArgument,
+        ErrorClass::FailedPrecondition => Code::FailedPrecondition,
+    };
+    Status::new(code, with_code(error))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use proto::pdpb;
 pub use proto::pdpb::SplitReason;
-use types::{NewRegionIds, PeerId, RegionDescriptor, RegionId};
+use types::{NewRegionIds, RegionDescriptor, RegionId};
 
 use crate::pd::client::PdClient;
 use crate::pd::error::PdError;
@@ -51,10 +51,6 @@ impl PdClient {
                 format!("ids of {count} regions with {members} peers were asked for, it has {:?}", answer.ids);
             return Err(PdError::Answer { call: CALL, problem });
         }
-        let ids = answer.ids.into_iter().map(|ids| NewRegionIds {
-            region: ids.new_region_id.into(),
-            peers: ids.new_peer_ids.into_iter().map(PeerId).collect(),
-        });
-        Ok(ids.collect())
+        Ok(answer.ids.into_iter().map(Into::into).collect())
     }
 }

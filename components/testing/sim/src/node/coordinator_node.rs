@@ -16,6 +16,7 @@ use region::Inconsistency;
 use store::{RegionView, StoreError, StoreObserver};
 use types::{ColumnFamily, NewRegionIds, RegionId, StoreId, Term, Timestamp};
 
+use super::agent_calls::serve;
 use super::cell::{Life, Outgoing};
 use super::direct_moves::{ReadyMove, WantedMove};
 use crate::call::{self, Call, CallId, Route};
@@ -182,7 +183,7 @@ pub(crate) fn take(coordinator: &Coordinator, life: &Life, store: StoreId, what:
     let stream_to = move |view: View<'_>| if view.is_hosted() { stream_of(view.term()) } else { number };
     let open = coordinator.peek(|view| view.ok().map(stream_to));
     match what {
-        ToCoordinator::Call { number, call } => coordinator::api::serve(coordinator, call, move |outcome| {
+        ToCoordinator::Call { number, call } => serve(coordinator, call, move |outcome| {
             if let Ok(Answer::SplitIds(ids)) = &outcome {
                 note_split(&life, ids);
             }

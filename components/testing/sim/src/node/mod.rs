@@ -5,6 +5,7 @@
 //! Reading order: this file, `cell`, `due`, `clock`, `engines`. The other files hold the state of one side of a process.
 
 pub(crate) mod agent;
+mod agent_calls;
 pub(crate) mod cell;
 pub(crate) mod clock;
 pub(crate) mod coordinator_node;

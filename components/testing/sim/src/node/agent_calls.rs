@@ -1,17 +1,21 @@
-//! Answers the calls of a store's agent, for each driver that reaches the coordinator without gRPC.
+//! The coordinator's answers to the calls of a server's agent. In production these calls travel by gRPC.
 
+use coordinator::Coordinator;
+use coordinator::api::convert;
+use coordinator::api::errors::header_type;
 use metadata::{Change, CoordinatorError, IdBatch, LayoutAnswer, Reply, Request, View};
-use node::agent::{Answer, Call, Outcome};
-
-use crate::api::convert;
-use crate::driver::Coordinator;
+use node::agent::{Answer, Call, CallError, CallErrorKind, Outcome};
 
 /// Takes the answer of a call. Dropped, it gives the outcome `Unreachable`.
 type Done = Reply<Answer>;
 
 /// Hands a call to the coordinator. `done` is called once, perhaps before this returns; it must be short and must not block.
-pub fn serve(coordinator: &Coordinator, call: Call, done: impl FnOnce(Outcome) + Send + 'static) {
-    dispatch(coordinator, call, Reply::new(move |result: Result<Answer, _>| done(result.map_err(convert::call_error))));
+pub(crate) fn serve(coordinator: &Coordinator, call: Call, done: impl FnOnce(Outcome) + Send + 'static) {
+    dispatch(coordinator, call, Reply::new(move |result: Result<Answer, _>| done(result.map_err(call_error))));
+}
+
+fn call_error(error: CoordinatorError) -> CallError {
+    CallError::new(header_type(&error).map_or(CallErrorKind::Unreachable, CallErrorKind::Refused), error)
 }
 
 fn dispatch(coordinator: &Coordinator, call: Call, done: Done) {
