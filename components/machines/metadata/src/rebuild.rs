@@ -44,7 +44,7 @@ const BLOCKS_BEHIND_TOLD: u64 = 2;
 const BLOCKS_BEHIND_MET: u64 = 1000;
 
 /// How far ahead of the clock and of every bound that was told the timestamps go on, in milliseconds.
-pub const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
+const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
 
 /// A clock that is so far behind a known timestamp was never set.
 const UNSET_CLOCK_MS: u64 = 24 * 3_600_000;
@@ -57,6 +57,21 @@ pub fn agreed_time_ms(clocks_ms: impl Iterator<Item = u64>, known_ms: u64) -> u6
     // Most clocks may also be right, and the timestamps ahead.
     let times = if 2 * unset > times.len() { &times[..] } else { &times[unset..] };
     times.get(times.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+}
+
+/// The bound at which timestamps go on after a loss: well above the bound `known_ms`, and above the time of day.
+pub fn timestamp_bound_after_loss(known_ms: u64, unix_ms: u64) -> u64 {
+    bound_behind(known_ms.max(believed(unix_ms)), TIMESTAMPS_AHEAD_MS)
+}
+
+/// The identity, the bounds and the safe points of a coordinator that follows a lost one. `safe_points` are the lost one's.
+pub fn records_after_loss(cluster: ClusterRecord, bounds: Bounds, mut safe_points: Option<SafePoints>) -> Vec<Record> {
+    if cluster.kind != ClusterKind::Raw {
+        // A lost store may have collected newer versions than any record says, so no earlier transaction may go on (T18).
+        safe_points.get_or_insert_default().txn = Timestamp::from_parts(bounds.timestamps_ms, 0);
+    }
+    let records = [Record::Cluster(cluster), Record::TimestampBound(bounds.timestamps_ms), Record::IdBound(bounds.ids)];
+    records.into_iter().chain(safe_points.map(Record::SafePoints)).collect()
 }
 
 /// What one store says.
@@ -230,10 +245,7 @@ pub fn rebuild(
         bootstrapped: true,
     });
     missing.retain(|store| !banned.contains(&store.id));
-    let banned = banned.into_iter().map(|id| {
-        let description = StoreDescription { id, ..StoreDescription::default() };
-        StoreRecord { description, ..StoreRecord::default() }.banned()
-    });
+    let banned = banned.into_iter().map(|id| StoreRecord::unknown(id).banned());
     for unknown in missing.iter_mut().filter(|store| store.address.is_empty()) {
         own_address.clone_into(&mut unknown.address);
     }
@@ -246,18 +258,13 @@ pub fn rebuild(
     let layout = layout(&regions);
     let replicas = replicas(&regions);
     let is_halted = regions.regions().any(|info| voters(info.descriptor()) > replicas);
-    let mut records = vec![
-        Record::Cluster(ClusterRecord { id: cluster, replicas, created_unix_ms: unix_ms, kind }),
-        Record::TimestampBound(bounds.timestamps_ms),
-        Record::IdBound(bounds.ids),
-        Record::Layout { members: BTreeMap::new(), regions: layout.len() as u32 },
-    ];
-    let safe_points = SafePoints { gc: Timestamp::ZERO, txn: Timestamp::from_parts(bounds.timestamps_ms, 0) };
-    records.extend((kind != ClusterKind::Raw).then_some(Record::SafePoints(safe_points)));
+    let mut records =
+        records_after_loss(ClusterRecord { id: cluster, replicas, created_unix_ms: unix_ms, kind }, bounds, None);
+    records.push(Record::Layout { members: BTreeMap::new(), regions: layout.len() as u32 });
     records.extend(is_halted.then(|| Record::Setting("schedule.halt-scheduling".to_owned(), "true".to_owned())));
     records.extend(found.chain(missing).chain(banned).map(Record::Store));
     records.extend(layout.into_iter().map(Record::LayoutRegion));
-    let records = records.iter().map(|record| (record.key(), record.encode())).collect();
+    let records = records.iter().map(Record::raw).collect();
     Ok(Rebuilt { cluster, records, roll, bounds, is_halted })
 }
 
@@ -367,10 +374,9 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
     let starts = surveys.values().map(|survey| u64::try_from(survey.description.start_timestamp).unwrap_or(0));
     // An early start is no sign of a clock that was never set, so each start counts.
     let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), 0);
-    let known_ms = told.timestamps_ms.max(believed(unix_ms)).max(believed(started_ms));
     Bounds {
         ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),
-        timestamps_ms: bound_behind(known_ms, TIMESTAMPS_AHEAD_MS),
+        timestamps_ms: timestamp_bound_after_loss(told.timestamps_ms.max(believed(started_ms)), unix_ms),
     }
 }
 
@@ -383,7 +389,8 @@ fn replicas(regions: &RegionTable) -> u32 {
     counts.into_iter().max_by_key(|(_, regions): &(u32, u32)| *regions).map_or(1, |(voters, _)| voters)
 }
 
-fn voters(region: &RegionDescriptor) -> u32 {
+/// How many voters a region has once its change of members is over.
+pub fn voters(region: &RegionDescriptor) -> u32 {
     region.peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32
 }
 

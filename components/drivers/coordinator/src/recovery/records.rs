@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::allocate::ids::blocks_behind;
-use metadata::allocate::timestamp::{believed, bound_behind};
-use metadata::rebuild::TIMESTAMPS_AHEAD_MS;
-use metadata::records::first_records::{empty_layout, raw};
+use metadata::rebuild::{records_after_loss, timestamp_bound_after_loss};
+use metadata::records::first_records::empty_layout;
 use metadata::records::record::ClusterRecord;
-use metadata::{CoordinatorConfig, FirstRecords, RawRecord, Record, StoreDescription, StoreRecord};
-use types::{ClusterKind, InstanceId, RegionDescriptor, SafePoints, StoreId, StoreState, Timestamp};
+use metadata::{CoordinatorConfig, FirstRecords, RawRecord, Record, StoreRecord};
+use types::{Bounds, ClusterKind, InstanceId, RegionDescriptor, SafePoints, StoreId, StoreState};
 
 use super::error::RecoverError;
 use super::stores::Stores;
@@ -54,26 +53,20 @@ pub(super) fn renew(
             | Record::Sealed(_) => {}
         }
     }
-    let known_ms = old_bound_ms.max(survey.largest(|report| report.timestamp_bound_ms)).max(believed(unix_ms));
-    let id_bound = blocks_behind(next_id, 1);
-    let bound_ms = bound_behind(known_ms, TIMESTAMPS_AHEAD_MS);
+    let known_ms = old_bound_ms.max(survey.largest(|report| report.timestamp_bound_ms));
+    let bounds =
+        Bounds { ids: blocks_behind(next_id, 1), timestamps_ms: timestamp_bound_after_loss(known_ms, unix_ms) };
     if cluster.kind == ClusterKind::Open {
         cluster.kind = survey.kind();
     }
     if cluster.kind != ClusterKind::Raw {
-        // A failed store may have swept further than these records say, so no earlier transaction may go on (T18).
-        safe_points.txn = Timestamp::from_parts(bound_ms, 0);
+        // The transaction safe point passes them all (T18).
         records.retain(|record| !matches!(record, Record::Barrier(..)));
     }
-    records.extend([
-        Record::Cluster(cluster),
-        Record::TimestampBound(bound_ms),
-        Record::IdBound(id_bound),
-        Record::SafePoints(safe_points),
-        empty_layout(),
-    ]);
+    records.extend(records_after_loss(cluster, bounds, Some(safe_points)));
+    records.push(empty_layout());
     records.extend(store_records(members, stores, survey).map(Record::Store));
-    let first = FirstRecords::read(system, records.iter().map(raw).collect()).map_err(|cause| {
+    let first = FirstRecords::read(system, records.iter().map(Record::raw).collect()).map_err(|cause| {
         RecoverError::Usage(format!("no new coordinator can be made ({cause}): restore a backup into a new cluster"))
     })?;
     Ok(first.records)
@@ -87,8 +80,7 @@ fn store_records(
 ) -> impl Iterator<Item = StoreRecord> {
     let entries = || stores.membership.iter().flat_map(|membership| &membership.stores);
     for &id in survey.reports.keys().chain(&stores.failed).chain(entries().map(|(id, _)| id)) {
-        let description = StoreDescription { id, ..StoreDescription::default() };
-        known.entry(id).or_insert(StoreRecord { description, ..StoreRecord::default() });
+        known.entry(id).or_insert(StoreRecord::unknown(id));
     }
     let banned: BTreeSet<StoreId> = stores.membership.iter().flat_map(MembershipList::banned).collect();
     for (id, record) in &mut known {

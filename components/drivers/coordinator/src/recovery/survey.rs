@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::rebuild::agreed_time_ms;
+use metadata::rebuild::{agreed_time_ms, voters};
 use placement::Members;
 use proto::recovery::{Neighbour, Report};
 use types::recovery_fence::RECOVERY_FENCE_STEP;
@@ -198,9 +198,7 @@ impl Survey {
 
     /// The most voters that a region with keys has.
     pub(super) fn voters(&self) -> Option<usize> {
-        let voters =
-            |region: &RegionDescriptor| region.peers.iter().filter(|peer| peer.role.votes_afterwards()).count();
-        self.descriptors().filter(|region| !region.is_system()).map(voters).max()
+        self.descriptors().filter(|region| !region.is_system()).map(|region| voters(region) as usize).max()
     }
 
     /// Whether the descriptors show how many replicas the cluster keeps. Unknown keys may have had more, and a successor begins

@@ -35,12 +35,12 @@ const MAX_PHYSICAL_MS: u64 = (1 << 45) - 1;
 const MAX_CLOCK_MS: u64 = 1 << 43;
 
 /// The wall clock's reading, or zero when it is not to be believed.
-pub fn believed(unix_ms: u64) -> u64 {
+pub(crate) fn believed(unix_ms: u64) -> u64 {
     if unix_ms <= MAX_CLOCK_MS { unix_ms } else { 0 }
 }
 
 /// A bound that lies `ahead_ms` behind a physical part, as far as there are timestamps.
-pub fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
+pub(crate) fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
     physical_ms.saturating_add(ahead_ms).min(MAX_PHYSICAL_MS + 1)
 }
 

@@ -99,6 +99,11 @@ pub struct StoreRecord {
 }
 
 impl StoreRecord {
+    /// The record of a store of which only the id is known.
+    pub fn unknown(id: StoreId) -> Self {
+        Self { description: StoreDescription { id, ..StoreDescription::default() }, ..Self::default() }
+    }
+
     /// Whether the store was not removed.
     pub fn is_live(&self) -> bool {
         self.state != StoreState::Tombstone

@@ -12,6 +12,7 @@ use types::{
     StoreId, StoreState, planted,
 };
 
+use crate::allocate::ids::LAST_BOUND;
 use crate::contract::config::CoordinatorConfig;
 use crate::contract::error::CoordinatorError;
 use crate::contract::store_info::{StoreDescription, StoreRecord};
@@ -128,11 +129,11 @@ pub fn for_members(
 /// The records of a sealed coordinator, as the system region gets them. The result depends only on the stored bytes, so all first
 /// voters get the same records, also from different starts of the coordinator.
 pub(crate) fn for_move_in(system: RegionDescriptor, stored: &[RawRecord]) -> Result<FirstRecords, CoordinatorError> {
-    let mut records = vec![raw(&empty_layout())];
+    let mut records = vec![empty_layout().raw()];
     for (key, value) in stored {
         match Record::decode(key, value)? {
             Record::Claim(_) | Record::Layout { .. } | Record::LayoutRegion(_) | Record::Sealed(_) => {}
-            Record::Store(store) => records.push(raw(&Record::Store(store.shrunk()))),
+            Record::Store(store) => records.push(Record::Store(store.shrunk()).raw()),
             _ => records.push((key.clone(), value.clone())),
         }
     }
@@ -152,21 +153,15 @@ fn assemble(
     created_unix_ms: u64,
     mut records: Vec<Record>,
 ) -> Result<FirstRecords, CoordinatorError> {
-    let id_bound =
-        last_id.checked_add(1 + voters.len() as u64).filter(|bound| *bound <= crate::allocate::ids::LAST_BOUND);
+    let id_bound = last_id.checked_add(1 + voters.len() as u64).filter(|bound| *bound <= LAST_BOUND);
     let id_bound = id_bound.ok_or(CoordinatorError::Exhausted { what: "ids" })?;
     let (id, replicas, kind) = (config.cluster_id, config.replicas as u32, config.kind);
     records.push(Record::Cluster(ClusterRecord { id, replicas, created_unix_ms, kind }));
     records.extend([Record::IdBound(id_bound), empty_layout()]);
-    FirstRecords::read(system_region(voters, last_id + 1), records.iter().map(raw).collect())
+    FirstRecords::read(system_region(voters, last_id + 1), records.iter().map(Record::raw).collect())
 }
 
 /// The layout of a hosted coordinator: no members and no regions.
 pub fn empty_layout() -> Record {
     Record::Layout { members: BTreeMap::new(), regions: 0 }
-}
-
-/// The key and the value of a record.
-pub fn raw(record: &Record) -> RawRecord {
-    (record.key(), record.encode())
 }

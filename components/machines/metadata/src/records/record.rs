@@ -185,6 +185,11 @@ impl Record {
         types::system::record_bytes(&self.key(), &self.encode())
     }
 
+    /// The key and the value.
+    pub fn raw(&self) -> RawRecord {
+        (self.key(), self.encode())
+    }
+
     /// The write that puts the record where it belongs.
     pub fn put(&self) -> RecordWrite {
         RecordWrite::Put(self.key(), self.encode())
