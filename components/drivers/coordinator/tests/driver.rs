@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::{Coordinator, CoordinatorEnv, Journal, LoadDone, WriteDone};
-use metadata::{Change, CoordinatorError, RecordWrite, Reply, Request, StoreStats};
+use metadata::{Change, CoordinatorError, RecordWrite, Reply, Request};
 use observe::{CoordinatorMetrics, Registry};
 use placement::{Rates, RegionReport, Rule, Sample, Scheduler};
+use proto::pdpb::StoreStats;
 use runtime::clock::{ManualClock, ManualWallClock};
 use types::{ClusterKind, InstanceId, KeyRange, RequestError, StoreId, Term};
 
@@ -140,10 +141,10 @@ impl Bench {
 
     fn hear_store(&self, store: u64, change: impl FnOnce(&mut StoreStats)) {
         let mut stats = StoreStats {
-            store: StoreId(store),
+            store_id: store,
             region_count: if store <= 3 { 3 } else { 0 },
-            capacity_bytes: 1 << 30,
-            available_bytes: 1 << 29,
+            capacity: 1 << 30,
+            available: 1 << 29,
             ..StoreStats::default()
         };
         change(&mut stats);
@@ -349,7 +350,7 @@ fn metrics_show_each_store_while_it_belongs_to_the_cluster() {
     assert_eq!((score("4", "fill"), status("4", "slow")), (None, None));
     bench.ask(|reply| Change::EvictStore { store: StoreId(1), reply });
     bench.hear_store(2, |stats| stats.is_slow = true);
-    bench.hear_store(3, |stats| stats.available_bytes = 1 << 20);
+    bench.hear_store(3, |stats| stats.available = 1 << 20);
     for (name, holder) in [("evicted", "1"), ("slow", "2"), ("shedding", "3")] {
         for store in ["1", "2", "3"] {
             assert_eq!(status(store, name), Some(f64::from(store == holder)), "{name}, store {store}");
@@ -364,7 +365,7 @@ fn metrics_count_the_regions_that_no_store_fits() {
     let bench = cluster();
     assert_eq!(bench.metric("raftyard_pd_regions_unplaced", &[]), Some(0.0));
     let settings = vec![("replication.max-replicas".to_owned(), "4".to_owned())];
-    bench.hear_store(4, |stats| stats.available_bytes = 0);
+    bench.hear_store(4, |stats| stats.available = 0);
     bench.ask(|reply| Change::Configure { settings, reply });
     bench.hear_store(1, |_| {});
     assert_eq!(bench.metric("raftyard_pd_regions_unplaced", &[]), Some(3.0));

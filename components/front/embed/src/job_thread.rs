@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::member::Jobs;
+use coordinator::discovery::Jobs;
 use crossbeam_channel::{Sender, bounded, select, unbounded};
 use runtime::spawn::{Spawner, Thread};
 use store::StoreError;

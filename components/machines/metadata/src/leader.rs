@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{
-    AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
-    Slowness, SplitPolicy, StoreLoad, StoreMerges,
+    AdminRequest, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable, Slowness, SplitPolicy,
+    StoreLoad, StoreMerges,
 };
+use proto::coordinator::Merges;
+use proto::pdpb::StoreStats;
 use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
 
@@ -19,7 +21,7 @@ use crate::contract::error::CoordinatorError;
 use crate::contract::kind::check_borders;
 use crate::contract::notice::Notice;
 use crate::contract::request::{Answer, Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
-use crate::contract::store_info::{DISCONNECTED_AFTER, Heard, SplitSize, StoreRecord, StoreStats};
+use crate::contract::store_info::{DISCONNECTED_AFTER, Heard, StoreRecord, instance};
 use crate::contract::totals::Totals;
 use crate::meta_update::{MetaUpdate, check_id_count};
 use crate::records::meta::Meta;
@@ -66,13 +68,9 @@ pub(crate) struct Leader {
     pub(crate) placement: Placement,
     /// Commands that are not the answer to a heartbeat.
     pub(crate) commands: Vec<RegionCommand>,
-    /// Stores that leave and cannot be emptied just now, to be told of.
-    pub(crate) stalled: Vec<(StoreId, Drain)>,
-    /// How many regions find no store for a new peer, by the reason, to be told of.
-    pub(crate) unplaced: BTreeMap<Obstacle, u64>,
-    /// When that was told last.
+    /// When the log was last told of regions that find no store.
     unplaced_told: Option<Instant>,
-    /// Changes in scheduling and of the kind, to be told of.
+    /// The notices of this step.
     pub(crate) notices: Vec<Notice>,
     /// What was told last of each store that is not trusted.
     slowness_told: BTreeMap<StoreId, Slowness>,
@@ -111,14 +109,9 @@ impl Leader {
         if is_fresh && admission.is_some() {
             return Err(CoordinatorError::Failed { cause: "the system region has no record of a cluster".to_owned() });
         }
-        let meta = loaded.unwrap_or_else(|| {
-            Meta::fresh(ClusterRecord {
-                id: config.cluster_id,
-                replicas: config.replicas as u32,
-                created_unix_ms: at.unix_ms,
-                kind: config.kind,
-            })
-        });
+        let replicas = config.replicas as u32;
+        let cluster = ClusterRecord { id: config.cluster_id, replicas, created_unix_ms: at.unix_ms, kind: config.kind };
+        let meta = loaded.unwrap_or(Meta { cluster, ..Meta::default() });
         let table = RegionTable::with_stale_routes(config.capacities.stale_routes);
         let mut leader = Self {
             term,
@@ -130,8 +123,6 @@ impl Leader {
             totals: Totals::default(),
             placement: Placement::with_table(meta.placement(config)?, at.now, table),
             commands: Vec::new(),
-            stalled: Vec::new(),
-            unplaced: BTreeMap::new(),
             unplaced_told: None,
             notices: Vec::new(),
             slowness_told: BTreeMap::new(),
@@ -216,8 +207,7 @@ impl Leader {
 
     /// Lets the schedulers work. Pauses end in [`plan_write`](Self::plan_write).
     pub(crate) fn tick(&mut self, now: Instant) {
-        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
-        let mut take = || ids.take_reserved(bound).map(PeerId);
+        let mut take = || self.ids.take_reserved(self.meta.id_bound).map(PeerId);
         self.placement.tick(now, &mut take, &mut self.commands);
         self.is_founded = self.meta.is_founding && self.placement.is_replicated();
         let distrusted: Vec<StoreId> = self.slowness_told.keys().copied().collect();
@@ -278,7 +268,8 @@ impl Leader {
     }
 
     fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
-        let (store, load) = (stats.store, load(&stats));
+        let store = StoreId(stats.store_id);
+        let load = load(&stats);
         // Only members report, so after a recovery a store without a record was lost. Membership lists stop such a store where there
         // are any (U11).
         let is_lost = || self.admission.is_none() && self.meta.has_bans();
@@ -286,13 +277,13 @@ impl Leader {
             return Err(CoordinatorError::StoreBanned { store });
         }
         let StoreRecord { state, instance: known, .. } = **self.meta.live_store(store)?;
-        if let (Some(_), Some(known), Some(instance)) = (self.admission, known, stats.instance)
+        if let (Some(_), Some(known), Some(instance)) = (self.admission, known, instance(stats.instance))
             && known != instance
         {
             return Err(CoordinatorError::InstanceMismatch { store, known, instance });
         }
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
-        let higher = stats.known.filter(|known| known.max(bounds) != bounds);
+        let higher = stats.known_bounds.map(Bounds::from).filter(|known| known.max(bounds) != bounds);
         if let Some(known) = higher.filter(|known| self.is_successor() && known.ids <= bounds.ids) {
             // U7: the lost coordinator has given later timestamps than the recovery knew of.
             self.oracle.pass(Timestamp::from_parts(believed(known.timestamps_ms), 0));
@@ -304,11 +295,11 @@ impl Leader {
             );
             self.outdated = Some(CoordinatorError::Failed { cause });
         }
-        self.placement.hear_neighbours(at.now, store, &stats.silent_stores);
+        let silent: Vec<StoreId> = stats.silent_stores.iter().copied().map(StoreId).collect();
+        self.placement.hear_neighbours(at.now, store, &silent);
         self.heard.insert(store, Heard { now: at.now, unix_ms: at.unix_ms, stats });
         self.follow_merges(at.now);
-        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
-        let mut take = || ids.take_reserved(bound).map(PeerId);
+        let mut take = || self.ids.take_reserved(self.meta.id_bound).map(PeerId);
         self.placement.store_heartbeat(at.now, store, load, &mut take, &mut self.commands);
         self.follow_slowness(at.now, store);
         self.bury(at);
@@ -327,17 +318,17 @@ impl Leader {
     fn follow_merges(&mut self, now: Instant) {
         let said =
             |record: &Arc<StoreRecord>| self.heard.get(&record.description.id).and_then(|heard| heard.stats.merges);
-        let said: Option<Vec<SplitSize>> = self.meta.live_stores().map(said).collect();
-        let smallest = |size: fn(&SplitSize) -> u64| {
+        let said: Option<Vec<Merges>> = self.meta.live_stores().map(said).collect();
+        let smallest = |size: fn(&Merges) -> u64| {
             said.iter().flatten().map(size).filter(|size| *size > 0).min().unwrap_or_default()
         };
         let merges = StoreMerges {
             are_understood: said.is_some(),
-            max_region_bytes: smallest(|size| size.bytes),
-            max_region_keys: smallest(|size| size.keys),
+            max_region_bytes: smallest(|said| said.max_region_bytes),
+            max_region_keys: smallest(|said| said.max_region_keys),
             busy: RegionLoad {
-                requests_per_second: smallest(|size| size.load.requests_per_second),
-                bytes_per_second: smallest(|size| size.load.bytes_per_second),
+                requests_per_second: smallest(|said| said.busy_requests_per_second),
+                bytes_per_second: smallest(|said| said.busy_bytes_per_second),
             },
         };
         if self.merges != merges {
@@ -350,7 +341,7 @@ impl Leader {
     /// not count. If there are no other stores, the coordinator waits for none.
     fn known_ids(&self, now: Instant) -> u64 {
         let is_connected = |heard: &&Heard| now.since(heard.now) <= DISCONNECTED_AFTER;
-        let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known).peekable();
+        let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known_bounds).peekable();
         if connected.peek().is_none() {
             return 0;
         }
@@ -363,9 +354,7 @@ impl Leader {
         at: Moment,
         report: RegionReport,
     ) -> Result<Option<RegionCommand>, CoordinatorError> {
-        if self.meta.layout.is_none() {
-            return Err(self.meta.not_bootstrapped(config));
-        }
+        self.meta.check_bootstrapped(config)?;
         self.meta.live_store(report.leader.store_id)?;
         let region = report.id();
         // A late report of an earlier leader may lack a voter, whose store would then look empty (C11).
@@ -373,8 +362,7 @@ impl Leader {
             let (reported, known) = (report.term.0, self.term.0);
             return Err(CoordinatorError::StaleRegion { region, holder: region, what: "term", reported, known });
         }
-        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
-        let mut take = || ids.take_reserved(bound).map(PeerId);
+        let mut take = || self.ids.take_reserved(self.meta.id_bound).map(PeerId);
         let command = self.placement.region_heartbeat(at.now, report, &mut take, &mut self.commands);
         command.map_err(|error| CoordinatorError::of_report(region, error))
     }
@@ -386,14 +374,11 @@ impl Leader {
         region: RegionId,
         admin_request: &AdminRequest,
     ) -> Result<OperatorId, CoordinatorError> {
-        if self.meta.layout.is_none() {
-            return Err(self.meta.not_bootstrapped(config));
-        }
+        self.meta.check_bootstrapped(config)?;
         if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = admin_request {
             check_borders(self.meta.cluster.kind, keys)?;
         }
-        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
-        let mut take = || ids.take_reserved(bound).map(PeerId);
+        let mut take = || self.ids.take_reserved(self.meta.id_bound).map(PeerId);
         Ok(self.placement.admin_request(at.now, region, admin_request, &mut take, &mut self.commands)?)
     }
 
@@ -423,7 +408,7 @@ impl Leader {
             let drain = self.placement.drain(now, store);
             if drain.is_stalled() {
                 self.stall_told.insert(store, now);
-                self.stalled.push((store, drain));
+                self.notices.push(Notice::Stalled(store, drain));
             }
         }
     }
@@ -433,8 +418,9 @@ impl Leader {
         // The other stores of a new cluster are about to join.
         let is_early = self.meta.is_founding && now.since(self.since) < STALL_TOLD_EVERY;
         if !is_early && self.unplaced_told.is_none_or(|told| now.since(told) >= STALL_TOLD_EVERY) {
-            self.unplaced = self.placement.unplaced();
-            self.unplaced_told = (!self.unplaced.is_empty()).then_some(now);
+            let unplaced = self.placement.unplaced();
+            self.unplaced_told = (!unplaced.is_empty()).then_some(now);
+            self.notices.extend(unplaced.into_iter().map(|(obstacle, regions)| Notice::Unplaced(regions, obstacle)));
         }
     }
 
@@ -567,11 +553,11 @@ impl Leader {
 /// A store's statistics as placement takes them.
 fn load(stats: &StoreStats) -> StoreLoad {
     StoreLoad {
-        capacity_bytes: stats.capacity_bytes,
-        available_bytes: stats.available_bytes,
+        capacity_bytes: stats.capacity,
+        available_bytes: stats.available,
         region_count: u64::from(stats.region_count),
-        sending_snapshots: u64::from(stats.sending_snapshots),
-        receiving_snapshots: u64::from(stats.receiving_snapshots) + u64::from(stats.applying_snapshots),
+        sending_snapshots: u64::from(stats.sending_snap_count),
+        receiving_snapshots: u64::from(stats.receiving_snap_count) + u64::from(stats.applying_snap_count),
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
         is_slow: stats.is_slow,

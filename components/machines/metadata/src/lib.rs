@@ -60,7 +60,7 @@ pub use contract::notice::Notice;
 pub use contract::pause::{MAX_PAUSE, Pause};
 pub use contract::request::{Change, IdBatch, LayoutAnswer, Moment, Reply, Request, StoreAnswer};
 pub use contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
-pub use contract::store_info::{SplitSize, StoreDescription, StoreHealth, StoreRecord, StoreStats, StoreView};
+pub use contract::store_info::{StoreDescription, StoreHealth, StoreRecord, StoreView};
 pub use contract::totals::Totals;
 pub use machine::{Effect, Input, LoadError, Machine};
 pub use records::first_records::{FirstRecords, Member};

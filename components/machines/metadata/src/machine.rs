@@ -19,8 +19,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Drain, Obstacle, RegionCommand};
-use types::{Instant, RequestError, StoreId, Term};
+use placement::RegionCommand;
+use types::{Instant, RequestError, Term};
 
 use crate::contract::config::{Admission, CoordinatorConfig};
 use crate::contract::error::CoordinatorError;
@@ -111,21 +111,7 @@ pub enum Effect {
     Answer(Answer),
     /// Give a region's leader a command that it did not ask for. One that is lost is given again when the region reports.
     Command(RegionCommand),
-    /// Say that a store that was told to leave cannot be emptied just now; comes at most once a minute for each.
-    Stalled {
-        /// The store.
-        store: StoreId,
-        /// How far it is, and what for its regions wait.
-        drain: Drain,
-    },
-    /// Say that regions need a new peer, and that no store can take it; comes at most once a minute for each reason.
-    Unplaced {
-        /// How many regions.
-        regions: u64,
-        /// Why no store can take their peers.
-        obstacle: Obstacle,
-    },
-    /// Say that scheduling has changed.
+    /// Write a notice to the log.
     Notice(Notice),
     /// The machine serves, as of now.
     Serving {
@@ -301,8 +287,8 @@ impl Machine {
         self.phase = Phase::Failed(error);
     }
 
-    /// Begins a claim if there is anything to claim. Not while a write is under way: what it does must be in what the
-    /// claim's read sees.
+    /// Begins a claim if there is anything to claim. Not while a write is under way: the claim's read must see
+    /// that write.
     fn claim(&mut self, effects: &mut Vec<Effect>) {
         if self.latest.now < self.rests_until {
             return;
@@ -337,14 +323,11 @@ impl Machine {
         match &mut self.phase {
             Phase::Serving(leader) => {
                 effects.extend(leader.take(&self.config, at, request).map(Effect::Answer));
-                // Before any command: what it names may have been given before.
+                // Before any command: its ids may have been given before.
                 if let Some(error) = leader.outdated.take() {
                     return self.fail(error, effects);
                 }
                 effects.extend(leader.commands.drain(..).map(Effect::Command));
-                effects.extend(leader.stalled.drain(..).map(|(store, drain)| Effect::Stalled { store, drain }));
-                let unplaced = std::mem::take(&mut leader.unplaced).into_iter();
-                effects.extend(unplaced.map(|(obstacle, regions)| Effect::Unplaced { regions, obstacle }));
                 self.write_next(effects);
             }
             Phase::Failed(error) => effects.push(Effect::Answer(request.refuse(error.clone()))),

@@ -35,13 +35,12 @@ pub struct RegionAnswers<'a> {
 pub struct View<'a> {
     leader: &'a Leader,
     config: &'a CoordinatorConfig,
-    now: Instant,
-    unix_ms: u64,
+    at: Moment,
 }
 
 impl<'a> View<'a> {
     pub(crate) fn new(leader: &'a Leader, config: &'a CoordinatorConfig, at: Moment) -> Self {
-        Self { leader, config, now: at.now, unix_ms: at.unix_ms }
+        Self { leader, config, at }
     }
 
     /// The cluster.
@@ -61,7 +60,7 @@ impl<'a> View<'a> {
 
     /// For how long the coordinator has led.
     pub fn led_for(&self) -> std::time::Duration {
-        self.now.since(self.leader.since)
+        self.at.now.since(self.leader.since)
     }
 
     /// Whether the coordinator lives in the stores.
@@ -127,12 +126,12 @@ impl<'a> View<'a> {
 
     /// How long a scheduler stays paused; `None` if it is not paused.
     pub fn pause(&self, scheduler: Scheduler) -> Option<Pause> {
-        self.leader.meta.scheduling.pauses.get(&scheduler).map(|pause| pause.remaining(self.now))
+        self.leader.meta.scheduling.pauses.get(&scheduler).map(|pause| pause.remaining(self.at.now))
     }
 
     /// The paused schedulers, and how long each stays paused.
     pub fn pauses(&self) -> impl Iterator<Item = (Scheduler, Pause)> + use<'a> {
-        let now = self.now;
+        let now = self.at.now;
         self.leader.meta.scheduling.pauses.iter().map(move |(scheduler, pause)| (*scheduler, pause.remaining(now)))
     }
 
@@ -143,12 +142,12 @@ impl<'a> View<'a> {
 
     /// How the emptying of a store stands; `None` for one that was not told to leave, or is gone.
     pub fn drain(&self, store: &StoreView<'_>) -> Option<Drain> {
-        store.record.is_leaving().then(|| self.placement().drain(self.now, store.record.description.id))
+        store.record.is_leaving().then(|| self.placement().drain(self.at.now, store.record.description.id))
     }
 
     /// The moment that is looked at.
     pub fn now(&self) -> Instant {
-        self.now
+        self.at.now
     }
 
     /// The oldest version that a store runs; `None` before the first store.
@@ -166,10 +165,7 @@ impl<'a> View<'a> {
     /// # Errors
     /// `NotBootstrapped`.
     pub fn check_bootstrapped(&self) -> Result<(), CoordinatorError> {
-        if self.is_bootstrapped() {
-            return Ok(());
-        }
-        Err(self.leader.meta.not_bootstrapped(self.config))
+        self.leader.meta.check_bootstrapped(self.config)
     }
 
     /// The answer to a store that brings a first region of its own.
@@ -188,7 +184,7 @@ impl<'a> View<'a> {
             record,
             stats: heard.map(|heard| &heard.stats),
             last_heartbeat_unix_ms: heard.map_or(0, |heard| heard.unix_ms),
-            health: StoreHealth::of_silence(self.now.since(last)),
+            health: StoreHealth::of_silence(self.at.now.since(last)),
         }
     }
 
@@ -313,16 +309,16 @@ impl<'a> View<'a> {
 
     /// How far the timestamps are ahead of the coordinator's clock (T17).
     pub fn timestamp_lead(&self) -> std::time::Duration {
-        self.leader.oracle.lead(Moment { now: self.now, unix_ms: self.unix_ms })
+        self.leader.oracle.lead(self.at)
     }
 
     /// The barriers that have not expired, by name.
     pub fn barriers(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
-        self.leader.meta.live_barriers(self.leader.meta.barrier_time_ms(self.unix_ms, self.present()))
+        self.leader.meta.live_barriers(self.leader.meta.barrier_time_ms(self.at.unix_ms, self.present()))
     }
 
     /// The time by the oracle, for the ages of timestamps. It is not given away: another caller may get the same.
     pub fn present(&self) -> Timestamp {
-        self.leader.oracle.present(Moment { now: self.now, unix_ms: self.unix_ms })
+        self.leader.oracle.present(self.at)
     }
 }

@@ -1,16 +1,15 @@
 //! Between pdpb's messages and the coordinator's types, for each transport that carries these messages.
 
 use bytes::Bytes;
-use metadata::{Barrier, CoordinatorError, SplitSize, StoreAnswer, StoreDescription, StoreStats, StoreView};
+use metadata::contract::store_info::instance;
+use metadata::{Barrier, CoordinatorError, StoreAnswer, StoreDescription, StoreView};
 use placement::{
     CommandKind, DownPeer, Flow, Rates, RegionCommand, RegionInfo, RegionLoad, RegionReport, Sample, SplitPolicy,
 };
 use proto::convert::ConvertError;
-use proto::coordinator::Merges;
 use proto::{eraftpb, metapb, pdpb};
 use types::{
-    ClusterKind, InstanceId, KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor, StoreState,
-    Timestamp,
+    ClusterKind, KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor, StoreState, Timestamp,
 };
 
 /// Copies what outlives the request: a field of a message keeps the whole message's buffer.
@@ -49,10 +48,6 @@ pub fn store_description(store: metapb::Store) -> StoreDescription {
         labels: store.labels.into_iter().map(|label| (label.key, label.value)).collect(),
         instance: instance(store.instance),
     }
-}
-
-fn instance(field: u64) -> Option<InstanceId> {
-    (field != 0).then_some(InstanceId(field))
 }
 
 /// A store as clients get it.
@@ -105,56 +100,28 @@ fn node_state(state: StoreState) -> metapb::NodeState {
     }
 }
 
-/// The figures of a store's heartbeat.
-pub fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
-    let interval = stats.interval.unwrap_or_default();
-    StoreStats {
-        store: stats.store_id.into(),
-        capacity_bytes: stats.capacity,
-        available_bytes: stats.available,
-        used_bytes: stats.used_size,
-        region_count: stats.region_count,
-        sending_snapshots: stats.sending_snap_count,
-        receiving_snapshots: stats.receiving_snap_count,
-        applying_snapshots: stats.applying_snap_count,
-        start_time_s: stats.start_time,
-        is_busy: stats.is_busy,
-        is_stopping: stats.is_stopping,
-        is_slow: stats.is_slow,
-        silent_stores: stats.silent_stores.iter().copied().map(Into::into).collect(),
+/// The figures of a store's heartbeat that the coordinator keeps. The others include lists of any length.
+pub fn store_stats(stats: &pdpb::StoreStats) -> pdpb::StoreStats {
+    pdpb::StoreStats {
+        instance: stats.instance,
+        silent_stores: stats.silent_stores.clone(),
         since_restart_ms: stats.since_restart_ms,
-        bytes_written: stats.bytes_written,
-        keys_written: stats.keys_written,
-        bytes_read: stats.bytes_read,
-        keys_read: stats.keys_read,
-        slow_score: stats.slow_score,
-        interval_s: (interval.start_timestamp, interval.end_timestamp),
-        instance: instance(stats.instance),
-        known: stats.known_bounds.map(Into::into),
-        merges: stats.merges.map(|merges| SplitSize {
-            bytes: merges.max_region_bytes,
-            keys: merges.max_region_keys,
-            load: RegionLoad {
-                requests_per_second: merges.busy_requests_per_second,
-                bytes_per_second: merges.busy_bytes_per_second,
-            },
-        }),
+        ..store_stats_message(stats)
     }
 }
 
-/// The figures of a store's last heartbeat as clients get them.
-pub fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
-    let (start_timestamp, end_timestamp) = stats.interval_s;
+/// The figures of a store's heartbeat that clients get.
+pub fn store_stats_message(stats: &pdpb::StoreStats) -> pdpb::StoreStats {
     pdpb::StoreStats {
-        store_id: stats.store.0,
-        capacity: stats.capacity_bytes,
-        available: stats.available_bytes,
-        used_size: stats.used_bytes,
+        store_id: stats.store_id,
+        capacity: stats.capacity,
+        available: stats.available,
+        used_size: stats.used_size,
         region_count: stats.region_count,
-        sending_snap_count: stats.sending_snapshots,
-        receiving_snap_count: stats.receiving_snapshots,
-        applying_snap_count: stats.applying_snapshots,
-        start_time: stats.start_time_s,
+        sending_snap_count: stats.sending_snap_count,
+        receiving_snap_count: stats.receiving_snap_count,
+        applying_snap_count: stats.applying_snap_count,
+        start_time: stats.start_time,
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
         is_slow: stats.is_slow,
@@ -163,14 +130,9 @@ pub fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
         bytes_read: stats.bytes_read,
         keys_read: stats.keys_read,
         slow_score: stats.slow_score,
-        interval: Some(pdpb::TimeInterval { start_timestamp, end_timestamp }),
-        known_bounds: stats.known.map(Into::into),
-        merges: stats.merges.map(|size| Merges {
-            max_region_bytes: size.bytes,
-            max_region_keys: size.keys,
-            busy_requests_per_second: size.load.requests_per_second,
-            busy_bytes_per_second: size.load.bytes_per_second,
-        }),
+        interval: Some(stats.interval.unwrap_or_default()),
+        known_bounds: stats.known_bounds,
+        merges: stats.merges,
         ..Default::default()
     }
 }

@@ -29,9 +29,10 @@ impl Leader {
 }
 
 /// How far a store is on its way into a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) enum JoinState {
     /// It has no ident and no intent. It may hold the membership list of a member that has gossiped with it.
+    #[default]
     Empty,
     /// It asks its seeds whether it may found a cluster.
     Asking,
@@ -45,6 +46,8 @@ pub(super) enum JoinState {
     Member(StoreIdent),
 }
 
+/// What this store knows of its cluster.
+#[derive(Default)]
 pub(super) struct LocalView {
     pub(super) join_state: JoinState,
     /// Whether this process has founded the cluster.
@@ -68,17 +71,7 @@ pub(super) struct LocalView {
 impl LocalView {
     pub(super) fn new(join_state: JoinState, address: String, status_address: String) -> Self {
         let own = Entry { address, status_address, ..Entry::default() };
-        Self {
-            join_state,
-            has_founded: false,
-            searches: false,
-            own,
-            other_address: None,
-            membership: None,
-            newest: None,
-            former: None,
-            leads: None,
-        }
+        Self { join_state, own, ..Self::default() }
     }
 
     pub(super) fn ident(&self) -> Option<StoreIdent> {

@@ -44,6 +44,7 @@ pub struct DiscoveryEnv {
     pub commands: Option<Arc<dyn CommandSink>>,
 }
 
+#[derive(Default)]
 pub(super) struct State {
     pub(super) known: LocalView,
     pub(super) store: Option<WeakStoreHandle>,
@@ -74,18 +75,7 @@ pub(super) struct Discovery {
 
 impl Discovery {
     pub(super) fn new(env: DiscoveryEnv, known: LocalView) -> Self {
-        let state = State {
-            known,
-            store: None,
-            has_seen_peer: false,
-            banned_by: None,
-            coordinator: None,
-            must_hand_over: false,
-            clocks_off_ms: None,
-            caller: None,
-            original: None,
-            waiting: Vec::new(),
-        };
+        let state = State { known, ..State::default() };
         Self { process: env.executor.seed(), started: env.executor.now(), env, state: Mutex::new(state) }
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use metadata::{CoordinatorConfig, CoordinatorError, Effect, Input, LoadError, Machine, Moment, Totals, View};
 use observe::metrics::coordinator::OperatorEvent;
 use parking_lot::{Mutex, MutexGuard};
-use placement::{Obstacle, Scheduler};
+use placement::Scheduler;
 use slog::{error, info, warn};
 use types::Term;
 
@@ -136,15 +136,6 @@ impl DriverState {
                     let result = result.unwrap_or_else(|error| Err(LoadError::Refused(error)));
                     ended(Input::Loaded { task, result });
                 }));
-            }
-            Effect::Stalled { store, drain } => {
-                warn!(self.env.logger, "a store that is to leave cannot be emptied now"; "store_id" => store.0,
-                    "regions" => drain.regions, "waiting" => drain.waiting.values().sum::<u64>(),
-                    "because" => drain.main_obstacle().map_or("", Obstacle::why));
-            }
-            Effect::Unplaced { regions, obstacle } => {
-                warn!(self.env.logger, "regions need a new replica, and no store can take it";
-                    "regions" => regions, "because" => obstacle.why());
             }
             Effect::Notice(notice) => notice.log(&self.env.logger),
             Effect::Serving { term } => {

@@ -27,4 +27,3 @@ mod wire;
 pub use self::cluster::{ClusterHandle, MemberInfo, MemberState, RouteInfo};
 pub use self::open::{Replicas, open_member};
 pub use self::recovery::recovery_env;
-pub use crate::discovery::Jobs;

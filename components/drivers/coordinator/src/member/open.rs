@@ -122,7 +122,7 @@ fn prepare(
     Replicas::check(count, config, &*environment.network)?;
     let Environment { engines, network, .. } = &*environment;
     let ident = config.identify(engines, &config.first_regions()?, environment.instance, &environment.logger)?;
-    if engines.log.response()?.is_some_and(|response| response.state == types::StoreState::Tombstone) {
+    if engines.log.told()?.is_some_and(|told| told.state == types::StoreState::Tombstone) {
         return Err(Error::Config(removed(ident.store)));
     }
     // Only the coordinator merges: it knows the regions that this member lacks.

@@ -6,7 +6,7 @@ use types::{ClusterKind, ErrorCode, InstanceId, RegionId, RequestError, StoreId,
 
 use crate::contract::store_info::DISCONNECTED_AFTER;
 
-/// Why the coordinator did not do what it was asked for.
+/// Why the coordinator did not carry out a request.
 ///
 /// All but [`Undetermined`](Self::Undetermined) and [`Failed`](Self::Failed) promise that nothing changed and nothing
 /// will.
@@ -295,7 +295,7 @@ pub enum CoordinatorError {
     SafePointBehind {
         /// What was asked for.
         target: Timestamp,
-        /// What it is.
+        /// The present safe point.
         current: Timestamp,
     },
     /// A safe point would pass the timestamps, and so abort all new transactions (T18).

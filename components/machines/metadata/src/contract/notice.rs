@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use placement::{Rule, Scheduler, Slowness};
+use placement::{Drain, Obstacle, Rule, Scheduler, Slowness};
 use slog::{Logger, info, warn};
 use types::{ClusterKind, StoreId};
 
@@ -25,6 +25,10 @@ pub enum Notice {
     RuleSet(Box<Rule>),
     /// The rule with this id was removed.
     RuleRemoved(String),
+    /// A leaving store cannot be emptied now. Comes at most once a minute for each store.
+    Stalled(StoreId, Drain),
+    /// So many regions need a new peer, and no store can take it. Comes at most once a minute for each reason.
+    Unplaced(u64, Obstacle),
     /// All regions of a new cluster have had their voters.
     Founded,
     /// The timestamps are far ahead of the clock, by this time (T17).
@@ -68,6 +72,15 @@ impl Notice {
                 info!(logger, "rule is set"; "rule" => &rule.id, "range" => %rule.range, "replicas" => rule.replicas);
             }
             Self::RuleRemoved(id) => info!(logger, "rule is removed"; "rule" => id),
+            Self::Stalled(store, drain) => {
+                warn!(logger, "a store that is to leave cannot be emptied now"; "store_id" => store.0,
+                    "regions" => drain.regions, "waiting" => drain.waiting.values().sum::<u64>(),
+                    "because" => drain.main_obstacle().map_or("", Obstacle::why));
+            }
+            Self::Unplaced(regions, obstacle) => {
+                warn!(logger, "regions need a new replica, and no store can take it";
+                    "regions" => regions, "because" => obstacle.why());
+            }
             Self::Founded => info!(logger, "all regions have their voters: the new cluster serves clients"),
             Self::TimestampsAhead(lead) => {
                 warn!(logger, "timestamps are far ahead of the clock, and never go back: a clock was ahead, or is behind now";

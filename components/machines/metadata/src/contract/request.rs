@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::{AdminRequest, OperatorId, RegionCommand, RegionReport, Rule, Scheduler};
+use proto::pdpb::StoreStats;
 use types::request::Unanswered;
 use types::{
     Bounds, ClusterKind, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, SafePoints, StoreId,
@@ -12,7 +13,7 @@ use types::{
 
 use crate::contract::error::CoordinatorError;
 use crate::contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
-use crate::contract::store_info::{StoreDescription, StoreStats};
+use crate::contract::store_info::StoreDescription;
 
 /// The time of a request, from both clocks. The caller reads them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,14 +78,14 @@ pub enum Request {
     },
     /// A store reports.
     StoreHeartbeat {
-        /// What it reports.
+        /// The store's figures.
         stats: Box<StoreStats>,
         /// Told what to do.
         reply: Reply<StoreAnswer>,
     },
     /// A region's leader reports.
     RegionHeartbeat {
-        /// What it reports.
+        /// The region's state.
         report: Box<RegionReport>,
         /// Told what to do once it is taken over.
         reply: Reply<Option<RegionCommand>>,
@@ -127,7 +128,7 @@ pub enum Change {
     },
     /// A store registers, at each of its starts. Its id was allocated here; its labels replace the known ones, if it names any.
     PutStore {
-        /// What it says of itself.
+        /// The store's description.
         store: Box<StoreDescription>,
         /// The kind that it has or asks for; open for any. An open cluster takes it, and a cluster of another kind refuses.
         kind: ClusterKind,
@@ -354,7 +355,7 @@ impl<T: Send + 'static> Reply<T> {
         Answer::new(move || self.0.respond(Outcome(outcome)))
     }
 
-    /// Keeps the outcome back until it is known that what it rests on is written.
+    /// Keeps the outcome back until its write has ended.
     pub(crate) fn hold(self, outcome: Result<T, CoordinatorError>) -> Held {
         Held(Box::new(move |written| self.answer(written.and(outcome))))
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use placement::RegionLoad;
-use types::{Bounds, InstanceId, Instant, StoreId, StoreState};
+use proto::pdpb::StoreStats;
+use types::{InstanceId, Instant, StoreId, StoreState};
 
 use crate::contract::version::Version;
 
@@ -30,13 +30,13 @@ pub struct StoreDescription {
     pub status_address: String,
     /// Its version; see [`Version`].
     pub version: String,
-    /// What it was built from.
+    /// The commit of its build.
     pub git_hash: String,
     /// Where its executable lies.
     pub deploy_path: String,
     /// When it started, in seconds since the Unix epoch.
     pub start_timestamp: i64,
-    /// Where it stands and what it is for.
+    /// Its place and its purpose.
     pub labels: BTreeMap<String, String>,
     /// Its disk; `None` from a release that cannot host a coordinator. A [`StoreRecord`] has the instance in its own field, and
     /// `None` here.
@@ -88,7 +88,7 @@ fn check_address(address: &str) -> Result<(), String> {
 /// What is durable of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreRecord {
-    /// What it said of itself.
+    /// Its last description of itself.
     pub description: StoreDescription,
     /// Where it is in its life.
     pub state: StoreState,
@@ -133,57 +133,6 @@ impl StoreRecord {
     }
 }
 
-/// What a store's heartbeat says. Sizes in bytes; flows since the heartbeat before.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoreStats {
-    /// The store.
-    pub store: StoreId,
-    /// Size of its disk.
-    pub capacity_bytes: u64,
-    /// Free on its disk.
-    pub available_bytes: u64,
-    /// Used by its data.
-    pub used_bytes: u64,
-    /// How many regions it holds.
-    pub region_count: u32,
-    /// Snapshots that it sends.
-    pub sending_snapshots: u32,
-    /// Snapshots that it receives.
-    pub receiving_snapshots: u32,
-    /// Snapshots that it applies.
-    pub applying_snapshots: u32,
-    /// When it started, in seconds since the Unix epoch.
-    pub start_time_s: u32,
-    /// Whether it cannot keep up.
-    pub is_busy: bool,
-    /// Whether it is stopping.
-    pub is_stopping: bool,
-    /// Whether its writes wait too long (B7).
-    pub is_slow: bool,
-    /// The stores that it does not hear (B10).
-    pub silent_stores: Vec<StoreId>,
-    /// The time since its restart; `None` after its first start.
-    pub since_restart_ms: Option<u64>,
-    /// Bytes written.
-    pub bytes_written: u64,
-    /// Keys written.
-    pub keys_written: u64,
-    /// Bytes read.
-    pub bytes_read: u64,
-    /// Keys read.
-    pub keys_read: u64,
-    /// 1 (fast) to 100 (slow); 0 when it does not say.
-    pub slow_score: u64,
-    /// The flows' interval: begin and end, in seconds since the Unix epoch.
-    pub interval_s: (u64, u64),
-    /// The bounds that it has on disk, of those that it was told; `None` for a store that does not keep them.
-    pub known: Option<Bounds>,
-    /// At which size it splits regions; `None` for a store that does not understand merges.
-    pub merges: Option<SplitSize>,
-    /// Its disk; `None` from a release that cannot host a coordinator.
-    pub instance: Option<InstanceId>,
-}
-
 /// A store's last heartbeat, and when it came by both clocks.
 #[derive(Debug)]
 pub(crate) struct Heard {
@@ -192,15 +141,9 @@ pub(crate) struct Heard {
     pub(crate) stats: StoreStats,
 }
 
-/// The size and the load at which a store splits a region; zeros when it does not.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SplitSize {
-    /// In bytes.
-    pub bytes: u64,
-    /// In keys.
-    pub keys: u64,
-    /// The load.
-    pub load: RegionLoad,
+/// The disk in a store's message; `None` from a release that cannot host a coordinator.
+pub fn instance(field: u64) -> Option<InstanceId> {
+    (field != 0).then_some(InstanceId(field))
 }
 
 /// How long a store has been silent, in words.

@@ -7,7 +7,7 @@ use types::{InstanceId, Instant, StoreId, planted};
 use super::MetaUpdate;
 use crate::contract::config::Admission;
 use crate::contract::error::CoordinatorError;
-use crate::contract::store_info::{DISCONNECTED_AFTER, StoreDescription, StoreRecord};
+use crate::contract::store_info::{DISCONNECTED_AFTER, StoreDescription, StoreRecord, instance};
 use crate::records::first_records::{MAX_FIRST_VOTERS, system_region};
 use crate::records::record::Record;
 
@@ -95,9 +95,7 @@ impl MetaUpdate<'_> {
         if self.admission.is_some() {
             return Err(refuse("it lives in the stores already".to_owned()));
         }
-        if self.meta.layout.is_none() {
-            return Err(self.meta.not_bootstrapped(self.config));
-        }
+        self.meta.check_bootstrapped(self.config)?;
         let bytes = self.meta.record_bytes();
         if bytes > MAX_RECORDS_BYTES {
             return Err(refuse(CoordinatorError::RecordsFull { bytes, limit: MAX_RECORDS_BYTES }.to_string()));
@@ -126,7 +124,7 @@ impl MetaUpdate<'_> {
         let store = record.description.id;
         let heard = self.heard.get(&store).filter(|heard| now.since(heard.now) <= DISCONNECTED_AFTER);
         let heard = heard.ok_or_else(|| format!("store {store} has not reported lately: start it, or remove it"))?;
-        match heard.stats.instance {
+        match instance(heard.stats.instance) {
             None => Err(format!("store {store} runs a release that cannot host a coordinator: upgrade it")),
             Some(instance) if record.instance.is_some_and(|known| known != instance) => {
                 Err(format!("store {store} reports from another disk than it has joined with: remove it"))

@@ -62,7 +62,7 @@ pub(crate) struct MetaUpdate<'a> {
 }
 
 impl MetaUpdate<'_> {
-    /// Works a change out. What it wrote and what it answers stand or fall with the whole transaction.
+    /// Works a change out. Its writes and its answer stand or fall with the whole transaction.
     pub(crate) fn execute(&mut self, at: Moment, change: Change) -> Held {
         match change {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
@@ -384,9 +384,7 @@ impl MetaUpdate<'_> {
     }
 
     fn ask_split(&mut self, region: &RegionDescriptor, count: u32) -> Result<Vec<NewRegionIds>, CoordinatorError> {
-        if self.meta.layout.is_none() {
-            return Err(self.meta.not_bootstrapped(self.config));
-        }
+        self.meta.check_bootstrapped(self.config)?;
         if !(1..=MAX_SPLIT_REGIONS).contains(&count) {
             return Err(CoordinatorError::Count { what: "regions of a split", count, limit: MAX_SPLIT_REGIONS });
         }
@@ -473,9 +471,7 @@ impl MetaUpdate<'_> {
             let reason = "it never asked for its part of the layout: ask, bootstrap, then confirm".to_owned();
             return Err(CoordinatorError::InvalidStore { store, reason });
         }
-        if self.meta.layout.is_none() {
-            return Err(self.meta.not_bootstrapped(self.config));
-        }
+        self.meta.check_bootstrapped(self.config)?;
         self.set_store(StoreRecord { bootstrapped: true, instance: Some(instance), ..record });
         Ok(())
     }

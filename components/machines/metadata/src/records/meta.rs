@@ -23,7 +23,7 @@ const FIXED_RECORDS_BYTES: usize = 1 << 10;
 
 /// Everything durable. Cheap to clone: an update works on a copy, which takes the original's place once it is
 /// written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) cluster: ClusterRecord,
     pub(crate) timestamp_bound_ms: u64,
@@ -52,23 +52,6 @@ pub(crate) struct Loaded {
 }
 
 impl Meta {
-    /// The state of a fresh cluster.
-    pub(crate) fn fresh(cluster: ClusterRecord) -> Self {
-        Self {
-            cluster,
-            timestamp_bound_ms: 0,
-            id_bound: 0,
-            stores: BTreeMap::new(),
-            layout: None,
-            safe_points: SafePoints::default(),
-            barriers: Arc::default(),
-            settings: BTreeMap::new(),
-            scheduling: Scheduling::default(),
-            is_founding: false,
-            sealed: None,
-        }
-    }
-
     /// The size of the records in a system region, or a little more (C1).
     pub(crate) fn record_bytes(&self) -> usize {
         let stores = self.stores.values().map(|store| Record::Store((**store).clone()));
@@ -111,9 +94,12 @@ impl Meta {
         config.expected_stores.max(self.cluster.replicas as usize)
     }
 
-    /// The error for what needs a layout.
-    pub(crate) fn not_bootstrapped(&self, config: &CoordinatorConfig) -> CoordinatorError {
-        CoordinatorError::NotBootstrapped { joined: self.joined().len(), expected: self.expected_stores(config) }
+    /// Refuses a request that needs a layout, while there is none.
+    pub(crate) fn check_bootstrapped(&self, config: &CoordinatorConfig) -> Result<(), CoordinatorError> {
+        if self.layout.is_some() {
+            return Ok(());
+        }
+        Err(CoordinatorError::NotBootstrapped { joined: self.joined().len(), expected: self.expected_stores(config) })
     }
 
     /// How regions are placed: as configured, but with the replicas that the cluster was made with, and with what people
@@ -165,7 +151,7 @@ impl Meta {
 pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, CoordinatorError> {
     let mut loaded = Loaded::default();
     let mut cluster = None;
-    let mut meta = Meta::fresh(ClusterRecord { id: 0.into(), replicas: 0, created_unix_ms: 0, kind: ClusterKind::Raw });
+    let mut meta = Meta::default();
     let (mut layout_head, mut layout_regions) = (None, Vec::new());
     for (key, value) in records {
         match Record::decode(key, value)? {

@@ -12,7 +12,7 @@ use types::{
 
 use crate::contract::pause::Pause;
 use crate::contract::safe_point::Barrier;
-use crate::contract::store_info::{StoreDescription, StoreRecord};
+use crate::contract::store_info::{StoreDescription, StoreRecord, instance};
 
 /// The version of the records in this module.
 pub const COORDINATOR_FORMAT_VERSION: u8 = 1;
@@ -52,7 +52,7 @@ pub enum RecordWrite {
 }
 
 /// The cluster's identity; written once, and once more when an open cluster gets its kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterRecord {
     /// Its id.
     pub id: ClusterId,
@@ -305,7 +305,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
     let id = reader.u64()?.into();
     let state = reader.u8()?;
     let state = StoreState::from_number(state).ok_or_else(|| reader.impossible("state", state.into()))?;
-    let instance = reader.u64()?;
+    let instance = instance(reader.u64()?);
     let bootstrapped = match reader.u8()? {
         0 => false,
         1 => true,
@@ -324,7 +324,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
         instance: None,
         has_joined: false,
     };
-    Ok(StoreRecord { description, state, instance: (instance != 0).then_some(InstanceId(instance)), bootstrapped })
+    Ok(StoreRecord { description, state, instance, bootstrapped })
 }
 
 fn read_labels(reader: &mut Reader<'_>) -> Result<BTreeMap<String, String>, DecodeError> {

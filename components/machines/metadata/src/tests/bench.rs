@@ -127,8 +127,8 @@ impl Bench {
             match effect {
                 Effect::Answer(answer) => answer.deliver(),
                 Effect::Command(command) => self.commands.push(command),
-                Effect::Stalled { store, drain } => self.stalled.push((store, drain)),
-                Effect::Unplaced { regions, obstacle } => self.unplaced.push((regions, obstacle)),
+                Effect::Notice(crate::Notice::Stalled(store, drain)) => self.stalled.push((store, drain)),
+                Effect::Notice(crate::Notice::Unplaced(regions, obstacle)) => self.unplaced.push((regions, obstacle)),
                 Effect::Notice(notice) => self.notices.push(notice),
                 Effect::Write { task, term, writes } => self.tasks.push_back(Task::Write(task, term, writes)),
                 Effect::Load { task } => self.tasks.push_back(Task::Load(task)),

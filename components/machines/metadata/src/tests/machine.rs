@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::RegionReport;
+use proto::pdpb::StoreStats;
 use types::{ClusterKind, KeyRange, Peer, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term, Timestamp};
 
 use super::bench::{Bench, End, Outcomes, Task, config, description, reply};
 use crate::allocate::timestamp::{BOUND_AHEAD_MS, MAX_TIMESTAMPS};
 use crate::{
     Change, CoordinatorConfig, CoordinatorError, IdBatch, Input, LayoutAnswer, Machine, Record, Request, StoreHealth,
-    StoreStats,
 };
 
 fn timestamps(bench: &mut Bench, count: u32) -> Result<Timestamp, CoordinatorError> {
@@ -444,7 +444,7 @@ fn heartbeats_of_strangers_and_of_no_cluster_are_refused() {
     bench.lay_out();
     let refused = region_heartbeat(&mut bench, report(&region, 8, 6));
     assert_eq!(refused, Err(CoordinatorError::StoreNotFound { store: StoreId(8) }));
-    let stats = StoreStats { store: StoreId(8), ..StoreStats::default() };
+    let stats = StoreStats { store_id: 8, ..StoreStats::default() };
     let refused = bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply });
     assert_eq!(refused, Err(CoordinatorError::StoreNotFound { store: StoreId(8) }));
     assert_eq!(
@@ -459,7 +459,7 @@ fn health_is_the_silence_since_the_last_heartbeat_or_the_leadership() {
     bench.lay_out();
     let health = |bench: &Bench, store| bench.machine.view(bench.at).unwrap().store(StoreId(store)).unwrap().health;
     bench.pass(Duration::from_secs(15));
-    let stats = StoreStats { store: StoreId(1), region_count: 3, ..StoreStats::default() };
+    let stats = StoreStats { store_id: 1, region_count: 3, ..StoreStats::default() };
     let commands = bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats.clone()), reply }).unwrap();
     assert_eq!(commands.cluster_version, "8.5.6");
     bench.pass(Duration::from_secs(15));

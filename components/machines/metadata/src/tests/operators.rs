@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use placement::{AdminRequest, CommandKind, Obstacle, PlacementError, RegionCommand, RegionReport, Unfit};
+use proto::pdpb::StoreStats;
 use types::{
     KeyRange, MemberChange, MemberChangeKind, NewRegionIds, Peer, PeerId, PeerRole, RegionDescriptor, RegionId,
     StoreId, StoreState, Term,
 };
 
 use super::bench::{Bench, End, Outcomes, description, reply};
-use crate::{Change, CoordinatorError, Record, Request, StoreStats};
+use crate::{Change, CoordinatorError, Record, Request};
 
 /// Three regions on stores 1 to 3, and store 4 beside them; all have reported.
 pub fn bench() -> Bench {
@@ -50,10 +51,10 @@ pub fn region_heartbeat(
 pub fn hear_stores(bench: &mut Bench, stores: &[(u64, u32)]) {
     for (store, region_count) in stores {
         let stats = StoreStats {
-            store: StoreId(*store),
+            store_id: *store,
             region_count: *region_count,
-            capacity_bytes: 1 << 40,
-            available_bytes: 1 << 39,
+            capacity: 1 << 40,
+            available: 1 << 39,
             ..StoreStats::default()
         };
         bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap();
@@ -224,12 +225,7 @@ fn a_store_that_leaves_is_emptied_and_then_gone() {
 fn a_store_that_cannot_be_emptied_is_told_of() {
     let mut bench = bench();
     let full = |bench: &mut Bench| {
-        let stats = StoreStats {
-            store: StoreId(16),
-            capacity_bytes: 1 << 40,
-            available_bytes: 1 << 32,
-            ..StoreStats::default()
-        };
+        let stats = StoreStats { store_id: 16, capacity: 1 << 40, available: 1 << 32, ..StoreStats::default() };
         bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap();
         hear_stores(bench, &[(1, 3), (2, 3), (3, 3)]);
     };

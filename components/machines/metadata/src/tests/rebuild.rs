@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use engine::HeartbeatAnswer;
 use placement::RegionReport;
+use proto::pdpb::StoreStats;
 use types::{
     Bounds, ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, StoreState,
     Term,
@@ -11,7 +12,7 @@ use types::{
 
 use super::bench::{Bench, config, description};
 use crate::rebuild::{RebuildError, Rebuilt, StoreSurvey};
-use crate::{Change, CoordinatorError, LayoutAnswer, Request, StoreAnswer, StoreDescription, StoreStats};
+use crate::{Change, CoordinatorError, LayoutAnswer, Request, StoreAnswer, StoreDescription};
 
 const OWN_ADDRESS: &str = "127.0.0.1:2379";
 
@@ -68,7 +69,7 @@ fn next_id(bench: &mut Bench) -> Result<u64, CoordinatorError> {
 
 fn heartbeat(bench: &mut Bench, store: u64, known: Option<u64>) -> StoreAnswer {
     let known = known.map(|ids| Bounds { ids, timestamps_ms: 0 });
-    let stats = StoreStats { store: StoreId(store), known, ..StoreStats::default() };
+    let stats = StoreStats { store_id: store, known_bounds: known.map(Into::into), ..StoreStats::default() };
     bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap()
 }
 
@@ -144,7 +145,7 @@ fn a_coordinator_that_stores_have_outlived_gives_nothing_more() {
         let mut bench = serving(&recovery);
         next_id(&mut bench).unwrap();
         let known = Some(Bounds { ids, timestamps_ms });
-        let stats = StoreStats { store: StoreId(2), known, ..StoreStats::default() };
+        let stats = StoreStats { store_id: 2, known_bounds: known.map(Into::into), ..StoreStats::default() };
         bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap();
         let refused = next_id(&mut bench).unwrap_err();
         assert!(matches!(refused, CoordinatorError::Failed { .. }) && bench.failed.is_some(), "{refused}");

@@ -7,11 +7,12 @@ use placement::{
     AdminRequest, CommandKind, LabelConstraint, LabelOp, PlacementConfig, Rule, Scheduler, SchedulerState, Slowness,
     TICK,
 };
+use proto::pdpb::StoreStats;
 use types::{KeyRange, StoreId, StoreState};
 
 use super::bench::{Bench, End, Outcomes, description, reply};
 use super::operators::{admin_request, bench, configure, hear_stores, region_heartbeat, regions, remove, state};
-use crate::{Change, CoordinatorError, MAX_PAUSE, Notice, Pause, Record, Reply, Request, StoreDescription, StoreStats};
+use crate::{Change, CoordinatorError, MAX_PAUSE, Notice, Pause, Record, Reply, Request, StoreDescription};
 
 const ALL_STORES: [(u64, u32); 4] = [(1, 3), (2, 3), (3, 3), (16, 0)];
 const MINUTE: Duration = Duration::from_secs(60);
@@ -453,7 +454,7 @@ fn a_slow_store_is_told_of_once_and_so_is_its_return() {
     let mut bench = bench();
     let store = StoreId(2);
     for _ in 0..3 {
-        let stats = Box::new(StoreStats { store, region_count: 3, is_slow: true, ..StoreStats::default() });
+        let stats = Box::new(StoreStats { store_id: store.0, region_count: 3, is_slow: true, ..StoreStats::default() });
         bench.ask(|reply| Request::StoreHeartbeat { stats, reply }).unwrap();
         tick_for(&mut bench, Duration::from_secs(1));
     }

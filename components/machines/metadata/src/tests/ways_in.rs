@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::pdpb::StoreStats;
 use types::seed::Rng;
 use types::system::{MAX_RECORDS_BYTES, record_bytes};
 use types::{ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, StoreId, StoreState, Timestamp};
@@ -14,7 +15,7 @@ use crate::contract::store_info::DISCONNECTED_AFTER;
 use crate::records::first_records::{for_founding, for_members};
 use crate::{
     Admission, Change, CoordinatorConfig, CoordinatorError, FirstRecords, LayoutAnswer, Member, Record, Request,
-    StoreDescription, StoreStats,
+    StoreDescription,
 };
 
 fn instance(store: u64) -> InstanceId {
@@ -37,7 +38,11 @@ fn hosted(first: &FirstRecords, admission: Admission) -> Bench {
 }
 
 fn hear(bench: &mut Bench, store: u64, instance: Option<InstanceId>) -> Result<(), CoordinatorError> {
-    let stats = Box::new(StoreStats { store: StoreId(store), instance, ..StoreStats::default() });
+    let stats = Box::new(StoreStats {
+        store_id: store,
+        instance: instance.map_or(0, InstanceId::get),
+        ..StoreStats::default()
+    });
     bench.ask(|reply| Request::StoreHeartbeat { stats, reply }).map(drop)
 }
 
@@ -159,7 +164,7 @@ fn a_recovered_coordinator_goes_on_above_a_later_bound_of_timestamps() {
     let mut bench = recovered(Admission::Servers);
     let timestamps_ms = timestamp(&mut bench).unwrap().physical_ms() + 600_000;
     let known = Some(types::Bounds { ids: 0, timestamps_ms });
-    let stats = Box::new(StoreStats { store: StoreId(1), known, ..StoreStats::default() });
+    let stats = Box::new(StoreStats { store_id: 1, known_bounds: known.map(Into::into), ..StoreStats::default() });
     bench.ask(|reply| Request::StoreHeartbeat { stats, reply }).unwrap();
     assert!(timestamp(&mut bench).unwrap().physical_ms() >= timestamps_ms);
 }

@@ -142,8 +142,8 @@ pub(super) async fn stores(State(bridge): State<Bridge>) -> Answer {
         let mut rates: BTreeMap<&'static str, BTreeMap<u64, u64>> = BTreeMap::new();
         for store in view.stores(true) {
             let (id, stats) = (store.record.description.id.0, store.stats.cloned().unwrap_or_default());
-            let rate =
-                |amount: u64| amount.checked_div(stats.interval_s.1.saturating_sub(stats.interval_s.0)).unwrap_or(0);
+            let seconds = stats.interval.map_or(0, |time| time.end_timestamp.saturating_sub(time.start_timestamp));
+            let rate = |amount: u64| amount.checked_div(seconds).unwrap_or(0);
             let queries = |stores: &BTreeMap<u64, u64>| stores.get(&id).copied().unwrap_or_default();
             for (name, rate) in [
                 ("bytes-read-rate", rate(stats.bytes_read)),
