@@ -35,6 +35,7 @@ pub mod engines;
 mod job_thread;
 pub mod layer;
 pub mod network;
+mod owned_thread;
 pub mod parts;
 mod raw;
 pub mod recovery;

@@ -25,10 +25,10 @@ use types::{ColumnFamily, KeyRange, RegionId, StoreId};
 
 use crate::config::Config;
 use crate::job_thread::JobThread;
-use crate::task_thread::TaskThread;
+use crate::owned_thread::OwnedThread;
 use crate::timer_thread::TimerThread;
 use crate::transactions::{Transactions, Unstarted, border};
-use crate::{engines, upgraded};
+use crate::{engines, task_thread, upgraded};
 
 /// How long a member that joins with replicas waits for its admission when it is opened, and how often it looks.
 const ADMISSION_WAIT: Duration = Duration::from_secs(4);
@@ -84,7 +84,7 @@ pub(crate) struct Inner {
 /// In the order in which they end.
 #[derive(Default)]
 struct Threads {
-    tasks: Option<TaskThread>,
+    tasks: Option<OwnedThread>,
     jobs: Option<JobThread>,
     running: Option<RunningStore>,
 }
@@ -134,8 +134,8 @@ impl Store {
                 runs, turn Settings::lease_reads off"; "sign" => sign);
         }
         let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
-        let timer = TimerThread::start(&ThreadSpawner, member.store, Arc::clone(&clock))?;
-        let jobs = config.replicas.map(|_| JobThread::start(&ThreadSpawner, member.store)).transpose()?;
+        let timer = TimerThread::start(member.store, Arc::clone(&clock))?;
+        let jobs = config.replicas.map(|_| JobThread::start(member.store)).transpose()?;
         let replicas = config.replicas.zip(jobs.as_ref()).map(|(count, jobs)| {
             let mut replicas = Replicas::new(count, Arc::new(SystemWallClock), jobs.jobs(), metrics.clone());
             match config.merge_after.filter(|quiet| !quiet.is_zero()) {
@@ -167,7 +167,7 @@ impl Store {
         let threads = Mutex::new(Threads { tasks: None, jobs, running });
         let store = Self(Arc::new(Inner { threads, node, cluster, transactions, metrics, timer: Some(timer) }));
         store.0.threads.lock().tasks =
-            tasks.map(|tasks| TaskThread::start(&ThreadSpawner, member.store, tasks, logger)).transpose()?;
+            tasks.map(|tasks| task_thread::start(member.store, tasks, logger)).transpose()?;
         if member.joins && config.replicas.is_some() {
             store.await_admission();
         }

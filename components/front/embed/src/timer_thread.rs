@@ -2,29 +2,28 @@
 
 use std::sync::Arc;
 
-use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
+use crossbeam_channel::{Receiver, after, bounded, never, select};
 use node::route::Timers;
 use runtime::clock::Clock;
-use runtime::spawn::{Spawner, Thread};
 use store::StoreError;
 use types::StoreId;
+
+use crate::owned_thread::OwnedThread;
 
 /// Drives [`Timers`]. When it is dropped, the thread ends and all waits are cancelled.
 pub(crate) struct TimerThread {
     timers: Timers,
-    stop: Option<Sender<()>>,
-    thread: Option<Thread>,
+    thread: Option<OwnedThread>,
 }
 
 impl TimerThread {
-    pub(crate) fn start(spawner: &dyn Spawner, store: StoreId, clock: Arc<dyn Clock>) -> Result<Self, StoreError> {
+    pub(crate) fn start(store: StoreId, clock: Arc<dyn Clock>) -> Result<Self, StoreError> {
         let (notify, notified) = bounded(1);
         let (stop, stopped) = bounded::<()>(0);
         let timers = Timers::notifying(clock, notify);
         let driven = timers.clone();
         let work = move || run(&driven, &stopped, &notified);
-        let thread = spawner.spawn(&format!("timer-{store}"), Box::new(work)).map_err(StoreError::Thread)?;
-        Ok(Self { timers, stop: Some(stop), thread: Some(thread) })
+        Ok(Self { timers, thread: Some(OwnedThread::start(&format!("timer-{store}"), stop, work)?) })
     }
 
     pub(crate) fn timers(&self) -> Timers {
@@ -45,10 +44,7 @@ fn run(timers: &Timers, stopped: &Receiver<()>, notified: &Receiver<()>) {
 
 impl Drop for TimerThread {
     fn drop(&mut self) {
-        self.stop = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        self.thread = None;
         self.timers.close();
     }
 }
