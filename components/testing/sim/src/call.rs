@@ -24,7 +24,7 @@ pub enum Call {
         to: StoreId,
         /// What the client knows of the region.
         header: RequestHeader,
-        /// What it wants.
+        /// The request.
         request: Request,
         /// Whether a follower may serve a read.
         replica_read: bool,

@@ -1,4 +1,4 @@
-//! A cluster in the hands of whoever tests what he builds on it.
+//! A cluster for the tests of a program that embeds a store.
 
 use std::time::Duration;
 
@@ -12,8 +12,7 @@ use crate::node::guests::{Guests, NoGuests};
 use crate::node::member::programs::Members;
 use crate::outcome::{Failure, Report, caught};
 use crate::phases::{self, LIVENESS_BOUND, founding, probe, rest, settle};
-use crate::profiles::static_mode;
-use crate::profiles::static_mode::growth;
+use crate::profiles::static_mode::{self, growth};
 use crate::setup::Settings;
 use crate::setup::profile::Profile;
 use crate::setup::shape::Shape;
@@ -219,7 +218,7 @@ impl ScenarioCluster<'_> {
         probe::serve_again(self.simulation)
     }
 
-    /// Whether regions have moved, and come to an end of it in peace. Where a disk was lost nobody takes its place.
+    /// Whether regions have moved, and come to an end of it in peace. No store replaces a lost disk here.
     fn settles(&self) -> bool {
         self.has_members() || self.regions_move && self.living().len() == self.simulation.world.shape.stores
     }

@@ -13,7 +13,7 @@
 //!
 //! Each module imports only from the ones below it:
 //!
-//! | module | what it holds |
+//! | module | content |
 //! |---|---|
 //! | [`planted`], [`mod@run`], [`scenes`], [`cluster`] | the entrances: hunts for planted bugs, a seed, a script, a program that embeds a store |
 //! | `outcome`, `phases` | the end of a run, and the scripts that let time pass |
@@ -50,14 +50,14 @@ mod setup;
 mod simulation;
 mod world;
 
-pub use self::cluster::{ScenarioCluster, scenario, scenario_of_members};
 pub use self::node::guests::{Guests, Host};
 pub use self::node::member::programs::{Members, OpenMember, Programs};
-pub use self::observation::{DiskContent, Event, Observation};
-pub use self::outcome::{Failure, Report};
-pub use self::run::run;
-pub use self::setup::Settings;
-pub use self::setup::api::Api;
-pub use self::setup::profile::Profile;
-pub use self::setup::topic::Topic;
-pub use self::setup::way_in::WayIn;
+pub use cluster::{ScenarioCluster, scenario, scenario_of_members};
+pub use observation::{DiskContent, Event, Observation};
+pub use outcome::{Failure, Report};
+pub use run::run;
+pub use setup::Settings;
+pub use setup::api::Api;
+pub use setup::profile::Profile;
+pub use setup::topic::Topic;
+pub use setup::way_in::WayIn;

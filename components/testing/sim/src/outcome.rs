@@ -36,7 +36,7 @@ pub struct Report {
     pub transactions: u64,
     /// How many attempts of clients were refused because disks were full.
     pub full_disks: u64,
-    /// Of how many registers nobody knows whether they were legal, since the search for an order met its bound.
+    /// How many registers have no verdict, because the search for an order met its bound.
     pub undecided_registers: u64,
 }
 
@@ -53,13 +53,13 @@ pub struct Failure {
     pub trace: String,
 }
 
-/// Carries a run through, and makes a failure of whatever ends it.
+/// Carries a run through, and makes a failure of each error or panic.
 pub(crate) fn caught(
     settings: &Settings,
     mut simulation: Simulation,
     work: impl FnOnce(&mut Simulation) -> Result<(), Wrong>,
 ) -> Result<Report, Box<Failure>> {
-    // What a panic leaves behind is read for its trace, and not run any more.
+    // What a panic leaves behind is read for its trace, and never runs again.
     let outcome = catch_unwind(AssertUnwindSafe(|| work(&mut simulation)));
     let what = match outcome {
         Ok(Ok(())) => {

@@ -16,7 +16,7 @@ const MAX_OPEN_CALLS: usize = 1 << 16;
 pub struct Answers<T> {
     next: CallId,
     open: BTreeMap<CallId, T>,
-    /// Of calls below this one nothing is known any more, unless they are open.
+    /// Calls below this one are forgotten, unless they are open.
     horizon: CallId,
 }
 

@@ -1,4 +1,4 @@
-//! A message leaves only once the disk keeps what it promises (D1), and no vote is ever given twice.
+//! A message leaves only once the disk keeps its promise (D1), and no vote is ever given twice.
 
 use std::collections::BTreeMap;
 

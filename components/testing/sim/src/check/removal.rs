@@ -36,7 +36,7 @@ fn is_known(index: LogIndex, members: &RegionDescriptor, ledger: &Ledger) -> boo
     half(PeerRole::voted_before) && half(PeerRole::votes_afterwards)
 }
 
-/// The members do not count on the peer any more, and a quorum of them will never forget that.
+/// The members no longer count on the peer, and a quorum of them will never forget that.
 fn check_dispensable(
     store: StoreId,
     region: RegionId,
@@ -93,7 +93,7 @@ impl Removal {
         Ok(())
     }
 
-    /// A peer's records leave the log engine: its children do not need its log any more.
+    /// A peer's records leave the log engine: its children no longer need its log.
     fn on_removed(&mut self, store: StoreId, region: RegionId, ledger: &Ledger) -> Result<(), Violation> {
         self.check_end(store, region, ledger)?;
         let Some(peer) = self.peers.remove(&(store, region)) else { return Ok(()) };

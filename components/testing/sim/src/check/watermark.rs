@@ -16,7 +16,7 @@ pub struct Watermark;
 fn check_delete(store: StoreId, region: RegionId, end: LogIndex, ledger: &Ledger) -> Result<(), Violation> {
     let account = ledger.store(store);
     let durable = account.and_then(|store| store.state.durable().get(&region));
-    // Of a peer whose end is durable nothing is needed any more.
+    // A peer whose end is durable needs no log.
     let peer = account.and_then(|store| store.region_log(region)).and_then(|log| log.peer());
     if durable.is_none() && account.zip(peer).is_some_and(|(store, peer)| store.state.is_ending(region, peer)) {
         return Ok(());

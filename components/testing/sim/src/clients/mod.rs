@@ -61,7 +61,7 @@ impl Clients {
         self.wishes = wishes;
     }
 
-    /// Hands a reply to whoever asked.
+    /// Hands a reply to its probe or its client.
     fn answer(&mut self, world: &mut World, id: CallId, reply: Reply) {
         if id.0 >= FIRST_PROBE {
             self.probe_replies.push((id, reply));

@@ -10,8 +10,8 @@ use store::RegionView;
 use types::{MemberChangeKind, PeerRole, StoreId};
 
 use super::directives::{Directive, Directives};
-use super::orders::Choice;
-use super::{losses, orders};
+use super::losses;
+use super::orders::{self, Choice};
 use crate::node::Loss;
 use crate::node::direct_moves::Wanted;
 use crate::world::World;

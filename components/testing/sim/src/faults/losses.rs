@@ -31,7 +31,7 @@ pub(crate) fn begin_loss(world: &mut World, at: usize, loss: Loss) {
         return;
     }
     world.kill(at, true);
-    // Nobody starts it meanwhile: a start that is planned is as good as one that is under way.
+    // The store stays off meanwhile, even if its start is planned.
     world.nodes[at].is_away = true;
     world.plan_action(AWAY, move |world| {
         lose(world, at, loss);
@@ -39,13 +39,13 @@ pub(crate) fn begin_loss(world: &mut World, at: usize, loss: Loss) {
     });
 }
 
-/// A disk that is emptied is refused by those who met it before: whom nobody knows, nobody can refuse (D14).
+/// Only the stores that have met a disk can refuse its emptied successor (D14).
 fn is_met_by_all(world: &World, at: usize) -> bool {
     let members = (0..world.shape.machines).filter(|other| *other != at && world.nodes[*other].is_in_service);
     members.into_iter().all(|other| world.met.contains(&(at.min(other), at.max(other))))
 }
 
-/// A disk that is emptied comes back with what it was born with, and another such disk has never met the one before:
+/// A disk that is emptied comes back with its first regions, and another such disk has never met the one before:
 /// whether all of them together make no leader of any region. Clients that are as old would listen to it.
 fn elects_nobody(world: &World, at: usize) -> bool {
     let own = world.nodes[at].store;
@@ -134,7 +134,7 @@ fn empty(world: &mut World, at: usize) {
     });
 }
 
-/// A disk to which nobody listens is thrown away, and a spare store takes its place.
+/// A disk that the other stores refuse is thrown away, and a spare store takes its place.
 fn scrap(world: &mut World, at: usize) {
     if world.spares().next().is_none() {
         return;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use store::RegionView;
 use types::{RegionId, StoreId};
 
-use super::orders;
-use super::orders::Choice;
+use super::orders::{self, Choice};
 use super::races::Races;
 use crate::faults;
 use crate::world::happening::Happening;

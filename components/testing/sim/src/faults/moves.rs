@@ -14,8 +14,7 @@ use types::{MemberChangeKind, Peer, PeerRole};
 
 use super::directives::Directives;
 use super::drains::Drains;
-use super::orders;
-use super::orders::Choice;
+use super::orders::{self, Choice};
 use super::races::{Races, Until};
 use crate::chance::Dice;
 use crate::node::direct_moves::{Wanted, keys_in};
@@ -47,7 +46,7 @@ pub(crate) enum Move {
     Promote { choice: u64 },
     /// A region gets as many voters as it should have.
     Fill { choice: u64 },
-    /// A member is removed while nobody reaches its store; and comes back there under another id, if it may.
+    /// A member is removed while its store is cut off; and comes back there under another id, if it may.
     RemoveStranded { choice: u64, lasts: Duration },
     /// A learner is added, and its region is split while the learner's snapshot is on the way: what comes of the children
     /// comes before it.

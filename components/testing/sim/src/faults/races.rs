@@ -12,11 +12,10 @@ use engine::Birth;
 use store::RegionView;
 use types::{LogIndex, MemberChangeKind, Peer, RegionId, StoreId};
 
-use super::absence::KeptLog;
+use super::absence::{self, KeptLog};
 use super::drains::Drains;
 use super::missed_merges::Laggard;
-use super::orders::Choice;
-use super::{absence, orders};
+use super::orders::{self, Choice};
 use crate::faults;
 use crate::node::Part;
 use crate::node::direct_moves::Wanted;
@@ -50,7 +49,7 @@ const HEARING_POLLS: u32 = 10;
 pub(crate) enum Until {
     /// It is removed, and another one is to take its place on its store.
     Replaced,
-    /// Its region keeps no log for it any more.
+    /// Its region no longer keeps a log for it.
     LeftBehind,
 }
 

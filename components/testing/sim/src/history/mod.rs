@@ -96,7 +96,7 @@ pub enum Outcome {
 pub struct Operation<V> {
     /// Whose.
     pub client: ClientId,
-    /// What it did.
+    /// Its action.
     pub action: Action<V>,
     /// It did not take effect before this moment.
     pub begin: Moment,

@@ -24,9 +24,9 @@ pub struct Slot {
     pub chain: u64,
     /// What kind of entry it is.
     pub kind: EntryType,
-    /// What it holds.
+    /// Its data.
     pub data: Bytes,
-    /// What it holds beside it: a change of members.
+    /// Its context: a change of members.
     pub context: Bytes,
 }
 

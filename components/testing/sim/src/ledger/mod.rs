@@ -342,7 +342,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Forgets of each region what no replica can fall back to any more.
+    /// Forgets the states of each region that no replica can still fall back to.
     fn forget_settled(&mut self) {
         for (region, truth) in &mut self.regions {
             let applied =

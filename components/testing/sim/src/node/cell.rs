@@ -177,7 +177,7 @@ impl Cell {
         inner.outgoing.clear();
     }
 
-    /// Whether the process ended in the middle of what it did.
+    /// Whether the process ended in the middle of its event.
     pub(crate) fn take_crash(&self) -> Option<CrashPoint> {
         self.inner.lock().crash.take()
     }
@@ -195,7 +195,7 @@ impl Cell {
         self.clock.pass(cpu);
     }
 
-    /// The event is over: what it gave away, each with how long after the beginning, and how long it took.
+    /// The event is over. Returns its outputs, each with its delay, and its duration.
     pub(crate) fn end_event(&self) -> (Vec<(Duration, Outgoing)>, Duration) {
         let mut inner = self.inner.lock();
         inner.cut_frames();
@@ -265,7 +265,7 @@ pub(crate) fn crash_disk(disk: &MemDisk, machine: bool, dice: &mut Dice) -> Cras
     point
 }
 
-/// One process of a node. Whatever it does after its end is dropped.
+/// One process of a node. Its outputs after its end are dropped.
 #[derive(Clone)]
 pub(crate) struct Life {
     pub(crate) number: u64,

@@ -119,7 +119,7 @@ impl Timepiece {
         self.wall_offset_ms = ms;
     }
 
-    /// Lets the clock go right from now on. What it is ahead it stays ahead.
+    /// Lets the clock go right from now on. It keeps its lead.
     pub(crate) fn mend(&mut self, now: Instant) {
         self.drift(now, RIGHT_SPEED);
         self.wall_offset_ms = 0;

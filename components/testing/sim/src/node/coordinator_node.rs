@@ -115,7 +115,7 @@ impl StoreObserver for CoordinatorObserver {
     }
 }
 
-/// The coordinator's journal, watched: what it asks of its store is taken down like what clients ask of theirs.
+/// The coordinator's journal, watched: its requests to its store are recorded like the requests of clients.
 pub(crate) struct WatchedJournal {
     pub(crate) inner: StoreJournal,
     pub(crate) life: Life,

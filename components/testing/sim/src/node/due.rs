@@ -60,7 +60,7 @@ pub(crate) enum Due {
     FastRead {
         number: u64,
     },
-    /// The lifecycle's queue, and what it waits for.
+    /// The lifecycle's queue takes a step.
     Lifecycle,
     /// The snapshots that are built and looked through.
     Snapshots,

@@ -125,7 +125,7 @@ pub(crate) enum Process {
 pub(crate) enum Loss {
     /// Its disk is damaged, and it refuses to open.
     Damaged,
-    /// Its disk was emptied, and it came back under its old id: nobody listens to it.
+    /// Its disk was emptied, and it came back under its old id: the other stores refuse it.
     Wiped,
     /// It is thrown away.
     Scrapped,
@@ -155,11 +155,11 @@ pub(crate) struct Node {
     pub(crate) is_in_service: bool,
     /// Whether the coordinator has seen it off for good.
     pub(crate) has_left: bool,
-    /// It is away, and nobody starts it.
+    /// It is away, and stays off.
     pub(crate) is_away: bool,
     /// A start is planned.
     pub(crate) is_starting: bool,
-    /// What it set out to be before the coordinator had heard of it; on disk, beside the engines.
+    /// The ident that it chose before the coordinator had heard of it; on disk, beside the engines.
     pub(crate) intent: Option<StoreIdent>,
     /// The calls of its process to the coordinator.
     pub(crate) calls: Calls,

@@ -41,7 +41,7 @@ enum State {
 pub(crate) enum Step {
     /// Send what waits to this life.
     Send(u64),
-    /// Say Hello, and give up when nobody answers.
+    /// Say Hello, and give up if no answer comes.
     Connect { attempt: u64 },
     /// Try again at this moment.
     Retry(Instant),
@@ -104,12 +104,10 @@ impl Session {
         match self.state {
             State::Open { life } => Step::Send(life),
             State::Connecting { .. } => Step::Wait,
+            State::Closed if now < self.not_before && self.retry_planned => Step::Wait,
             State::Closed if now < self.not_before => {
-                if std::mem::replace(&mut self.retry_planned, true) {
-                    Step::Wait
-                } else {
-                    Step::Retry(self.not_before)
-                }
+                self.retry_planned = true;
+                Step::Retry(self.not_before)
             }
             State::Closed => {
                 self.attempts += 1;

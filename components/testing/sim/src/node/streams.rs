@@ -36,7 +36,7 @@ pub(crate) enum Word {
     },
     Chunk(Chunk),
     Answer(Answer),
-    /// The other end knows no such stream any more.
+    /// The other end no longer knows the stream.
     Reset,
 }
 

@@ -103,7 +103,7 @@ pub enum Event {
         expected: bool,
     },
     /// The process ended without warning, and the disk fell back. `None` for the disk: the process alone was killed, and
-    /// what it had written is still there.
+    /// its writes are still there.
     Crashed {
         /// What the disk kept.
         disk: Option<CrashPoint>,

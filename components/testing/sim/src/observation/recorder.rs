@@ -53,7 +53,7 @@ impl Recorder {
         inner.requests
     }
 
-    /// What nobody has seen yet.
+    /// Takes the observations that the checkers have not seen yet.
     pub(crate) fn take(&self, into: &mut Vec<Observation>) {
         into.append(&mut self.0.lock().observations);
     }

@@ -18,8 +18,8 @@ use crate::setup::way_in::WayIn;
 use crate::simulation::Simulation;
 use crate::world::growth::GrowthStep;
 use crate::world::happening::Happening;
-use crate::world::hosting::Hosting;
-use crate::world::{World, Wrong, hosting};
+use crate::world::hosting::{self, Hosting};
+use crate::world::{World, Wrong};
 
 /// How long the coordinator may take to serve for the first time.
 const FOUNDING_BOUND: Duration = Duration::from_secs(60);

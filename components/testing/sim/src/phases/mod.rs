@@ -26,7 +26,7 @@ use crate::simulation::Simulation;
 use crate::world::Wrong;
 use crate::world::happening::Happening;
 
-/// How long every region may take to serve after everything is healed. Generous against what it needs: a pause that
+/// How long every region may take to serve after everything is healed. It leaves room for a pause that
 /// ends, the longest backlog of a link, an election, and a replay.
 pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(120);
 

@@ -105,7 +105,7 @@ fn probes_for_regions(world: &World, earlier: &[Probed]) -> Result<Vec<Probed>, 
     Ok(regions.iter().map(probe).collect())
 }
 
-/// A probe's call to whoever leads the region now.
+/// A probe's call to the present leader of the region.
 fn probe_call(world: &World, region: &RegionDescriptor, probe: Probe) -> Option<Call> {
     let leads = |node: &&crate::node::Node| {
         node.loss.is_none() && node.running().is_some_and(|running| running.leads(region.id))

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use metadata::{Change, Reply};
 
-use super::settle;
-use super::settle::SETTLE_BOUND;
+use super::settle::{self, SETTLE_BOUND};
 use crate::chance::Dice;
 use crate::clients::draw_workload;
 use crate::clients::workload::Workload;
@@ -27,7 +26,7 @@ const NEWS: Duration = Duration::from_secs(5);
 
 /// For so long a move may pass a wide band while no operator begins. A new coordinator waits 15 s for the regions' loads, and a
 /// store that has returned waits for its leaders (B10).
-const PATIENCE: Duration = Duration::from_secs(25).saturating_add(placement::RETURN_DELAY);
+const IDLE_BOUND: Duration = Duration::from_secs(25).saturating_add(placement::RETURN_DELAY);
 
 /// The time between two looks at the bands.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -141,10 +140,10 @@ fn await_balance(simulation: &mut Simulation) -> Result<Steady, Wrong> {
                 open.unwrap_or_else(|| "the coordinator does not serve".to_owned())
             }
         };
-        if simulation.world.now > busy_at + PATIENCE {
+        if simulation.world.now > busy_at + IDLE_BOUND {
             return Err(format!(
                 "rest: no operator has begun for {} simulated seconds, but {open}",
-                PATIENCE.as_secs()
+                IDLE_BOUND.as_secs()
             ));
         }
         if simulation.world.now > deadline {

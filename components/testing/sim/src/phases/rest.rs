@@ -8,8 +8,7 @@ use parking_lot::Mutex;
 use region::{Inspector, RegionStatus};
 use types::RegionId;
 
-use super::settle;
-use super::settle::SETTLE_BOUND;
+use super::settle::{self, SETTLE_BOUND};
 use crate::simulation::Simulation;
 use crate::world::{World, Wrong};
 

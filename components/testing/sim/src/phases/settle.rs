@@ -53,7 +53,7 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
     }
 }
 
-/// People have the coordinator mend what it can.
+/// People let the coordinator repair the regions.
 fn mend_placement(world: &mut World) -> Result<(), Wrong> {
     // A recovery may lose the coordinator's settings.
     if world.shape.has_disaster {
@@ -79,7 +79,7 @@ pub(crate) fn configure(world: &mut World, settings: &[(&str, &str)]) -> Result<
     })
 }
 
-/// A store that has left for good reports nothing any more, so its leaders are moved by hand.
+/// A store that has left for good no longer reports, so its leaders are moved by hand.
 fn evict_leaders(world: &mut World) -> Result<(), Wrong> {
     for at in 0..world.shape.machines {
         if !world.nodes[at].has_left {

@@ -21,7 +21,7 @@ use crate::observation::trace::Kind;
 use crate::world::wire::{Cargo, Packet};
 use crate::world::{World, Wrong, hosting};
 
-/// A stream on which nothing came for so long is broken, by the clock of whoever waits.
+/// A stream on which nothing came for so long is broken, by the clock of the waiting end.
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// How often a snapshot is offered anew on another stream.
@@ -102,7 +102,7 @@ pub(crate) fn step_shipment(world: &mut World, at: usize, life: u64, shipment: u
     drive(world, at, life, shipment, |_| Ok(()))
 }
 
-/// Does something to a delivery, then what it wants next.
+/// Changes a delivery, and then takes its next step.
 fn drive(
     world: &mut World,
     at: usize,
@@ -147,7 +147,7 @@ fn drive(
 fn reopen(world: &mut World, at: usize, life: u64, shipment: u64) -> Result<(), Wrong> {
     let Some(running) = world.nodes[at].running_mut() else { return Ok(()) };
     let Some(outbound) = running.streams.outbound.get_mut(&shipment) else { return Ok(()) };
-    // Whatever still comes on the old one is of no stream.
+    // Late packets of the old stream are dropped.
     outbound.stream = 0;
     if outbound.streams >= MOST_STREAMS {
         return end_shipment(world, at, shipment, false);

@@ -5,9 +5,8 @@ use std::time::Duration;
 use store::RegionView;
 use types::{Instant, RequestError};
 
-use crate::node::txn::message::{Address, Envelope, LayerCall, Message, Question, Told, WayBack};
-use crate::node::txn::oracle;
-use crate::node::txn::oracle::{NO_COORDINATOR, NO_REGION};
+use crate::node::txn::message::{Address, Envelope, LayerCall, Message, Question, TxnReply, WayBack};
+use crate::node::txn::oracle::{self, NO_COORDINATOR, NO_REGION};
 use crate::node::{Endpoint, Running};
 use crate::world::{World, Wrong, sending};
 
@@ -31,7 +30,12 @@ pub(crate) fn receive(world: &mut World, from: Endpoint, at: Endpoint, message: 
     Ok(())
 }
 
-fn hear_answer(world: &mut World, at: Endpoint, number: u64, result: Result<Told, RequestError>) -> Result<(), Wrong> {
+fn hear_answer(
+    world: &mut World,
+    at: Endpoint,
+    number: u64,
+    result: Result<TxnReply, RequestError>,
+) -> Result<(), Wrong> {
     let Some(transactions) = &world.transactions else { return Ok(()) };
     let Some(caller) = transactions.shared.callers.lock().remove(&number) else { return Ok(()) };
     _ = caller.send(result);
@@ -39,7 +43,7 @@ fn hear_answer(world: &mut World, at: Endpoint, number: u64, result: Result<Told
 }
 
 /// Any member of a static cluster tells where a region is.
-fn ask_own_oracle(world: &mut World, question: &Question) -> Result<Told, RequestError> {
+fn ask_own_oracle(world: &mut World, question: &Question) -> Result<TxnReply, RequestError> {
     let transactions = world.transactions.as_mut().expect("only such a run has questions");
     let Question::Locate { key, is_end } = question else {
         return transactions.oracle.answer(question, world.now).ok_or(NO_REGION);
@@ -48,7 +52,7 @@ fn ask_own_oracle(world: &mut World, question: &Question) -> Result<Told, Reques
     let member = members.get(transactions.dice.place(members.len().max(1))).ok_or(NO_REGION)?;
     let fits = |view: &RegionView| oracle::seek(key, *is_end).fits(&view.descriptor.range);
     let view = member.stepper.handle().regions().into_iter().find(fits).ok_or(NO_REGION)?;
-    Ok(Told::Located((*view.descriptor).clone(), view.leader))
+    Ok(TxnReply::Located((*view.descriptor).clone(), view.leader))
 }
 
 /// A timer of a store's tasks is due. An earlier one may have replaced it.

@@ -9,8 +9,8 @@ use types::StoreId;
 
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, StagedCluster, require};
-use crate::faults::hosted::HostingFault;
-use crate::faults::{self, Fault, hosted};
+use crate::faults::hosted::{self, HostingFault};
+use crate::faults::{self, Fault};
 use crate::node::{Node, Running};
 use crate::phases::founding;
 use crate::process::starting;

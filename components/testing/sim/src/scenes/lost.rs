@@ -11,8 +11,7 @@ use types::{MemberChange, NewRegion, PeerId, PeerRole, RegionId, Responder, Spli
 use super::requests::get;
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::chance::Dice;
-use crate::profiles::disaster;
-use crate::profiles::disaster::Disaster;
+use crate::profiles::disaster::{self, Disaster};
 
 pub(super) const STORES: usize = 5;
 

@@ -19,7 +19,7 @@ impl World {
     }
 }
 
-/// Whether a process is still there after what it did.
+/// Whether a process has survived its event.
 pub(crate) fn take_up_end(world: &mut World, at: usize) -> Result<(), Wrong> {
     let node = &mut world.nodes[at];
     let failed = node.cell.take_failure();

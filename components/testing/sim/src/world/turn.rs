@@ -1,4 +1,4 @@
-//! One turn of a process: it works, its tasks go on, and the world takes up what it gave away.
+//! One turn of a process: it works, its tasks go on, and the world takes up its outputs.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::node::due::Due;
 use crate::node::{Endpoint, Part, Process, Running, Turn, draw_cpu};
 
 impl World {
-    /// Lets a running process do something, and takes up what it gave away, how long it took and how it ended.
+    /// Lets a running process do something, and takes up its outputs, its duration and its end.
     pub(crate) fn run(
         &mut self,
         at: usize,

@@ -16,7 +16,7 @@ use crate::node::Part;
 const MOST_REGIONS_EACH: usize = 4;
 
 impl World {
-    /// Stores that nobody has turned on yet.
+    /// Stores that have not been turned on yet.
     pub(crate) fn spares(&self) -> impl Iterator<Item = usize> {
         (0..self.shape.machines).filter(|at| !self.nodes[*at].is_in_service && self.shape.newcomer() != Some(*at))
     }

@@ -26,7 +26,7 @@ pub(crate) enum Cargo {
     Hello { from: StoreId, to: StoreId, instance: InstanceId, life: u64, attempt: u64 },
     /// It is accepted.
     Welcome { from: StoreId, instance: InstanceId, life: u64, attempt: u64 },
-    /// It is refused, or nobody is there.
+    /// It is refused, or no process listens.
     Refused { attempt: u64, is_banned: bool },
     /// Messages on a connection.
     Messages { ends: Ends, signals: Vec<Signal>, messages: Vec<Arc<RegionMessage>> },
@@ -122,7 +122,7 @@ pub(crate) enum Fate {
     Arrives(Vec<(Instant, Packet)>),
     /// It is held back by its wire.
     Held,
-    /// It is lost; on a wire that is cut, whoever waits for it notices after a while.
+    /// It is lost; on a wire that is cut, the sender notices after a while.
     Lost { cut: bool },
 }
 

@@ -173,9 +173,10 @@ impl<'a, V: Datum> Clusters<'a, V> {
         let certain = |cluster: &ValueCluster<'_, V>| cluster.was_seen || cluster.is_acknowledged;
         let mut left: Vec<_> = (0..self.clusters.len()).filter(|place| certain(&self.clusters[*place])).collect();
         while let Some(place) = left.pop() {
-            if std::mem::replace(&mut self.clusters[place].stands, true) {
+            if self.clusters[place].stands {
                 continue;
             }
+            self.clusters[place].stands = true;
             let Some(from) = self.clusters[place].swapped else { continue };
             // A known swap saw what it replaced, and what it saw was looked up before. One of unknown outcome may have
             // expected a value that the client made up.
@@ -236,7 +237,7 @@ impl<'a, V: Datum> Clusters<'a, V> {
         Chain { members, first_end, last_begin, was_seen, told }
     }
 
-    /// What was swapped must not be seen any more.
+    /// A value must not be seen after its swap.
     fn check_inside(&mut self, chain: &Chain) {
         let mut later: Option<usize> = None;
         for &place in chain.members.iter().rev() {

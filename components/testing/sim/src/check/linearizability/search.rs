@@ -39,9 +39,9 @@ const TOLD_OPERATIONS: usize = 12;
 pub fn check<V: Datum>(operations: &[Operation<V>]) -> Result<Verdict, String> {
     let mut writes = BTreeMap::<&Option<V>, &Operation<V>>::new();
     for operation in operations.iter().filter(|operation| operation.outcome != Outcome::Refused) {
-        if let Some(value @ Some(_)) = operation.action.written()
-            && writes.insert(value, operation).is_some()
-        {
+        let Some(value @ Some(_)) = operation.action.written() else { continue };
+        let earlier = writes.insert(value, operation);
+        if earlier.is_some() {
             return Err(format!("{} was written by two operations: the workload is wrong", Shown(value)));
         }
     }

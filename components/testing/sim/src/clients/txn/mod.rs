@@ -29,8 +29,8 @@ use crate::node::txn::mix::Mix;
 use crate::node::txn::shared::TxnRun;
 use crate::setup::Settings;
 use crate::world::happening::Happening;
-use crate::world::transactions::Transactions;
-use crate::world::{World, Wrong, sending, transactions};
+use crate::world::transactions::{self, Transactions};
+use crate::world::{World, Wrong, sending};
 
 impl Clients {
     /// Gives a cluster that is not raw its transactional clients, before anything has happened.

@@ -23,7 +23,7 @@ pub struct Client {
     regions: RegionCache,
     backoff: Backoff,
     state: State,
-    /// When it gives up what it waits for, or goes on after a pause.
+    /// When it gives up its wait, or goes on after a pause.
     until: Instant,
 }
 

@@ -13,7 +13,7 @@ use crate::history::RegisterKind;
 pub struct RequiredTask {
     /// The task.
     pub task: Task,
-    /// What it probes, if it does.
+    /// The target of its probe, if it has one.
     pub probe: Option<Probed>,
 }
 

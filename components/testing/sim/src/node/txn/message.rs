@@ -15,7 +15,7 @@ pub(crate) enum Message {
     Call(u64, LayerCall),
     RawPut(u64, RequestHeader, Bytes),
     Question(u64, Question),
-    Answer(u64, Result<Told, RequestError>),
+    Answer(u64, Result<TxnReply, RequestError>),
 }
 
 /// A call to a store.
@@ -40,7 +40,7 @@ pub(crate) enum Question {
 
 /// A good answer.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum TxnReply {
     Served(Answer),
     Located(RegionDescriptor, Option<Peer>),
     Timestamp(Timestamp),
@@ -73,7 +73,7 @@ pub(crate) struct WayBack {
 }
 
 impl WayBack {
-    pub(crate) fn answer(self, result: Result<Told, RequestError>) {
+    pub(crate) fn answer(self, result: Result<TxnReply, RequestError>) {
         let message = Message::Answer(self.number, result);
         let envelope = Envelope { to: Address::Caller(self.to), delay: Duration::ZERO, message };
         self.life.give(Outgoing::Txn(Box::new(envelope)));

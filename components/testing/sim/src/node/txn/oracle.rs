@@ -8,7 +8,7 @@ use metadata::{Change, CoordinatorError, Reply, Request, View};
 use routes::Seek;
 use types::{Instant, RequestError, SafePoints, Timestamp};
 
-use super::message::{Question, Told, WayBack};
+use super::message::{Question, TxnReply, WayBack};
 use crate::node::coordinator_node::route;
 use crate::observation::Given;
 
@@ -30,7 +30,7 @@ pub(crate) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
             let witness = back.life.witness();
             let told = move |last| {
                 witness(Given::Timestamps { last, count });
-                Told::Timestamp(last)
+                TxnReply::Timestamp(last)
             };
             coordinator.request(Request::Timestamps { count, reply: reply(back, told) });
         }
@@ -38,32 +38,32 @@ pub(crate) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
             let witness = back.life.witness();
             let told = move |points| {
                 witness(Given::SafePoints(points));
-                Told::SafePoints(points)
+                TxnReply::SafePoints(points)
             };
             coordinator.request(Request::SafePoints { reply: reply(back, told) });
         }
         Question::Advance(SafePoints { gc: Timestamp::ZERO, txn: target }) => {
-            coordinator.request(Change::AdvanceTxnSafePoint { target, reply: reply(back, |_| Told::Done) });
+            coordinator.request(Change::AdvanceTxnSafePoint { target, reply: reply(back, |_| TxnReply::Done) });
         }
         Question::Advance(SafePoints { gc: target, .. }) => {
-            coordinator.request(Change::AdvanceGcSafePoint { target, reply: reply(back, |_| Told::Done) });
+            coordinator.request(Change::AdvanceGcSafePoint { target, reply: reply(back, |_| TxnReply::Done) });
         }
         Question::Barrier { name, at, ttl } => {
-            coordinator.request(Change::SetBarrier { name, at, ttl, reply: reply(back, |_| Told::Done) });
+            coordinator.request(Change::SetBarrier { name, at, ttl, reply: reply(back, |_| TxnReply::Done) });
         }
     }
 }
 
-fn locate(view: View<'_>, key: &Bytes, is_end: bool) -> Option<Told> {
+fn locate(view: View<'_>, key: &Bytes, is_end: bool) -> Option<TxnReply> {
     let fits = |info: &&placement::RegionInfo| seek(key, is_end).fits(&info.descriptor().range);
     if !is_end {
-        return route(view, key).map(|route| Told::Located(route.region, route.leader));
+        return route(view, key).map(|route| TxnReply::Located(route.region, route.leader));
     }
     let info = view.regions().find(fits).filter(|_| !view.is_hosted() || view.is_ready())?;
-    Some(Told::Located(info.descriptor().clone(), info.leader()))
+    Some(TxnReply::Located(info.descriptor().clone(), info.leader()))
 }
 
-fn reply<T: Send + 'static>(back: WayBack, told: impl FnOnce(T) -> Told + Send + 'static) -> Reply<T> {
+fn reply<T: Send + 'static>(back: WayBack, told: impl FnOnce(T) -> TxnReply + Send + 'static) -> Reply<T> {
     Reply::new(move |result: Result<T, CoordinatorError>| back.answer(result.map(told).or(Err(NO_COORDINATOR))))
 }
 
@@ -81,24 +81,24 @@ impl OwnOracle {
     const FIRST_MS: u64 = 1 << 40;
 
     /// `None` for a question about regions.
-    pub(crate) fn answer(&mut self, question: &Question, now: Instant) -> Option<Told> {
+    pub(crate) fn answer(&mut self, question: &Question, now: Instant) -> Option<TxnReply> {
         Some(match question {
             Question::Locate { .. } => return None,
             Question::Timestamps(count) => {
                 let present = Timestamp::from_parts(Self::FIRST_MS, 0).plus(now.since(Instant::ORIGIN));
                 self.last = Timestamp(self.last.max(present).0 + u64::from(*count));
-                Told::Timestamp(self.last)
+                TxnReply::Timestamp(self.last)
             }
-            Question::SafePoints => Told::SafePoints(self.points),
+            Question::SafePoints => TxnReply::SafePoints(self.points),
             Question::Advance(to) => {
                 let barriers = self.barriers.values().filter(|(_, ends)| *ends > now);
                 self.points.txn = self.points.txn.max(barriers.map(|(at, _)| *at).fold(to.txn, Timestamp::min));
                 self.points.gc = self.points.gc.max(to.gc.min(self.points.txn));
-                Told::Done
+                TxnReply::Done
             }
             Question::Barrier { name, at, ttl } => {
                 self.barriers.insert(name.clone(), (*at, now + *ttl));
-                Told::Done
+                TxnReply::Done
             }
         })
     }

@@ -16,7 +16,7 @@ use store::WeakStoreHandle;
 use txn::Oracle;
 use types::{Instant, Peer, RegionDescriptor, RequestError, RequestHeader, SafePoints, StoreId, Timestamp};
 
-use super::message::{Address, Envelope, LayerCall, Message, Question, Told};
+use super::message::{Address, Envelope, LayerCall, Message, Question, TxnReply};
 use super::shared::TxnRun;
 use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
@@ -123,7 +123,7 @@ impl Port {
         to: Address,
         decides: bool,
         message: impl FnOnce(u64) -> Message,
-        open: fn(Told) -> Option<T>,
+        open: fn(TxnReply) -> Option<T>,
     ) -> Reply<T> {
         let (number, passage) = (self.shared.recorder.number_request(), self.draw_passage(decides));
         let (message, executor) = (message(number), Arc::clone(&self.executor));
@@ -159,7 +159,7 @@ impl Port {
         self.ask(Address::Store(to), false, |number| Message::RawPut(number, header, key), done)
     }
 
-    fn ask_oracle<T: 'static>(&self, question: Question, open: fn(Told) -> Option<T>) -> Reply<T> {
+    fn ask_oracle<T: 'static>(&self, question: Question, open: fn(TxnReply) -> Option<T>) -> Reply<T> {
         self.ask(Address::Oracle, false, |number| Message::Question(number, question), open)
     }
 
@@ -184,10 +184,9 @@ impl Links<Mvcc> for Port {
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
         let (Seek::At(key) | Seek::Before(key)) = seek;
         let question = Question::Locate { key: key.clone(), is_end: matches!(seek, Seek::Before(_)) };
-        self.ask_oracle(
-            question,
-            |told| if let Told::Located(region, leader) = told { Some((region, leader)) } else { None },
-        )
+        self.ask_oracle(question, |told| {
+            if let TxnReply::Located(region, leader) = told { Some((region, leader)) } else { None }
+        })
     }
 
     fn send(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
@@ -195,7 +194,7 @@ impl Links<Mvcc> for Port {
         let decides = matches!(request, Request::Prewrite(_) | Request::Commit(_));
         let timeout = deadline.map(|deadline| deadline.since(self.executor.now()));
         let message = |number| Message::Call(number, LayerCall { header, timeout, is_background, request });
-        let open = |told| if let Told::Served(answer) = told { Some(answer) } else { None };
+        let open = |told| if let TxnReply::Served(answer) = told { Some(answer) } else { None };
         self.ask(Address::Store(to), decides, message, open)
     }
 
@@ -212,16 +211,15 @@ impl Links<Mvcc> for Port {
 
 impl Oracle for Port {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        self.ask_oracle(
-            Question::Timestamps(count),
-            |told| if let Told::Timestamp(last) = told { Some(last) } else { None },
-        )
+        self.ask_oracle(Question::Timestamps(count), |told| {
+            if let TxnReply::Timestamp(last) = told { Some(last) } else { None }
+        })
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {
         let (port, call) = (self.this(), self.shared.recorder.number_request());
         self.observe(TxnEvent::SafePointsAsked { call });
-        let open = |told| if let Told::SafePoints(points) = told { Some(points) } else { None };
+        let open = |told| if let TxnReply::SafePoints(points) = told { Some(points) } else { None };
         let reply = self.ask_oracle(Question::SafePoints, open);
         Box::pin(async move {
             let points = reply.await?;
@@ -243,6 +241,6 @@ impl Oracle for Port {
     }
 }
 
-fn done(told: Told) -> Option<()> {
-    matches!(told, Told::Done).then_some(())
+fn done(told: TxnReply) -> Option<()> {
+    matches!(told, TxnReply::Done).then_some(())
 }

@@ -13,7 +13,7 @@ use store::{LayerHandle, StoreHandle, WeakStoreHandle};
 use txn::{Refusal, Tasks};
 use types::{ClusterKind, ColumnFamily, Instant, RequestError, RequestHeader, Responder};
 
-use super::message::{LayerCall, Told, WayBack};
+use super::message::{LayerCall, TxnReply, WayBack};
 use super::oracle::NO_COORDINATOR;
 use super::port::Port;
 use super::shared::TxnRun;
@@ -134,7 +134,7 @@ impl Server {
                 if result.is_ok() {
                     shared.state.lock().see_kind(ClusterKind::Raw, || "a raw put is served".to_owned());
                 }
-                back.answer(result.map(|_| Told::Done));
+                back.answer(result.map(|_| TxnReply::Done));
             });
         }));
     }
@@ -171,7 +171,8 @@ impl Entrance {
     fn serve(&self, call: Call<mvcc::Request>, back: WayBack) {
         let (Some(store), Some(tasks)) = (self.store.upgrade(), self.tasks.get()) else { return };
         let life = back.life.clone();
-        let tell = Responder::new(move |result: Result<Answer, RequestError>| back.answer(result.map(Told::Served)));
+        let tell =
+            Responder::new(move |result: Result<Answer, RequestError>| back.answer(result.map(TxnReply::Served)));
         let held = tasks.gate().hold(&call.request, self.deadline(&call), tell);
         let (shared, number) = (Arc::clone(&self.port.shared), self.port.shared.recorder.number_request());
         let (region, version) = (call.header.region_id, call.header.epoch.version);

@@ -6,7 +6,7 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 use types::{ClusterKind, KeyRange, RegionId, RequestError};
 
-use super::message::{Envelope, Told};
+use super::message::{Envelope, TxnReply};
 use super::mix::{Job, Mix};
 use crate::node::clock::NodeClock;
 use crate::observation::recorder::Recorder;
@@ -18,7 +18,7 @@ pub(crate) struct TxnRun {
     /// The simulation's own clock, by which clients go.
     pub(crate) clock: NodeClock,
     /// The callers that wait for an answer, by the numbers of their questions.
-    pub(crate) callers: Mutex<BTreeMap<u64, oneshot::Sender<Result<Told, RequestError>>>>,
+    pub(crate) callers: Mutex<BTreeMap<u64, oneshot::Sender<Result<TxnReply, RequestError>>>>,
     /// What clients have sent in this event.
     pub(crate) outbox: Mutex<Vec<Envelope>>,
     pub(crate) state: Mutex<State>,

@@ -7,8 +7,7 @@ use types::StoreId;
 
 use crate::faults::losses;
 use crate::node::Node;
-use crate::profiles::disaster;
-use crate::profiles::disaster::INTERVAL;
+use crate::profiles::disaster::{self, INTERVAL};
 use crate::simulation::Simulation;
 use crate::world::{Wrong, hosting};
 

@@ -7,8 +7,7 @@ use types::StoreId;
 
 use crate::observation::{Event, RecoveryEvent};
 use crate::phases::LIVENESS_BOUND;
-use crate::profiles::disaster;
-use crate::profiles::disaster::{FIRST_GOSSIP, INTERVAL};
+use crate::profiles::disaster::{self, FIRST_GOSSIP, INTERVAL};
 use crate::simulation::Simulation;
 use crate::world::{World, Wrong};
 

@@ -16,8 +16,8 @@ use crate::node::Loss;
 use crate::process::members;
 use crate::setup::shape::border;
 use crate::world::happening::Happening;
-use crate::world::static_cluster::Replacement;
-use crate::world::{World, Wrong, static_cluster};
+use crate::world::static_cluster::{self, Replacement};
+use crate::world::{World, Wrong};
 
 /// The time between two steps of the administrator.
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -15,10 +15,10 @@ use std::time::Duration;
 use crate::chance::Dice;
 use crate::node::member::programs::Members;
 use crate::node::member::{Executors, Processes};
+use crate::world::World;
 use crate::world::growth::Growth;
 use crate::world::happening::Happening;
-use crate::world::static_cluster::StaticCluster;
-use crate::world::{World, static_cluster};
+use crate::world::static_cluster::{self, StaticCluster};
 
 /// Makes the stores members of a static cluster, before anything has happened. The coordinator's machine stays off.
 pub(crate) fn make_static(world: &mut World, mut dice: Dice, growth: Option<Growth>, members: Option<Members>) {
