@@ -53,7 +53,7 @@ pub enum DecodeError {
         record: &'static str,
         /// Which field.
         field: &'static str,
-        /// What it holds.
+        /// The field's value.
         value: u64,
     },
 }

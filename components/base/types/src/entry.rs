@@ -18,7 +18,7 @@ pub const GUARDED_ENTRY_VERSION: u32 = 5;
 /// The oldest version of entries that this build reads.
 pub const OLDEST_ENTRY_VERSION: u32 = 1;
 
-/// The context of a normal entry that changes what the region is, and not only what it holds: a split, or a step of a
+/// The context of a normal entry that changes the region itself, and not only its data: a split, or a step of a
 /// merge. Code that handles entries without decoding them sees by it that the entry's commit must be recorded (D1). All
 /// other normal entries have no context.
 pub const BOUNDARY_CONTEXT: &[u8] = &[1];

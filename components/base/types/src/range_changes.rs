@@ -13,7 +13,7 @@ pub const MAX_ENDED_REGIONS: usize = 64;
 /// What changed a region's range last: index and term of each such entry, the newest last, and the regions that have ended in this one.
 ///
 /// All of the entries are committed. A log with an entry of the same index and term is the same log up to there, so its
-/// peer knows by this list what it must apply before it takes a snapshot or goes (D9, D10).
+/// peer knows by this list which entries it must apply before it takes a snapshot or goes (D9, D10).
 ///
 /// A peer that takes a snapshot passes over merges in the region's log. By the second list the peer's store learns which of its
 /// other peers have ended with them.

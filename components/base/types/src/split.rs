@@ -41,7 +41,7 @@ pub struct SplitPlan {
 /// What a split makes of a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SplitRegions {
-    /// The parent, with what it keeps.
+    /// The parent, with its remaining range.
     pub derived: RegionDescriptor,
     /// The new regions, in the order of their keys.
     pub children: Vec<RegionDescriptor>,

@@ -10,6 +10,8 @@ pub struct Timestamp(pub u64);
 impl Timestamp {
     /// How many bits count within a millisecond.
     pub const LOGICAL_BITS: u32 = 18;
+    /// The largest count within a millisecond.
+    pub const MAX_LOGICAL: u32 = (1 << Self::LOGICAL_BITS) - 1;
     /// Before all timestamps. The protocol uses it for "none".
     pub const ZERO: Self = Self(0);
     /// After all timestamps. A read at it sees the newest versions.
@@ -32,7 +34,7 @@ impl Timestamp {
 
     /// The count within the millisecond.
     pub const fn logical(self) -> u32 {
-        (self.0 & ((1 << Self::LOGICAL_BITS) - 1)) as u32
+        self.0 as u32 & Self::MAX_LOGICAL
     }
 
     /// Whether an oracle can give this timestamp. Clients with signed numbers write 2⁶³ − 1 for [`MAX`](Self::MAX).

@@ -20,8 +20,6 @@ use crate::versions::plain;
 
 /// A backup waits so long for a lock without `min_commit_ts`. No client holds a commit timestamp for as long.
 const BACKUP_WAIT: Duration = Duration::from_secs(30);
-const LAST_LOGICAL: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
-
 /// The time after the expiry of an async lock in which clients may resolve the lock themselves.
 const CLIENTS_TURN: Duration = Duration::from_secs(1);
 
@@ -129,12 +127,12 @@ fn check_lock(
 /// timestamps that are too old to be in use (K2). The lock then has the last timestamp of a millisecond, and other readers still wait.
 fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
     let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
-    if lock.min_commit_ts != Timestamp::ZERO && lock.min_commit_ts.logical() != LAST_LOGICAL {
+    if lock.min_commit_ts != Timestamp::ZERO && lock.min_commit_ts.logical() != Timestamp::MAX_LOGICAL {
         return caller.is_finite().then(|| caller.next().max(current_ts));
     }
     let is_backup = request.context.as_ref().is_some_and(|sent| sent.request_source == BACKUP_SOURCE);
     let may_push = is_backup && lock.kind != Kind::Pessimistic && current_ts.since(caller) >= BACKUP_WAIT;
-    may_push.then(|| Timestamp::from_parts(caller.next().physical_ms(), LAST_LOGICAL))
+    may_push.then(|| Timestamp::from_parts(caller.next().physical_ms(), Timestamp::MAX_LOGICAL))
 }
 
 /// The locks of an async commit at these keys. The first key without a prewritten lock decides the transaction.
