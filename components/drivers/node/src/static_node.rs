@@ -19,7 +19,7 @@ use crate::members::agreement::layer_in_words;
 use crate::members::{
     Coordination, IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, RecordUpgrade, SealingOutbox,
 };
-use crate::route::{DistantRegions, OneRegion, Reader, Routing, Timers, Writer};
+use crate::route::{OneRegion, Reader, Routing, Timers, Writer};
 
 /// What a member gets from the program that opens it.
 pub struct Environment {
@@ -129,7 +129,7 @@ impl StaticNode {
             store: handle.clone(),
             network: Arc::clone(&network),
             status: status.clone(),
-            distant: DistantRegions::default(),
+            distant: layer::SharedRegionCache::default(),
             timers,
             timeout,
             replica_read: false,
@@ -162,7 +162,7 @@ impl StaticNode {
 
     /// The operations of a store that is open already. The node does not join the network.
     pub fn attach(store: StoreHandle, network: Arc<dyn Network>, timers: Timers, timeout: Duration) -> Self {
-        let (status, distant) = (MemberStatus::default(), DistantRegions::default());
+        let (status, distant) = (MemberStatus::default(), layer::SharedRegionCache::default());
         Self::new(Routing { store, network, status, distant, timers, timeout, replica_read: false })
     }
 

@@ -1,39 +1,24 @@
 //! Takes a layer's calls to the leaders of their regions. Servers, embedded stores, tools and the simulator all use this one loop,
 //! and give it their own [`Executor`] and [`Links`].
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use futures::future::BoxFuture;
-use futures::future::{Either, select};
-use parking_lot::RwLock;
-use routes::{RegionCache, Route, Seek};
-use types::backoff::Backoff;
+use routes::{Route, Seek};
 use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, StoreId, Term};
 
 use crate::contract::{Call, Layer};
+use crate::executor::{BoxFuture, Executor, timeout_at};
+use crate::retry::{Pauses, Retry};
+use crate::shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
 
-/// The first and the longest pause between two tries.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(4), Duration::from_millis(200));
-/// The longest wait for the location of a region. After it, the last known route is used.
-const LOCATE_TIMEOUT: Duration = Duration::from_secs(1);
+const PAUSES: Pauses = Pauses::growing_ms(4, 200);
+/// No try begins with less time: it would turn a certain refusal into an unknown outcome.
+const LAST_TRY: Duration = Duration::from_millis(200);
 
 /// An answer from another part of the cluster. Every error but `Undetermined` promises that the request had no effect.
 pub type Reply<T> = BoxFuture<'static, Result<T, RequestError>>;
-
-/// Time, tasks and chance.
-pub trait Executor: Send + Sync + 'static {
-    /// This moment by a monotonic clock.
-    fn now(&self) -> Instant;
-    /// Completes at this moment or soon after.
-    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()>;
-    /// Runs a task, never within this call. The task is dropped when its store stops.
-    fn spawn(&self, task: BoxFuture<'static, ()>);
-    /// A new number that looks random.
-    fn seed(&self) -> u64;
-}
 
 /// The way to the stores. Deadlines are moments of the [`Executor`]'s clock.
 pub trait Links<L: Layer>: Send + Sync + 'static {
@@ -110,19 +95,19 @@ impl Target {
 pub struct Host<L: Layer> {
     executor: Arc<dyn Executor>,
     links: Arc<dyn Links<L>>,
-    cache: Arc<RwLock<RegionCache>>,
+    cache: SharedRegionCache,
 }
 
 impl<L: Layer> Clone for Host<L> {
     fn clone(&self) -> Self {
-        Self { executor: Arc::clone(&self.executor), links: Arc::clone(&self.links), cache: Arc::clone(&self.cache) }
+        Self { executor: Arc::clone(&self.executor), links: Arc::clone(&self.links), cache: self.cache.clone() }
     }
 }
 
 impl<L: Layer> Host<L> {
     /// A host that knows no region yet.
     pub fn new(executor: Arc<dyn Executor>, links: Arc<dyn Links<L>>) -> Self {
-        Self { executor, links, cache: Arc::default() }
+        Self { executor, links, cache: SharedRegionCache::default() }
     }
 
     /// Has the leader of a region serve a request. Returns the region too, because the answer covers only this region's range.
@@ -138,7 +123,7 @@ impl<L: Layer> Host<L> {
         to: Target,
         build: &(dyn Fn(&RegionDescriptor) -> Option<L::Request> + Send + Sync),
     ) -> Result<(Arc<RegionDescriptor>, Option<L::Answer>), RequestError> {
-        let mut pauses = None;
+        let mut retry = None;
         loop {
             let route = self.route(&to).await?;
             let Some(request) = build(&route.region) else { return Ok((route.region, None)) };
@@ -147,14 +132,12 @@ impl<L: Layer> Host<L> {
             let answer = self.before(to.deadline, self.links.send(route.peer.store_id, call)).await;
             match answer.unwrap_or(Err(RequestError::Undetermined { reason: "the answer did not come in time" })) {
                 Ok(answer) => {
-                    if self.cache.read().has_failures(&route) {
-                        self.cache.write().clear_failures(&route);
-                    }
+                    self.cache.served(&route);
                     return Ok((route.region, Some(answer)));
                 }
                 Err(error) => {
                     self.cache.write().correct(&route, &error);
-                    self.pause(&mut pauses, &to, error).await?;
+                    self.pause(&mut retry, &to, error).await?;
                 }
             }
         }
@@ -201,44 +184,42 @@ impl<L: Layer> Host<L> {
 
     /// The result of a future; `None` if the deadline comes first.
     pub async fn before<T>(&self, deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(future), self.executor.sleep_until(deadline)).await {
-            Either::Left((result, _)) => Some(result),
-            Either::Right(_) => None,
-        }
+        timeout_at(&*self.executor, deadline, future).await
     }
 
     async fn route(&self, to: &Target) -> Result<Route, RequestError> {
-        let mut pauses = None;
+        let mut retry = None;
         loop {
-            if let Some(route) = self.cache.read().find(to.seek()) {
+            if let Some(route) = self.cache.find(to.seek()) {
                 return Ok(route);
             }
             let deadline = to.deadline.min(self.now() + LOCATE_TIMEOUT);
-            let route = match self.before(deadline, self.links.locate(to.seek())).await {
-                Some(Ok((region, leader))) if to.seek().fits(&region.range) => self.cache.write().learn(region, leader),
+            let located = match self.before(deadline, self.links.locate(to.seek())).await {
                 Some(Err(error @ RequestError::Invalid { .. })) => return Err(error),
-                _ => self.cache.write().recall(to.seek()),
+                located => located.and_then(Result::ok),
             };
-            if let Some(route) = route {
+            if let Some((route, _)) = self.cache.fill(to.seek(), located) {
                 return Ok(route);
             }
-            self.pause(&mut pauses, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
+            self.pause(&mut retry, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
                 .await?;
         }
     }
 
     /// Waits before the next try, or gives the error back if there is none. The first refusal has no pause: most often it names the way.
-    async fn pause(&self, pauses: &mut Option<Backoff>, to: &Target, error: RequestError) -> Result<(), RequestError> {
-        let pause = pauses.as_mut().map_or(Duration::ZERO, Backoff::pause);
-        pauses.get_or_insert_with(|| Backoff::new(PAUSES.0, PAUSES.1, self.executor.seed()));
-        // A try just before the deadline would turn a certain refusal into an unknown outcome.
-        let is_late = self.now() + pause + PAUSES.1 >= to.deadline;
-        if is_late || !error.is_retryable() || matches!(error, RequestError::DiskFull { .. }) {
+    async fn pause<'a>(
+        &'a self,
+        retry: &mut Option<Retry<'a>>,
+        to: &Target,
+        error: RequestError,
+    ) -> Result<(), RequestError> {
+        let is_first = retry.is_none();
+        let now = self.now();
+        let last_try = now + to.deadline.since(now + LAST_TRY);
+        let retry = retry.get_or_insert_with(|| Retry::until(&*self.executor, PAUSES, last_try).seeded());
+        if retry.left().is_zero() || !error.is_retryable() || matches!(error, RequestError::DiskFull { .. }) {
             return Err(error);
         }
-        if !pause.is_zero() {
-            self.sleep(pause).await;
-        }
-        Ok(())
+        if is_first { Ok(()) } else { retry.pause_or(error).await }
     }
 }

@@ -8,23 +8,32 @@
 //! - A **tenure** is the time in which one peer leads one range in one term. A layer's memory and the latches belong to a tenure, and
 //!   begin empty. So an election, a split, a merge and a restart are one case.
 //!
-//! A [`Host`] takes a layer's calls to the leaders of their regions, for clients and for the layer's own tasks.
+//! A [`Host`] takes a layer's calls to the leaders of their regions, for clients and for the layer's own tasks. It stands on an
+//! [`Executor`], as all drivers with futures do. They share [`Retry`], [`timeout_at`] and [`in_parallel`].
 //!
 //! This crate must never know raft, the store or a socket, read a clock or start a thread.
 //!
-//! Reading order: `contract`, `turn`, `batch`, `latches`, `check`, `host`, `sandbox`.
+//! Reading order: `contract`, `turn`, `batch`, `latches`, `check`; then `executor`, `retry`, `shared_cache`, `host`, `sandbox`.
 
 mod batch;
 mod check;
 mod contract;
+mod executor;
 mod host;
 pub mod latches;
+mod retry;
 mod sandbox;
+mod shared_cache;
+#[cfg(test)]
+mod tests;
 mod turn;
 
 pub use batch::{Mutation, WriteBatch};
 pub use check::RowOf;
 pub use contract::{Access, Call, Layer, Step, Wire, WireError};
-pub use host::{BoxFuture, Executor, Host, Led, Links, Reply, Space, Target};
+pub use executor::{BoxFuture, Executor, in_parallel, strict_timeout, timeout_at, unless};
+pub use host::{Host, Led, Links, Reply, Space, Target};
+pub use retry::{Pauses, Retry};
 pub use sandbox::Sandbox;
+pub use shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
 pub use turn::{Alarm, Caller, Cursor, ReadError, Turn, Waker};

@@ -2,7 +2,6 @@
 //!
 //! Invariant: an operation is tried again only if the last try had no effect, or if a second effect is harmless.
 
-mod distant;
 mod feed;
 mod one_region;
 pub mod operation;
@@ -13,7 +12,6 @@ pub mod snapshot;
 mod timers;
 mod writer;
 
-pub(crate) use distant::DistantRegions;
 pub use feed::Feed;
 pub use one_region::OneRegion;
 pub use operation::Operation;

@@ -9,15 +9,15 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
+use layer::{LOCATE_TIMEOUT, SharedRegionCache};
 use proto::log::{Command, command};
 use routes::{Route, Seek};
 use store::{Query, ReadResponder, RegionView, StoreHandle, StoreState};
 use types::{Instant, RegionDescriptor, RequestError, Responder};
 
-use super::distant::{DistantRegions, Source};
 use super::timers::{RESOLUTION, Timers};
 use crate::error::Error;
-use crate::members::{MemberStatus, Network, Sealed};
+use crate::members::{Coordination, MemberStatus, Network, Sealed};
 use crate::serve::request::{RegionRequest, RegionResponse, execute_call};
 use crate::serve::{Call, Request, serve};
 
@@ -33,7 +33,8 @@ pub(crate) struct Routing {
     pub(crate) store: StoreHandle,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) status: MemberStatus,
-    pub(crate) distant: DistantRegions,
+    /// The routes to the regions that this member does not hold.
+    pub(crate) distant: SharedRegionCache,
     pub(crate) timers: Timers,
     pub(crate) timeout: Duration,
     /// Whether this store's own replica serves the requests, which must be reads then.
@@ -49,6 +50,17 @@ pub(crate) enum OnUnknown {
     RetryChange,
     /// The operation ends with `Undetermined`.
     Report,
+}
+
+/// Where a route comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    /// The member's own peer.
+    OwnPeer,
+    /// The coordinator, for this try.
+    Coordinator,
+    /// An earlier answer. The region may have split or merged since.
+    Cache,
 }
 
 /// How one try ended, when it brought no answer.
@@ -150,7 +162,7 @@ impl Routing {
                 Some(view) => Err(RequestError::NotLeader { region: view.descriptor.id, leader: None }),
                 None => match self.status.coordinator() {
                     Some(_) if self.replica_read && !leader_can_serve => return Err(no_replica()),
-                    Some(coordinator) => self.distant.route(coordinator, &self.timers, seek, deadline).await,
+                    Some(coordinator) => Box::pin(self.distant_route(coordinator, seek, deadline)).await,
                     None => Err(self.no_region()),
                 },
             };
@@ -202,12 +214,33 @@ impl Routing {
         }
     }
 
+    /// The route from the cache, else from the coordinator, else the last known one.
+    async fn distant_route(
+        &self,
+        coordinator: Arc<dyn Coordination>,
+        seek: Seek<'_>,
+        deadline: Instant,
+    ) -> Result<(Route, Source), RequestError> {
+        if let Some(route) = self.distant.find(seek) {
+            return Ok((route, Source::Cache));
+        }
+        let timeout = self.timers.sleep_until(deadline.min(self.timers.now() + LOCATE_TIMEOUT));
+        let located = match select(coordinator.locate(seek), timeout).await {
+            Either::Left((located, _)) => located.ok(),
+            Either::Right(_) => None,
+        };
+        let no_route = RequestError::ServerIsBusy { reason: "the coordinator has given no route for the keys" };
+        let (route, is_fresh) = self.distant.fill(seek, located).ok_or(no_route)?;
+        Ok((route, if is_fresh { Source::Coordinator } else { Source::Cache }))
+    }
+
     /// Tells the cache how a try on one of its routes has ended.
     fn learn(&self, route: &Route, miss: Option<&Miss>) {
         match miss {
             None | Some(Miss::Over(Error::Refused(_))) => self.distant.served(route),
-            Some(Miss::Again(refusal)) => self.distant.missed(route, Some(refusal)),
-            Some(Miss::Over(_)) => self.distant.missed(route, None),
+            // A network says "busy" of a store that it cannot reach.
+            Some(Miss::Over(_) | Miss::Again(RequestError::ServerIsBusy { .. })) => self.distant.write().failed(route),
+            Some(Miss::Again(refusal)) => self.distant.write().correct(route, refusal),
         }
     }
 

@@ -2,13 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::RwLock;
+use layer::{LOCATE_TIMEOUT, SharedRegionCache};
 use proto::convert::UNKNOWN_OUTCOME;
 use proto::errorpb;
 use proto::kvrpcpb::Context;
-use routes::{RegionCache, Route, Seek};
+use routes::{Route, Seek};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Status};
 use types::{Peer, RegionDescriptor};
@@ -20,16 +19,13 @@ use crate::raw::error::ClientError;
 use crate::raw::retry::Failure;
 use crate::raw::stores::{SendError, Store, Stores};
 
-/// Longest wait for the coordinator when its last answer is still known.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The coordinator's answer; while the coordinator does not answer, the last known one.
 pub(crate) async fn or_last_known<T>(
     asking: impl Future<Output = Result<T, Failure>>,
     last_known: impl FnOnce() -> Option<T>,
 ) -> Result<T, Failure> {
     let mut asking = pin!(asking);
-    match timeout(LOOKUP_TIMEOUT, &mut asking).await {
+    match timeout(LOCATE_TIMEOUT, &mut asking).await {
         Ok(Err(Failure::NotServed(cause))) => last_known().ok_or(Failure::NotServed(cause)),
         Ok(answer) => answer,
         Err(_) => match last_known() {
@@ -39,11 +35,11 @@ pub(crate) async fn or_last_known<T>(
     }
 }
 
-/// Routes requests by what it knows of regions and stores.
+/// Routes requests by its caches of regions and stores.
 pub(crate) struct Router {
     pd: PdClient,
     config: Arc<ClientConfig>,
-    regions: RwLock<RegionCache>,
+    regions: SharedRegionCache,
     stores: Stores,
     /// Held while a region is looked up, so that one caller of many does it.
     lookup: tokio::sync::Mutex<()>,
@@ -52,17 +48,17 @@ pub(crate) struct Router {
 impl Router {
     pub(crate) fn new(pd: PdClient, config: Arc<ClientConfig>) -> Self {
         let stores = Stores::new(pd.clone(), Arc::clone(&config));
-        Self { pd, config, regions: RwLock::default(), stores, lookup: tokio::sync::Mutex::default() }
+        Self { pd, config, regions: SharedRegionCache::default(), stores, lookup: tokio::sync::Mutex::default() }
     }
 
     /// The wanted region, and the peer to ask.
     pub(crate) async fn route(&self, seek: Seek<'_>, deadline: Instant) -> Result<Route, Failure> {
-        if let Some(route) = self.cached(seek) {
+        if let Some(route) = self.regions.find(seek) {
             return Ok(route);
         }
         let looking_up = async {
             let _one = self.lookup.lock().await;
-            match self.cached(seek) {
+            match self.regions.find(seek) {
                 Some(route) => Ok(route),
                 None => or_last_known(self.look_up(seek), || self.regions.write().recall(seek)).await,
             }
@@ -70,11 +66,6 @@ impl Router {
         let no_answer = |_| Err(Failure::NotServed("the region was not found in time".to_owned()));
         // In a box, because every request would otherwise carry this large future.
         timeout_at(deadline, Box::pin(looking_up)).await.unwrap_or_else(no_answer)
-    }
-
-    /// A function of its own, so that no caller holds the lock while it waits.
-    fn cached(&self, seek: Seek<'_>) -> Option<Route> {
-        self.regions.read().find(seek)
     }
 
     async fn look_up(&self, seek: Seek<'_>) -> Result<Route, Failure> {
@@ -112,9 +103,7 @@ impl Router {
             Some(reason) if reason.starts_with(UNKNOWN_OUTCOME) => Err(Failure::Unknown(reason)),
             Some(reason) => Err(Failure::Fatal(ClientError::Refused { reason })),
             None => {
-                if self.regions.read().has_failures(route) {
-                    self.regions.write().clear_failures(route);
-                }
+                self.regions.served(route);
                 Ok(answer)
             }
         }
