@@ -12,6 +12,8 @@ use crate::cluster::Pair;
 pub(crate) const FULL_BYTES: usize = 16 << 20;
 /// No chunk is larger, packed or plain.
 pub(crate) const MAX_BYTES: u64 = 32 << 20;
+/// The chunks that are in work at a time. Each takes up to 64 MiB.
+pub(crate) const WORKERS: usize = 3;
 /// The lengths of a key and of its value.
 pub(crate) const LENGTH_BYTES: usize = 6;
 /// Higher levels would make the program slower than the network.

@@ -116,15 +116,19 @@ impl From<txn::Error> for Failure {
     }
 }
 
-/// Repeats a request that was not served.
-pub(crate) async fn insist<'a, T>(request: &(dyn Fn() -> Served<'a, T> + Sync)) -> std::result::Result<T, Failure> {
+/// Repeats a request that was not served. It needs no pause, because each try has waited within its client.
+pub(crate) async fn retry<T, E, F>(request: impl Fn() -> F) -> std::result::Result<T, Failure>
+where
+    F: Future<Output = std::result::Result<T, E>>,
+    E: Into<Failure>,
+{
     for _ in 1..TRIES {
-        match request().await {
+        match Box::pin(request()).await.map_err(E::into) {
             Err(Failure::NotServed(_)) => {}
             outcome => return outcome,
         }
     }
-    request().await
+    Box::pin(request()).await.map_err(E::into)
 }
 
 impl Cluster {
@@ -144,19 +148,19 @@ impl Cluster {
     /// When the coordinator gives none.
     pub async fn timestamp(&self) -> Result<Option<Timestamp>> {
         let Some(client) = &self.transactions else { return Ok(None) };
-        Ok(Some(insist(&|| Box::pin(async { Ok(client.timestamp().await?) })).await?))
+        Ok(Some(retry(|| client.timestamp()).await?))
     }
 
     /// The range of the region that holds a key. Only in a raw cluster is the range confirmed.
     pub(crate) async fn range_at(&self, key: &Bytes) -> Result<KeyRange> {
         let Some(client) = &self.transactions else {
-            return Ok(insist(&|| self.regions.range_at(key.clone())).await?);
+            return Ok(retry(|| self.regions.range_at(key.clone())).await?);
         };
-        let locate = async || {
+        let locate = || async {
             let target = Target::at(mvcc::key::encode(key), client.host().now() + LOCATE_TIMEOUT);
-            client.host().locate(&target).await.map_err(|error| Failure::from(txn::Error::from(error)))
+            client.host().locate(&target).await.map_err(txn::Error::from)
         };
-        let stored = insist(&|| Box::pin(locate())).await?.range.clone();
+        let stored = retry(locate).await?.range.clone();
         let plain = |border: Bytes| mvcc::key::decode(&border).unwrap_or_default();
         Ok(KeyRange::new(plain(stored.start), plain(stored.end)))
     }
@@ -168,18 +172,16 @@ impl Cluster {
         range: &KeyRange,
         at: Option<Timestamp>,
     ) -> Result<(Vec<Pair>, Option<KeyRange>)> {
-        Ok(match self.transactions.as_ref().zip(at) {
-            Some((client, at)) => {
-                insist(&|| Box::pin(async move { Ok(client.snapshot(at).scan_page(range.clone()).await?) })).await?
-            }
-            None => insist(&|| self.regions.scan(family, range.clone())).await?,
+        Ok(match self.transactions.as_ref().zip(at).map(|(client, at)| client.snapshot(at)) {
+            Some(snapshot) => retry(|| snapshot.scan_page(range.clone())).await?,
+            None => retry(|| self.regions.scan(family, range.clone())).await?,
         })
     }
 
     /// Writes the first pairs of a batch, and gives their number.
     pub(crate) async fn write(&self, batch: Batch<'_>) -> std::result::Result<usize, Failure> {
         let Some(client) = &self.transactions else {
-            let region = insist(&|| self.regions.write(batch)).await?;
+            let region = retry(|| self.regions.write(batch)).await?;
             return Ok(batch.within(&region).len());
         };
         let body = move |txn: Transaction| {
@@ -189,14 +191,14 @@ impl Cluster {
             std::future::ready(Ok::<_, txn::Error>(()))
         };
         let options = || TxnOptions { isolation: Isolation::Snapshot, ..TxnOptions::default() };
-        insist(&|| Box::pin(async move { Ok(client.transact_with(options(), body).await?) })).await?;
+        retry(|| client.transact_with(options(), body)).await?;
         Ok(batch.pairs.len())
     }
 
     /// Has a region begin at a key, and gives the stored border.
     pub(crate) async fn split(&self, key: &Bytes) -> Result<Bytes> {
         let border = if self.transactions.is_some() { mvcc::key::encode(key) } else { key.clone() };
-        insist(&|| self.regions.split(border.clone())).await?;
+        retry(|| self.regions.split(border.clone())).await?;
         Ok(border)
     }
 }

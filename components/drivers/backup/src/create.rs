@@ -3,18 +3,19 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures::TryStreamExt;
+use layer::in_parallel;
 use parking_lot::Mutex;
 use proto::backup::Export;
 use types::limits::MAX_KEY_BYTES;
 use types::{ColumnFamily, KeyRange, successor};
 
-use crate::chunk::{self, ChunkWriter};
-use crate::cluster::{Cluster, Pair, behind_key, behind_part, insist};
+use crate::chunk::{self, ChunkWriter, WORKERS};
+use crate::cluster::{Cluster, Pair, behind_key, behind_part, retry};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, failed};
 use crate::manifest::{self, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
-use crate::parallel::{Job, WORKERS, in_parallel};
 use crate::reader::Backup;
 use crate::source::{Scanned, Source};
 
@@ -169,8 +170,7 @@ impl Copying<'_> {
     /// A part with a lock comes again after all other parts, for as long as the lock's transaction runs (K2).
     async fn all(&self, mut parts: Vec<KeyRange>) -> Result<()> {
         while !parts.is_empty() {
-            let mut round = parts.into_iter();
-            in_parallel(WORKERS, &mut || Some(Box::pin(self.part(round.next()?)) as Job<'_>)).await?;
+            in_parallel(WORKERS, parts.into_iter().map(|part| self.part(part))).try_collect::<()>().await?;
             parts = std::mem::take(&mut *self.locked.lock());
         }
         Ok(())
@@ -238,7 +238,7 @@ impl Copying<'_> {
             while let Some(KeyRange { start, end }) = rest {
                 let export = Export { column_family: family as u32, start, end, at };
                 let ask = || self.cluster.regions.export(wanted.start.clone(), export.clone());
-                let (region, page) = insist(&ask).await?;
+                let (region, page) = retry(ask).await?;
                 if page.is_lost {
                     return Ok(None);
                 }

@@ -21,7 +21,6 @@ mod folder;
 mod loader;
 mod manifest;
 mod meter;
-mod parallel;
 mod reader;
 mod record;
 mod restore;

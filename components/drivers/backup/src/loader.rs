@@ -1,6 +1,8 @@
 //! Writes sorted pairs into a cluster, for restores and imports (K6, K8).
 
 use bytes::Bytes;
+use futures::TryStreamExt;
+use layer::in_parallel;
 use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange};
@@ -8,7 +10,6 @@ use types::{ClusterKind, ColumnFamily, KeyRange};
 use crate::cluster::{Batch, Cluster, Failure, Pair};
 use crate::error::{BackupError, Result};
 use crate::meter::{Meter, Pace};
-use crate::parallel::{Job, in_parallel};
 
 /// How often one batch may end with an unknown outcome.
 const MAX_UNKNOWN: usize = 8;
@@ -41,7 +42,7 @@ impl Loader<'_> {
     ) -> Result<()> {
         let limits = if self.cluster.kind() == ClusterKind::Raw { RAW } else { TRANSACTIONAL };
         let mut pairs = pairs.peekable();
-        let mut next = || {
+        let next = || {
             let first = pairs.next()?;
             let (mut bytes, mut batch) = (size(&first), vec![first]);
             while batch.len() < limits.pairs
@@ -50,14 +51,14 @@ impl Loader<'_> {
                 bytes += size(&pair);
                 batch.push(pair);
             }
-            Some(Box::pin(async move {
+            Some(async move {
                 self.pace.pass(bytes as u64).await;
                 self.write_batch(Batch { family, pairs: &batch, is_delete }).await?;
                 self.meter.add(bytes as u64, 0);
                 Ok(())
-            }) as Job<'_>)
+            })
         };
-        in_parallel(limits.batches, &mut next).await
+        in_parallel(limits.batches, std::iter::from_fn(next)).try_collect().await
     }
 
     async fn write_batch(&self, mut rest: Batch<'_>) -> Result<()> {
@@ -95,10 +96,7 @@ impl Loader<'_> {
         // A border next to the start parts no keys that a program writes in one batch. Each zero leaves room for one more split.
         let longer = (1..=MAX_UNKNOWN).rev().map(|zeros| Bytes::from([start, &[0; MAX_UNKNOWN][..zeros]].concat()));
         // No longer key is allowed behind a start of the greatest length.
-        let raised = start
-            .iter()
-            .rposition(|byte| *byte < u8::MAX)
-            .map(|at| Bytes::from([&start[..at], &[start[at] + 1]].concat()));
+        let raised = [KeyRange::prefix(start).end];
         let is_inside = |key: &Bytes| *key > region.start && region.is_below_end(key) && key.len() <= MAX_KEY_BYTES;
         let (mut keys, groups) =
             (middle.into_iter().chain(longer).chain(raised).filter(is_inside), self.cluster.regions.groups());

@@ -2,14 +2,15 @@
 
 use std::io;
 
+use futures::TryStreamExt;
+use layer::in_parallel;
 use types::KeyRange;
 
-use crate::chunk::{Chunk, Limits, Pairs};
+use crate::chunk::{Chunk, Limits, Pairs, WORKERS};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, failed, path};
 use crate::manifest::{self, Contents, Entry, Fault, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Stage};
-use crate::parallel::{Job, WORKERS, in_parallel};
 
 /// The questions for the sizes of files that are under way at a time.
 const SIZE_CHECKS: usize = 16;
@@ -80,8 +81,8 @@ impl<'a> Backup<'a> {
 
     /// Finds a missing or cut file without the time that all bytes would take.
     pub(crate) async fn check_sizes(&self, entries: &[&Entry]) -> Result<()> {
-        let mut chunks = entries.iter().filter_map(|entry| entry.chunk.as_ref());
-        in_parallel(SIZE_CHECKS, &mut || Some(Box::pin(self.check_size(chunks.next()?)) as Job<'_>)).await
+        let chunks = entries.iter().filter_map(|entry| entry.chunk.as_ref());
+        in_parallel(SIZE_CHECKS, chunks.map(|chunk| self.check_size(chunk))).try_collect().await
     }
 
     async fn check_size(&self, chunk: &Chunk) -> Result<()> {
@@ -96,16 +97,12 @@ impl<'a> Backup<'a> {
 
     pub(crate) async fn check_chunks(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<()> {
         let meter = &Meter::begin(Stage::Verifying, user_bytes(entries), progress);
-        let mut entries = entries.iter();
-        let mut next = || {
-            let entry = entries.next()?;
-            Some(Box::pin(async move {
-                self.read(entry).await?;
-                meter.add(entry.user_bytes(), entry.user_bytes());
-                Ok(())
-            }) as Job<'_>)
-        };
-        in_parallel(WORKERS, &mut next).await
+        let checks = entries.iter().map(|entry| async move {
+            self.read(entry).await?;
+            meter.add(entry.user_bytes(), entry.user_bytes());
+            Ok(())
+        });
+        in_parallel(WORKERS, checks).try_collect().await
     }
 
     /// The checked pairs of an entry.

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use futures::lock::Mutex;
+use layer::in_parallel;
 use types::{ClusterKind, ColumnFamily, KeyRange};
 
-use crate::chunk::{Limits, Pairs};
+use crate::chunk::{Limits, Pairs, WORKERS};
 use crate::cluster::{Cluster, Pair, behind_part};
 use crate::error::{BackupError, Result};
 use crate::loader::{Loader, size};
 use crate::manifest::{Contents, Entry};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
-use crate::parallel::{Job, WORKERS, in_parallel};
 use crate::reader::{Backup, user_bytes};
 
 /// A new region is made for about so many bytes. That is below the size at which stores split by default.
@@ -113,8 +114,8 @@ struct Sides {
     wanted: Pairs,
 }
 
-/// Walks over the range of an entry in the cluster, page by page.
-struct Walk {
+/// Reads the range of an entry in the cluster, page by page.
+struct EntryScan {
     family: ColumnFamily,
     rest: Option<KeyRange>,
     wanted: Pairs,
@@ -122,19 +123,18 @@ struct Walk {
 
 impl Restore<'_> {
     async fn write(&self, entries: &[&Entry]) -> Result<()> {
-        let mut entries = entries.iter().zip(borders(entries));
-        let mut next = || entries.next().map(|(entry, border)| Box::pin(self.write_entry(entry, border)) as Job<'_>);
-        in_parallel(WORKERS, &mut next).await
+        let writes = entries.iter().zip(borders(entries)).map(|(entry, border)| self.write_entry(entry, border));
+        in_parallel(WORKERS, writes).try_collect().await
     }
 
     /// Writes the differences. First it makes a region that ends at `border`, unless the cluster has data there.
     async fn write_entry(&self, entry: &Entry, border: Option<&Bytes>) -> Result<()> {
-        let (cluster, mut walk) = (self.loader.cluster, self.walk(entry).await?);
+        let (cluster, mut scan) = (self.loader.cluster, self.scan(entry).await?);
         let lengths = 1..=Limits::of(cluster.kind()).key;
         let groups = cluster.regions.groups();
         let border = border.map(|border| groups.parted_by(border).map_or_else(|| border.clone(), |group| group.end));
         let mut border = border.filter(|border| self.range.contains(border) && lengths.contains(&border.len()));
-        while let Some(sides) = walk.next(cluster).await? {
+        while let Some(sides) = scan.next(cluster).await? {
             let border = border.take().filter(|_| sides.found.is_empty());
             if sides.first_difference().is_none() {
                 continue;
@@ -179,37 +179,35 @@ impl Restore<'_> {
 
     /// Reads the range back (K7).
     async fn compare(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<Contents> {
-        let meter = &Meter::begin(Stage::Comparing, user_bytes(entries), progress);
-        let (mut entries, contents) = (entries.iter(), &parking_lot::Mutex::new(Contents::default()));
-        let mut next = || {
-            let entry = *entries.next()?;
-            Some(Box::pin(async move {
-                let mut walk = self.walk(entry).await?;
-                while let Some(sides) = walk.next(self.loader.cluster).await? {
-                    if let Some(key) = sides.first_difference() {
-                        return Err(BackupError::Differs { family: entry.family, key });
-                    }
-                    let bytes = sides.found.iter().map(size).sum::<usize>() as u64;
-                    meter.add(bytes, 0);
-                    let mut contents = contents.lock();
-                    contents.pairs += sides.found.len() as u64;
-                    contents.bytes += bytes;
-                }
-                meter.add(0, entry.user_bytes());
-                Ok(())
-            }) as Job<'_>)
-        };
-        in_parallel(WORKERS, &mut next).await?;
-        Ok(*contents.lock())
+        let meter = Meter::begin(Stage::Comparing, user_bytes(entries), progress);
+        let compared = in_parallel(WORKERS, entries.iter().map(|entry| self.compare_entry(entry, &meter)));
+        let all: Vec<Contents> = compared.try_collect().await?;
+        Ok(Contents { pairs: all.iter().map(|one| one.pairs).sum(), bytes: all.iter().map(|one| one.bytes).sum() })
     }
 
-    async fn walk(&self, entry: &Entry) -> Result<Walk> {
+    async fn compare_entry(&self, entry: &Entry, meter: &Meter) -> Result<Contents> {
+        let mut scan = self.scan(entry).await?;
+        let mut contents = Contents::default();
+        while let Some(sides) = scan.next(self.loader.cluster).await? {
+            if let Some(key) = sides.first_difference() {
+                return Err(BackupError::Differs { family: entry.family, key });
+            }
+            let bytes = sides.found.iter().map(size).sum::<usize>() as u64;
+            meter.add(bytes, 0);
+            contents.pairs += sides.found.len() as u64;
+            contents.bytes += bytes;
+        }
+        meter.add(0, entry.user_bytes());
+        Ok(contents)
+    }
+
+    async fn scan(&self, entry: &Entry) -> Result<EntryScan> {
         let range = entry.range.intersect(&self.range);
-        Ok(Walk { family: entry.family, wanted: self.backup.read(entry).await?.within(&range), rest: Some(range) })
+        Ok(EntryScan { family: entry.family, wanted: self.backup.read(entry).await?.within(&range), rest: Some(range) })
     }
 }
 
-impl Walk {
+impl EntryScan {
     async fn next(&mut self, cluster: &Cluster) -> Result<Option<Sides>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
         let (found, rest) = cluster.scan(self.family, &range, cluster.timestamp().await?).await?;

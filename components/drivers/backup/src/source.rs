@@ -5,7 +5,7 @@ use std::time::Duration;
 use txn::{Client, LongRead};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
-use crate::cluster::{Cluster, Failure, Pair, Served, insist};
+use crate::cluster::{Cluster, Failure, Pair, Served, retry};
 use crate::error::Result;
 
 /// The timeout of the first try of a page. After this time the reader learns of a lock, and can turn to other ranges.
@@ -30,7 +30,7 @@ impl<'a> Source<'a> {
     pub(crate) async fn begin(cluster: &'a Cluster, range: &KeyRange, allow_range_deletes: bool) -> Result<Self> {
         let mut source = Self { cluster, moment: None, allow_range_deletes };
         if let Some(client) = &cluster.transactions {
-            let read = insist(&|| Box::pin(async { Ok(LongRead::begin(client).await?) })).await?;
+            let read = retry(|| LongRead::begin(client)).await?;
             source.moment = Some((client, read));
         }
         if let Err(error) = source.check_range_deletes(range).await {
@@ -53,7 +53,7 @@ impl<'a> Source<'a> {
         let quick = client.with_timeout(FIRST_TRY);
         let mut outcome = scan_at(&quick, read, range).await;
         if matches!(outcome, Err(Failure::NotServed(_))) {
-            outcome = insist(&|| scan_at(client, read, range)).await;
+            outcome = retry(|| scan_at(client, read, range)).await;
         }
         // With a read-only certificate, a lock looks like a store that does not answer.
         if matches!(outcome, Err(Failure::NotServed(_))) {
@@ -82,7 +82,7 @@ impl<'a> Source<'a> {
 
     async fn check_range_deletes(&self, range: &KeyRange) -> Result<()> {
         let Some((_, read)) = self.moment.as_ref().filter(|_| !self.allow_range_deletes) else { return Ok(()) };
-        Ok(insist(&|| Box::pin(async { Ok(read.check_range_deletes(range.clone()).await?) })).await?)
+        Ok(retry(|| read.check_range_deletes(range.clone())).await?)
     }
 }
 
