@@ -305,7 +305,7 @@ impl Cluster {
         Ok(made)
     }
 
-    /// Cuts the region that holds `key` at all of the keys in it. Gives its parts and what it was.
+    /// Cuts the region that holds `key` at all of the keys in it. Gives its parts, and the region before the cut.
     async fn split_at(&self, key: &Bytes, keys: &[&Bytes]) -> Result<(Vec<Value>, Region), AskError> {
         let region = self.region_at(key).await?;
         let leader = region.leader_store().ok_or(AskError::NoLeader(region.id()))?;
@@ -355,10 +355,10 @@ fn holds(region: &Region, key: &[u8]) -> bool {
     types::KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()).contains(key)
 }
 
-/// An answer as what it should be.
+/// Decodes an answer.
 ///
 /// # Errors
-/// When it is something else.
+/// When the answer has another form.
 pub fn read<T: DeserializeOwned>(who: Whom, answer: Value) -> Result<T, AskError> {
     serde_json::from_value(answer).map_err(|error| AskError::Answer { who, problem: error.to_string() })
 }

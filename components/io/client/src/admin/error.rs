@@ -107,7 +107,7 @@ pub enum AskError {
         missing: usize,
         /// How many were asked.
         all: usize,
-        /// The first of them, and what it said.
+        /// The first of them, and its answer.
         first: Box<AskError>,
     },
 }

@@ -70,7 +70,7 @@ impl Gathered {
     }
 }
 
-/// Puts the store's id into what it answered.
+/// Puts a store's id into its answer.
 pub fn signed(store: StoreId, mut answer: Value) -> Value {
     if let Some(fields) = answer.as_object_mut() {
         fields.insert("store_id".to_owned(), store.0.into());

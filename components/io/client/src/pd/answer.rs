@@ -1,8 +1,21 @@
-//! What all answers of the coordinator have in common.
+//! The header that all requests to the coordinator have, and the header of all answers.
 
 use proto::pdpb::{self, ErrorType, ResponseHeader};
 
 use crate::pd::error::PdError;
+
+/// Sends a request by a method of the stub, with the retries of `PdClient::call`. Fills the header of the request in.
+macro_rules! call {
+    ($client:expr, $name:expr, $method:ident, $request:expr) => {{
+        let request = $request;
+        $client.call($name, move |mut stub, header| {
+            let mut request = request.clone();
+            request.header = Some(header);
+            async move { stub.$method(request).await }
+        })
+    }};
+}
+pub(super) use call;
 
 /// An answer with a header.
 pub(crate) trait Answer {
@@ -32,8 +45,6 @@ answers!(
     GetStoreResponse,
     IsBootstrappedResponse,
     PutStoreResponse,
-    RegionHeartbeatResponse,
-    ReportBatchSplitResponse,
     ScanRegionsResponse,
     ScatterRegionResponse,
     SetGcBarrierResponse,

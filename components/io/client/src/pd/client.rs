@@ -17,7 +17,7 @@ use tonic::{Response, Status};
 use types::{ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::MAX_ANSWER_BYTES;
-use crate::pd::answer::{Answer, checked};
+use crate::pd::answer::{Answer, call, checked};
 use crate::pd::config::PdConfig;
 use crate::pd::error::PdError;
 use crate::pd::heartbeats::RegionHeartbeats;
@@ -97,20 +97,14 @@ impl PdClient {
 
     /// The coordinator's members.
     pub async fn get_members(&self) -> Result<pdpb::GetMembersResponse, PdError> {
-        self.call("GetMembers", |mut pd, header| async move {
-            pd.get_members(pdpb::GetMembersRequest { header: Some(header) }).await
-        })
-        .await
+        call!(self, "GetMembers", get_members, pdpb::GetMembersRequest::default()).await
     }
 
     /// Takes ids that nothing else has: stores, regions and peers share one space.
     pub async fn alloc_ids(&self, count: u32) -> Result<RangeInclusive<u64>, PdError> {
         const CALL: &str = "AllocID";
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                pd.alloc_id(pdpb::AllocIdRequest { header: Some(header), count }).await
-            })
-            .await?;
+        let request = pdpb::AllocIdRequest { header: None, count };
+        let answer = call!(self, CALL, alloc_id, request).await?;
         // A coordinator that does not know about batches gives one and leaves the count out.
         let given = answer.count.max(1);
         let first = (answer.id + 1).checked_sub(u64::from(given));
@@ -130,11 +124,7 @@ impl PdClient {
 
     /// Whether the cluster has its first region.
     pub async fn is_bootstrapped(&self) -> Result<bool, PdError> {
-        let answer = self
-            .call("IsBootstrapped", |mut pd, header| async move {
-                pd.is_bootstrapped(pdpb::IsBootstrappedRequest { header: Some(header) }).await
-            })
-            .await?;
+        let answer = call!(self, "IsBootstrapped", is_bootstrapped, pdpb::IsBootstrappedRequest::default()).await?;
         Ok(answer.bootstrapped)
     }
 
@@ -143,11 +133,8 @@ impl PdClient {
     /// # Errors
     /// [`PdError::Refused`] with `ALREADY_BOOTSTRAPPED` when another store was faster.
     pub async fn bootstrap(&self, store: &metapb::Store, region: &RegionDescriptor) -> Result<(), PdError> {
-        self.call("Bootstrap", |mut pd, header| async move {
-            let (store, region) = (Some(store.clone()), Some(region.into()));
-            pd.bootstrap(pdpb::BootstrapRequest { header: Some(header), store, region }).await
-        })
-        .await?;
+        let request = pdpb::BootstrapRequest { header: None, store: Some(store.clone()), region: Some(region.into()) };
+        call!(self, "Bootstrap", bootstrap, request).await?;
         Ok(())
     }
 
@@ -156,11 +143,8 @@ impl PdClient {
     /// Returns the kind of the cluster; `None` from pd-server and from a coordinator of an earlier release.
     pub async fn put_store(&self, store: &metapb::Store) -> Result<Option<ClusterKind>, PdError> {
         const CALL: &str = "PutStore";
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                pd.put_store(pdpb::PutStoreRequest { header: Some(header), store: Some(store.clone()) }).await
-            })
-            .await?;
+        let request = pdpb::PutStoreRequest { header: None, store: Some(store.clone()) };
+        let answer = call!(self, CALL, put_store, request).await?;
         (!answer.kind.is_empty()).then(|| cluster_kind(CALL, &answer.kind)).transpose()
     }
 
@@ -188,11 +172,8 @@ impl PdClient {
     /// [`PdError::Refused`] when there is none with this id.
     pub async fn get_store(&self, store: StoreId) -> Result<metapb::Store, PdError> {
         const CALL: &str = "GetStore";
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                pd.get_store(pdpb::GetStoreRequest { header: Some(header), store_id: store.0 }).await
-            })
-            .await?;
+        let request = pdpb::GetStoreRequest { header: None, store_id: store.0 };
+        let answer = call!(self, CALL, get_store, request).await?;
         answer.store.ok_or_else(|| PdError::Answer { call: CALL, problem: "it has no store".to_owned() })
     }
 
@@ -203,12 +184,8 @@ impl PdClient {
 
     /// All stores, with or without the tombstones.
     pub async fn list_stores(&self, exclude_tombstone_stores: bool) -> Result<Vec<metapb::Store>, PdError> {
-        let answer = self
-            .call("GetAllStores", |mut pd, header| async move {
-                let request = pdpb::GetAllStoresRequest { header: Some(header), exclude_tombstone_stores };
-                pd.get_all_stores(request).await
-            })
-            .await?;
+        let request = pdpb::GetAllStoresRequest { header: None, exclude_tombstone_stores };
+        let answer = call!(self, "GetAllStores", get_all_stores, request).await?;
         Ok(answer.stores)
     }
 
@@ -232,25 +209,22 @@ impl PdClient {
         store_report: Option<pdpb::StoreReport>,
     ) -> Result<pdpb::StoreHeartbeatResponse, PdError> {
         let request = pdpb::StoreHeartbeatRequest { header: None, stats: Some(stats.clone()), store_report };
-        self.call("StoreHeartbeat", |mut pd, header| {
-            let request = pdpb::StoreHeartbeatRequest { header: Some(header), ..request.clone() };
-            async move { pd.store_heartbeat(request).await }
-        })
-        .await
+        call!(self, "StoreHeartbeat", store_heartbeat, request).await
     }
 
     /// The region that holds a key; `None` while none is known.
     pub async fn get_region(&self, key: &Bytes) -> Result<Option<RegionRoute>, PdError> {
         const CALL: &str = "GetRegion";
-        let answer = self.call(CALL, |mut pd, header| async move { pd.get_region(by_key(header, key)).await }).await?;
+        let request = pdpb::GetRegionRequest { header: None, region_key: key.clone(), need_buckets: false };
+        let answer = call!(self, CALL, get_region, request).await?;
         route(CALL, answer.region, answer.leader)
     }
 
     /// The region before the one that holds a key; `None` while none is known.
     pub async fn get_prev_region(&self, key: &Bytes) -> Result<Option<RegionRoute>, PdError> {
         const CALL: &str = "GetPrevRegion";
-        let answer =
-            self.call(CALL, |mut pd, header| async move { pd.get_prev_region(by_key(header, key)).await }).await?;
+        let request = pdpb::GetRegionRequest { header: None, region_key: key.clone(), need_buckets: false };
+        let answer = call!(self, CALL, get_prev_region, request).await?;
         route(CALL, answer.region, answer.leader)
     }
 
@@ -285,13 +259,8 @@ impl PdClient {
     /// A region by its id; `None` while it is not known.
     pub async fn get_region_by_id(&self, region: RegionId) -> Result<Option<RegionRoute>, PdError> {
         const CALL: &str = "GetRegionByID";
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                let request =
-                    pdpb::GetRegionByIdRequest { header: Some(header), region_id: region.0, need_buckets: false };
-                pd.get_region_by_id(request).await
-            })
-            .await?;
+        let request = pdpb::GetRegionByIdRequest { header: None, region_id: region.0, need_buckets: false };
+        let answer = call!(self, CALL, get_region_by_id, request).await?;
         route(CALL, answer.region, answer.leader)
     }
 
@@ -299,12 +268,9 @@ impl PdClient {
     pub async fn scan_regions(&self, range: &KeyRange, limit: u32) -> Result<Vec<RegionRoute>, PdError> {
         const CALL: &str = "ScanRegions";
         let limit = i32::try_from(limit).unwrap_or(i32::MAX);
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                let (start_key, end_key) = (range.start.clone(), range.end.clone());
-                pd.scan_regions(pdpb::ScanRegionsRequest { header: Some(header), start_key, limit, end_key }).await
-            })
-            .await?;
+        let KeyRange { start: start_key, end: end_key } = range.clone();
+        let request = pdpb::ScanRegionsRequest { header: None, start_key, limit, end_key };
+        let answer = call!(self, CALL, scan_regions, request).await?;
         let routes = answer.regions.into_iter().map(|region| route(CALL, region.region, region.leader));
         Ok(routes.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
     }
@@ -371,10 +337,6 @@ impl PdClient {
         let send = |channel| send(Stub::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES), header.clone());
         checked(call, self.caller.call(call, send).await?)
     }
-}
-
-fn by_key(header: pdpb::RequestHeader, key: &Bytes) -> pdpb::GetRegionRequest {
-    pdpb::GetRegionRequest { header: Some(header), region_key: key.clone(), need_buckets: false }
 }
 
 fn cluster_kind(call: &'static str, name: &str) -> Result<ClusterKind, PdError> {

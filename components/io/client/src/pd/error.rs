@@ -15,7 +15,7 @@ pub enum PdError {
     /// Another kind of process listens there.
     #[error("{0} is no coordinator; is it the address of a store? Name the coordinator's")]
     NoPd(String),
-    /// Nobody answered in time.
+    /// No endpoint answered in time.
     #[error("coordinator did not answer {call} in time ({cause}) at {}: `raftyard ctl health` says why", .endpoints.join(", "))]
     Unreachable {
         /// The call.

@@ -114,7 +114,7 @@ impl Task {
         // What waited for an older stream is older than what is sent after `Opened`.
         while self.waiting.try_recv().is_ok() {}
         if self.tell.send(HeartbeatEvent::Opened).await.is_err() {
-            return (Status::cancelled("nobody listens any more"), false);
+            return (Status::cancelled("the receiver of the orders is gone"), false);
         }
         let (outgoing, body) = mpsc::channel(IN_FLIGHT);
         let header = RequestHeader { cluster_id: self.caller.cluster_id(), ..Default::default() };
@@ -138,7 +138,7 @@ async fn forward(
             return Status::unavailable("the stream was closed");
         }
     }
-    Status::cancelled("nobody sends any more")
+    Status::cancelled("the sender of the heartbeats is gone")
 }
 
 /// Opens the stream and hands on what comes. TiKV's `pd-server` answers nothing, not even that the stream is
@@ -158,7 +158,7 @@ async fn listen(
         match answers.message().await {
             Ok(Some(answer)) => {
                 if tell.send(HeartbeatEvent::Answer(Box::new(answer))).await.is_err() {
-                    return Status::cancelled("nobody listens any more");
+                    return Status::cancelled("the receiver of the orders is gone");
                 }
             }
             Ok(None) => return Status::unavailable("the stream was closed"),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use proto::pdpb;
 use types::{SafePoints, Timestamp};
 
+use crate::pd::answer::call;
 use crate::pd::client::PdClient;
 use crate::pd::error::PdError;
 
@@ -25,11 +26,7 @@ impl PdClient {
                 answer => return answer,
             }
         }
-        let answer = self
-            .call("GetGCSafePoint", |mut pd, header| async move {
-                pd.get_gc_safe_point(pdpb::GetGcSafePointRequest { header: Some(header) }).await
-            })
-            .await?;
+        let answer = call!(self, "GetGCSafePoint", get_gc_safe_point, pdpb::GetGcSafePointRequest::default()).await?;
         let gc = Timestamp(answer.safe_point);
         Ok(SafePoints { gc, txn: gc })
     }
@@ -77,30 +74,23 @@ impl PdClient {
 
     async fn get_gc_state(&self) -> Result<SafePoints, PdError> {
         const CALL: &str = "GetGCState";
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                let request =
-                    pdpb::GetGcStateRequest { header: Some(header), exclude_gc_barriers: true, ..Default::default() };
-                pd.get_gc_state(request).await
-            })
-            .await?;
+        let request = pdpb::GetGcStateRequest { exclude_gc_barriers: true, ..Default::default() };
+        let answer = call!(self, CALL, get_gc_state, request).await?;
         let state = answer.gc_state.ok_or_else(|| PdError::Answer { call: CALL, problem: "it has no state".into() })?;
         let gc = Timestamp(state.gc_safe_point);
         Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)) })
     }
 
     async fn set_gc_barrier(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<(), PdError> {
-        self.call("SetGCBarrier", |mut pd, header| async move {
-            let request = pdpb::SetGcBarrierRequest {
-                header: Some(header),
-                keyspace_scope: None,
-                barrier_id: String::from_utf8_lossy(name).into_owned(),
-                barrier_ts: at.get(),
-                ttl_seconds,
-            };
-            pd.set_gc_barrier(request).await
-        })
-        .await?;
+        let barrier_id = String::from_utf8_lossy(name).into_owned();
+        let request = pdpb::SetGcBarrierRequest {
+            header: None,
+            keyspace_scope: None,
+            barrier_id,
+            barrier_ts: at.get(),
+            ttl_seconds,
+        };
+        call!(self, "SetGCBarrier", set_gc_barrier, request).await?;
         Ok(())
     }
 
@@ -108,40 +98,27 @@ impl PdClient {
         if self.lacks_gc_state() {
             return self.update_service(&Bytes::from_static(COLLECTOR), to, i64::MAX).await;
         }
-        let answer = self
-            .call("AdvanceTxnSafePoint", |mut pd, header| async move {
-                let request =
-                    pdpb::AdvanceTxnSafePointRequest { header: Some(header), keyspace_scope: None, target: to.get() };
-                pd.advance_txn_safe_point(request).await
-            })
-            .await?;
+        let request = pdpb::AdvanceTxnSafePointRequest { header: None, keyspace_scope: None, target: to.get() };
+        let answer = call!(self, "AdvanceTxnSafePoint", advance_txn_safe_point, request).await?;
         Ok(Timestamp(answer.new_txn_safe_point))
     }
 
     /// Every coordinator knows this call, and answers a target behind the present point with that point.
     async fn advance_gc(&self, to: Timestamp) -> Result<Timestamp, PdError> {
-        let answer = self
-            .call("UpdateGCSafePoint", |mut pd, header| async move {
-                let request = pdpb::UpdateGcSafePointRequest { header: Some(header), safe_point: to.get() };
-                pd.update_gc_safe_point(request).await
-            })
-            .await?;
+        let request = pdpb::UpdateGcSafePointRequest { header: None, safe_point: to.get() };
+        let answer = call!(self, "UpdateGCSafePoint", update_gc_safe_point, request).await?;
         Ok(Timestamp(answer.new_safe_point))
     }
 
     /// Moves a service's safe point, and gives the oldest one of all services.
     async fn update_service(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<Timestamp, PdError> {
-        let answer = self
-            .call("UpdateServiceGCSafePoint", |mut pd, header| async move {
-                let request = pdpb::UpdateServiceGcSafePointRequest {
-                    header: Some(header),
-                    service_id: name.clone(),
-                    ttl: ttl_seconds,
-                    safe_point: at.get(),
-                };
-                pd.update_service_gc_safe_point(request).await
-            })
-            .await?;
+        let request = pdpb::UpdateServiceGcSafePointRequest {
+            header: None,
+            service_id: name.clone(),
+            ttl: ttl_seconds,
+            safe_point: at.get(),
+        };
+        let answer = call!(self, "UpdateServiceGCSafePoint", update_service_gc_safe_point, request).await?;
         Ok(Timestamp(answer.min_safe_point))
     }
 }

@@ -4,6 +4,7 @@ use proto::pdpb;
 pub use proto::pdpb::SplitReason;
 use types::{NewRegionIds, RegionDescriptor, RegionId};
 
+use crate::pd::answer::call;
 use crate::pd::client::PdClient;
 use crate::pd::error::PdError;
 
@@ -13,12 +14,8 @@ impl PdClient {
     /// # Errors
     /// [`PdError::Refused`] when the region cannot move now.
     pub async fn scatter(&self, region: RegionId) -> Result<(), PdError> {
-        self.call("ScatterRegion", |mut pd, header| async move {
-            let request =
-                pdpb::ScatterRegionRequest { header: Some(header), regions_id: vec![region.0], ..Default::default() };
-            pd.scatter_region(request).await
-        })
-        .await?;
+        let request = pdpb::ScatterRegionRequest { regions_id: vec![region.0], ..Default::default() };
+        call!(self, "ScatterRegion", scatter_region, request).await?;
         Ok(())
     }
 
@@ -33,17 +30,13 @@ impl PdClient {
         reason: SplitReason,
     ) -> Result<Vec<NewRegionIds>, PdError> {
         const CALL: &str = "AskBatchSplit";
-        let answer = self
-            .call(CALL, |mut pd, header| async move {
-                let request = pdpb::AskBatchSplitRequest {
-                    header: Some(header),
-                    region: Some(region.into()),
-                    split_count: count,
-                    reason: reason.into(),
-                };
-                pd.ask_batch_split(request).await
-            })
-            .await?;
+        let request = pdpb::AskBatchSplitRequest {
+            header: None,
+            region: Some(region.into()),
+            split_count: count,
+            reason: reason.into(),
+        };
+        let answer = call!(self, CALL, ask_batch_split, request).await?;
         let whole = |ids: &pdpb::SplitId| ids.new_region_id != 0 && ids.new_peer_ids.len() == region.peers.len();
         if answer.ids.len() != count as usize || !answer.ids.iter().all(whole) {
             let members = region.peers.len();

@@ -25,7 +25,7 @@ use crate::raw::router::or_last_known;
 pub(crate) enum SendError {
     /// It never left: no connection could be made.
     NotSent(Box<Status>),
-    /// The store refused it before it looked at what it asks for.
+    /// The store refused the request without a look at its content.
     Refused(Box<Status>),
     /// The store may have taken it.
     Broken(Box<Status>),

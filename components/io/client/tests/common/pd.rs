@@ -42,7 +42,7 @@ pub struct Own {
     pub streams: Vec<mpsc::Sender<Result<RegionHeartbeatResponse, Status>>>,
     pub layout: Option<Vec<metapb::Region>>,
     pub confirmed: Vec<ConfirmBootstrapRequest>,
-    /// Peer ids that it leaves out of what it gives for splits.
+    /// Peer ids that are missing in the answers for splits.
     pub withholds_peers: usize,
     pub calls: usize,
     /// How often it was asked who leads.
@@ -227,7 +227,7 @@ impl Pd for FakePd {
         let regions = state.pd_regions.iter().filter(|region| region.descriptor.range.overlaps(&range));
         let regions = regions.take(request.limit as usize).map(|region| pdpb::Region {
             region: Some((&region.descriptor).into()),
-            // Nobody leads the first one.
+            // The first one has no leader.
             leader: Some(if region.descriptor.id.0 == 1 { Default::default() } else { region.leader.into() }),
             ..Default::default()
         });
