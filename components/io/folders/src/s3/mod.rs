@@ -1,6 +1,6 @@
 //! A backup's folder in S3.
 
-mod repeats;
+mod retries;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
@@ -17,7 +17,7 @@ use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt, PutMode, RetryC
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use self::repeats::{Repeats, Times, Trouble};
+use self::retries::{Retries, Times, TryError};
 use crate::S3Options;
 
 /// The environment and the options may change these settings.
@@ -35,7 +35,7 @@ pub struct S3 {
     url: String,
     store: AmazonS3,
     prefix: Path,
-    repeats: Arc<Repeats>,
+    retries: Arc<Retries>,
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
 }
@@ -84,23 +84,23 @@ impl S3 {
         let store = builder.with_bucket_name(bucket).with_retry(retry).build().map_err(|error| usage(&error))?;
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("backup-s3").enable_all().build();
         let runtime = runtime.map_err(|error| BackupError::Io { file: url.to_owned(), cause: error.to_string() })?;
-        let repeats = Arc::new(Repeats::new(times, options.on_trouble));
-        Ok(Self { url: url.to_owned(), store, prefix, repeats, runtime: Some(runtime) })
+        let retries = Arc::new(Retries::new(times, options.on_trouble));
+        Ok(Self { url: url.to_owned(), store, prefix, retries, runtime: Some(runtime) })
     }
 
-    /// Runs a request that moves so many bytes, with its repeats, on the folder's own runtime.
+    /// Runs a request that moves so many bytes, with its retries, on the folder's own runtime.
     fn request<T, F, R>(&self, file: Option<&str>, bytes: usize, request: R) -> Stored<'_, T>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, Trouble>> + Send + 'static,
+        F: Future<Output = Result<T, TryError>> + Send + 'static,
         R: Fn(AmazonS3, Path) -> F + Send + 'static,
     {
         let path = file.iter().fold(self.prefix.clone(), |prefix, file| prefix.join(*file));
-        let (store, repeats) = (self.store.clone(), Arc::clone(&self.repeats));
-        let tries = async move { repeats.insist(bytes, move || request(store.clone(), path.clone())).await };
+        let (store, retries) = (self.store.clone(), Arc::clone(&self.retries));
+        let tries = async move { retries.run(bytes, move || request(store.clone(), path.clone())).await };
         Box::pin(async move {
             let runtime = self.runtime.as_ref().expect("it is there until the folder is dropped");
-            // The set ends the repeats when the caller leaves.
+            // The set ends the retries when the caller leaves.
             let mut task = JoinSet::new();
             task.spawn_on(tries, runtime.handle());
             task.join_next().await.expect("the set has a task")?
@@ -169,7 +169,7 @@ impl Folder for S3 {
 }
 
 /// May be repeated: a try whose answer was lost has left the same content.
-async fn put(store: AmazonS3, path: Path, content: Bytes) -> Result<(), Trouble> {
+async fn put(store: AmazonS3, path: Path, content: Bytes) -> Result<(), TryError> {
     let refusal = match store.put_opts(&path, content.clone().into(), PutMode::Create.into()).await {
         Err(refusal @ object_store::Error::AlreadyExists { .. }) => refusal,
         outcome => return Ok(outcome.map(drop)?),
@@ -178,7 +178,7 @@ async fn put(store: AmazonS3, path: Path, content: Bytes) -> Result<(), Trouble>
         Ok(found) if found == content => Ok(()),
         Ok(_) => Err(refusal.into()),
         // The service still works on an earlier try.
-        Err(object_store::Error::NotFound { .. }) => Err(Trouble::Passing(refusal.to_string())),
+        Err(object_store::Error::NotFound { .. }) => Err(TryError::Transient(refusal.to_string())),
         Err(error) => Err(error.into()),
     }
 }

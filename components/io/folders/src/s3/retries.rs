@@ -1,4 +1,4 @@
-//! Repeats the requests to S3 through minutes of trouble. The client's own repeats are off: they end within seconds, and leave uploads out.
+//! Retries the requests to S3 through minutes of errors. The client's own retries are off: they end within seconds, and leave uploads out.
 
 use std::error::Error;
 use std::io;
@@ -15,11 +15,11 @@ use types::backoff::Backoff;
 const BYTES_PER_SECOND: f64 = (512 << 10) as f64;
 const NOTICE_PAUSE: Duration = Duration::from_secs(10);
 
-/// The times of the repeats. Tests shorten them.
+/// The times of the retries. Tests shorten them.
 #[derive(Clone, Copy)]
 pub(super) struct Times {
     /// A request is repeated for so long.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
     /// The same while no connection was ever made, because the address may be wrong.
     pub(super) first_contact: Duration,
     /// The time of a first try, beside the time for its bytes. It doubles after each try that uses it up.
@@ -30,7 +30,7 @@ pub(super) struct Times {
 
 impl Times {
     pub(super) const REAL: Self = Self {
-        patience: Duration::from_secs(15 * 60),
+        timeout: Duration::from_secs(15 * 60),
         first_contact: Duration::from_secs(30),
         answer: Duration::from_secs(20),
         first_pause: Duration::from_millis(200),
@@ -39,16 +39,16 @@ impl Times {
 }
 
 /// Why a try has failed.
-pub(super) enum Trouble {
+pub(super) enum TryError {
     /// Another try would fail too.
     Final(io::Error),
     /// No connection was made.
     Unreachable(String),
     /// Another try may succeed.
-    Passing(String),
+    Transient(String),
 }
 
-impl From<object_store::Error> for Trouble {
+impl From<object_store::Error> for TryError {
     fn from(error: object_store::Error) -> Self {
         let causes = || std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
         let http = causes().find_map(|cause| cause.downcast_ref::<reqwest::Error>());
@@ -66,14 +66,14 @@ impl From<object_store::Error> for Trouble {
                 Self::Final(io::Error::new(io::ErrorKind::AlreadyExists, words))
             }
             _ if is_unreachable => Self::Unreachable(words),
-            _ if is_broken || has_passing_status(&words) => Self::Passing(words),
+            _ if is_broken || has_transient_status(&words) => Self::Transient(words),
             _ => Self::Final(io::Error::other(words)),
         }
     }
 }
 
 /// The client tells the status of an answer only in its words.
-fn has_passing_status(words: &str) -> bool {
+fn has_transient_status(words: &str) -> bool {
     let status = words.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse().ok());
     match status {
         // The service lacks a feature, such as conditional writes.
@@ -86,42 +86,42 @@ fn has_passing_status(words: &str) -> bool {
 }
 
 /// What the requests of one folder share.
-pub(super) struct Repeats {
+pub(super) struct Retries {
     times: Times,
-    on_trouble: Option<fn(&str)>,
+    listener: Option<fn(&str)>,
     has_connected: AtomicBool,
     told: Mutex<Option<Instant>>,
 }
 
-impl Repeats {
-    pub(super) fn new(times: Times, on_trouble: Option<fn(&str)>) -> Self {
-        Self { times, on_trouble, has_connected: AtomicBool::new(false), told: Mutex::new(None) }
+impl Retries {
+    pub(super) fn new(times: Times, listener: Option<fn(&str)>) -> Self {
+        Self { times, listener, has_connected: AtomicBool::new(false), told: Mutex::new(None) }
     }
 
-    /// Tries a request that moves so many bytes, until it has an outcome or the patience ends.
-    pub(super) async fn insist<T, F>(&self, bytes: usize, request: impl Fn() -> F) -> io::Result<T>
+    /// Tries a request that moves so many bytes, until it has an outcome or its time is over.
+    pub(super) async fn run<T, F>(&self, bytes: usize, request: impl Fn() -> F) -> io::Result<T>
     where
-        F: Future<Output = Result<T, Trouble>>,
+        F: Future<Output = Result<T, TryError>>,
     {
         let began = Instant::now();
         let mut pauses = Backoff::new(self.times.first_pause, self.times.longest_pause, entropy_seed());
         let mut limit = self.times.answer + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
         loop {
             let outcome = timeout(limit, request()).await.unwrap_or_else(|_| {
-                let trouble = Trouble::Passing(format!("a request has not ended within {} s", limit.as_secs()));
+                let error = TryError::Transient(format!("a request has not ended within {} s", limit.as_secs()));
                 // The network may be slow, and not broken.
                 limit *= 2;
-                Err(trouble)
+                Err(error)
             });
-            self.has_connected.fetch_or(!matches!(outcome, Err(Trouble::Unreachable(_))), Ordering::Relaxed);
+            self.has_connected.fetch_or(!matches!(outcome, Err(TryError::Unreachable(_))), Ordering::Relaxed);
             let cause = match outcome {
                 Ok(answer) => return Ok(answer),
-                Err(Trouble::Final(error)) => return Err(error),
-                Err(Trouble::Unreachable(cause) | Trouble::Passing(cause)) => cause,
+                Err(TryError::Final(error)) => return Err(error),
+                Err(TryError::Unreachable(cause) | TryError::Transient(cause)) => cause,
             };
             let has_connected = self.has_connected.load(Ordering::Relaxed);
-            let patience = if has_connected { self.times.patience } else { self.times.first_contact };
-            let Some(left) = patience.checked_sub(began.elapsed()) else {
+            let allowed = if has_connected { self.times.timeout } else { self.times.first_contact };
+            let Some(left) = allowed.checked_sub(began.elapsed()) else {
                 return Err(io::Error::other(format!(
                     "all tries of {} s have failed: {cause}",
                     began.elapsed().as_secs()
@@ -133,7 +133,7 @@ impl Repeats {
     }
 
     fn tell(&self, left: Duration, cause: &str) {
-        let (Some(listener), Ok(mut told)) = (self.on_trouble, self.told.lock()) else { return };
+        let (Some(listener), Ok(mut told)) = (self.listener, self.told.lock()) else { return };
         if told.is_none_or(|told| told.elapsed() >= NOTICE_PAUSE) {
             *told = Some(Instant::now());
             let cause = cause.replace(char::is_control, " ");

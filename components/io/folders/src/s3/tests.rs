@@ -14,9 +14,9 @@ use crate::directory::tests::check_contract;
 
 const DATE: &str = "Last-Modified: Mon, 01 Jan 2024 00:00:00 GMT\r\nETag: \"1\"\r\n";
 
-/// Only a broken build reaches this patience.
+/// Only a broken build reaches this timeout.
 const TIMES: Times = Times {
-    patience: Duration::from_secs(120),
+    timeout: Duration::from_secs(120),
     first_contact: Duration::from_secs(120),
     answer: Duration::from_secs(30),
     first_pause: Duration::from_micros(10),
@@ -156,7 +156,7 @@ fn folder(url: &str, settings: &[(&str, &str)]) -> Result<S3, BackupError> {
     folder_at(&serve().0, url, &S3Options { settings: owned(settings), ..S3Options::default() }, TIMES)
 }
 
-fn troubled(times: Times) -> (S3, Arc<Mutex<Service>>) {
+fn failing(times: Times) -> (S3, Arc<Mutex<Service>>) {
     let (endpoint, service) = serve();
     (folder_at(&endpoint, "s3://bucket/a", &S3Options::default(), times).unwrap(), service)
 }
@@ -171,7 +171,7 @@ fn a_prefix_is_a_folder() {
 
 /// Each kind of request meets these faults, and then succeeds.
 fn outlast(faults: &[Fault], times: Times) {
-    let (folder, service) = troubled(times);
+    let (folder, service) = failing(times);
     let disturb = || {
         let mut service = service.lock().unwrap();
         assert_eq!(service.faults, [], "a request has not met its faults");
@@ -205,7 +205,7 @@ fn requests_outlast_answers_that_hang() {
 #[test]
 fn an_upload_is_repeated_after_it_has_stalled_or_has_met_its_earlier_try() {
     for fault in [Fault::Status(400, "<Code>RequestTimeout</Code>"), Fault::Status(409, "ConditionalRequestConflict")] {
-        let (folder, service) = troubled(TIMES);
+        let (folder, service) = failing(TIMES);
         service.lock().unwrap().faults.push_back(fault);
         block_on(folder.put("file", "content".into())).unwrap();
         assert_eq!(service.lock().unwrap().objects["/bucket/a/file"], b"content");
@@ -215,7 +215,7 @@ fn an_upload_is_repeated_after_it_has_stalled_or_has_met_its_earlier_try() {
 #[test]
 fn a_refusal_is_not_repeated() {
     for status in [301, 400, 401, 403, 501] {
-        let (folder, service) = troubled(TIMES);
+        let (folder, service) = failing(TIMES);
         service.lock().unwrap().faults.extend([Fault::Status(status, "no"); 2]);
         block_on(folder.put("file", "content".into())).unwrap_err();
         block_on(folder.is_empty()).unwrap_err();
@@ -225,14 +225,14 @@ fn a_refusal_is_not_repeated() {
 }
 
 #[test]
-fn trouble_is_told_and_ends_a_request_after_the_patience() {
+fn the_last_error_is_told_and_ends_a_request_after_the_timeout() {
     static TOLD: Mutex<Vec<String>> = Mutex::new(Vec::new());
     let options =
         S3Options { on_trouble: Some(|line| TOLD.lock().unwrap().push(line.to_owned())), ..Default::default() };
     let (endpoint, service) = serve();
     service.lock().unwrap().faults.extend([Fault::Status(503, "Slow\nDown"); 4]);
     let folder = |times| folder_at(&endpoint, "s3://bucket/a", &options, times).unwrap();
-    let error = block_on(folder(Times { patience: Duration::ZERO, ..TIMES }).is_empty()).unwrap_err().to_string();
+    let error = block_on(folder(Times { timeout: Duration::ZERO, ..TIMES }).is_empty()).unwrap_err().to_string();
     assert!(error.contains("all tries") && error.contains("503"), "{error}");
     block_on(folder(TIMES).is_empty()).unwrap();
     assert!(TOLD.lock().unwrap()[0].contains("Slow Down"));
@@ -241,13 +241,13 @@ fn trouble_is_told_and_ends_a_request_after_the_patience() {
 #[test]
 fn only_a_service_that_was_never_reached_is_given_up_early() {
     let times = Times { first_contact: Duration::ZERO, ..TIMES };
-    let repeats = Repeats::new(times, None);
+    let retries = Retries::new(times, None);
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let after_failures = |count: usize| {
         let mut outcomes = vec![Ok(())];
-        outcomes.extend((0..count).map(|_| Err(Trouble::Unreachable("refused".to_owned()))));
+        outcomes.extend((0..count).map(|_| Err(TryError::Unreachable("refused".to_owned()))));
         let outcomes = Mutex::new(outcomes);
-        runtime.block_on(repeats.insist(0, || std::future::ready(outcomes.lock().unwrap().pop().unwrap()))).is_ok()
+        runtime.block_on(retries.run(0, || std::future::ready(outcomes.lock().unwrap().pop().unwrap()))).is_ok()
     };
     assert_eq!([1, 0, 20].map(after_failures), [false, true, true]);
 
