@@ -70,7 +70,8 @@ impl Loader<'_> {
                 Err(Failure::Unknown { region, cause }) if unknown < MAX_UNKNOWN => {
                     unknown += 1;
                     // Before the repetition: the first copy could otherwise take effect after the end of all work.
-                    if !self.fence(&region, batch.within(&region)).await? {
+                    let is_fenced = self.fence(&region, batch.within(&region)).await?;
+                    if !is_fenced {
                         return Err(BackupError::NotServed(cause));
                     }
                 }

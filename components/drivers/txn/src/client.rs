@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use layer::Host;
 use mvcc::Mvcc;
-use proto::kvrpcpb::{DeleteRangeRequest, LockInfo};
+use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, LockInfo};
 use proto::txn::WaitsRequest;
 use types::{KeyRange, SafePoints, Timestamp};
 
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::oracle::Oracle;
 use crate::snapshot::Snapshot;
@@ -116,7 +116,7 @@ impl Client {
         F: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        let mut patience = self.cluster.patience();
+        let mut retry = self.cluster.retry();
         loop {
             let txn = Transaction::new(self.cluster.clone(), options.clone(), None);
             let error = match body(txn.clone()).await {
@@ -129,9 +129,10 @@ impl Client {
             // The transaction knows of its conflict, even if `body` has wrapped the error.
             let has_lost = txn.has_lost();
             txn.rollback().await;
-            if !has_lost || !patience.pause().await {
+            if !has_lost {
                 return Err(error);
             }
+            retry.pause_or(error).await?;
         }
     }
 
@@ -143,16 +144,9 @@ impl Client {
     pub async fn destroy_range(&self, range: KeyRange) -> Result<(), Error> {
         let request =
             |part: KeyRange| DeleteRangeRequest { start_key: part.start, end_key: part.end, ..Default::default() };
-        let mut rest = (!range.is_empty()).then_some(range);
-        while let Some(range) = rest {
-            let (response, beyond) =
-                self.cluster.call_range::<DeleteRangeRequest>(&range, Direction::Forward, &request).await?;
-            if !response.error.is_empty() {
-                return Err(Error::aborted(response.error));
-            }
-            rest = beyond;
-        }
-        Ok(())
+        let check =
+            |DeleteRangeResponse { error, .. }| if error.is_empty() { Ok(()) } else { Err(Error::aborted(error)) };
+        self.cluster.call_each_region::<DeleteRangeRequest>(range, &request, check).await
     }
 
     /// The first `limit` locks of a range whose transactions are at least `min_age` old, in the order of their keys. Wakes no region.

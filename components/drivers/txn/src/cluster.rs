@@ -9,17 +9,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, stream};
-use layer::{BoxFuture, Host, Target};
+use futures::StreamExt;
+use layer::{BoxFuture, Host, Pauses, Retry, Target, in_parallel};
 use mvcc::{Answer, Command, Mvcc, Request, key};
 use types::range::HexKey;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
 
 use crate::error::Error;
 use crate::oracle::{Oracle, SharedOracle};
-use crate::patience::Patience;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Most locks go within a few milliseconds.
+pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
 /// One try gets a third of the timeout, so that a lost message leaves time for a repeat; but at least this time.
 const MIN_TRY: Duration = Duration::from_secs(2);
 /// No try begins with less time: it would end without an answer, and turn a certain refusal into doubt.
@@ -28,7 +29,7 @@ const LAST_TRY: Duration = Duration::from_millis(500);
 const MAX_BATCH_KEYS: usize = 512;
 const MAX_BATCH_BYTES: usize = 256 << 10;
 /// The most requests that one operation has in flight.
-const MAX_PARALLEL: usize = 16;
+pub const MAX_PARALLEL: usize = 16;
 
 /// Makes a command for its region as it is known at each try.
 type Build<'a, In, Out> = &'a (dyn Fn(In) -> Out + Send + Sync);
@@ -88,8 +89,9 @@ impl Cluster {
         self.host.now() + self.timeout
     }
 
-    pub fn patience(&self) -> Patience<'_> {
-        Patience::until(&**self.host.executor(), self.deadline())
+    /// For the tries of an operation that begins now.
+    pub fn retry(&self) -> Retry<'_> {
+        Retry::until(&**self.host.executor(), PAUSES, self.deadline())
     }
 
     pub fn timestamp(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
@@ -137,11 +139,9 @@ impl Cluster {
         keys: &[Bytes],
         build: Build<'_, Vec<Bytes>, C>,
     ) -> Result<Vec<C::Response>, Error> {
-        let mut calls = Vec::new();
-        for batch in self.batches(keys, &|at| keys[at].len()).await? {
-            calls.push(self.call_batch(&keys[batch], build).boxed());
-        }
-        let responses: Result<Vec<_>, Error> = in_parallel(calls).await.into_iter().collect();
+        let batches = self.batches(keys, &|at| keys[at].len()).await?;
+        let calls = in_parallel(MAX_PARALLEL, batches.into_iter().map(|batch| self.call_batch(&keys[batch], build)));
+        let responses: Result<Vec<_>, Error> = calls.collect::<Vec<_>>().await.into_iter().collect();
         Ok(responses?.into_iter().flatten().collect())
     }
 
@@ -184,6 +184,22 @@ impl Cluster {
         Ok((response::<C>(answer)?, rest.filter(|rest| !rest.is_empty())))
     }
 
+    /// Sends a command for each region's part of a plain range, one after the other, until `check` refuses a response.
+    pub async fn call_each_region<C: Command>(
+        &self,
+        range: KeyRange,
+        build: Build<'_, KeyRange, C>,
+        check: fn(C::Response) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut rest = Some(range).filter(|range| !range.is_empty());
+        while let Some(range) = rest {
+            let (response, beyond) = self.call_range::<C>(&range, Direction::Forward, build).await?;
+            check(response)?;
+            rest = beyond;
+        }
+        Ok(())
+    }
+
     /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the key at an index.
     pub async fn batches(&self, keys: &[Bytes], bytes: Build<'_, usize, usize>) -> Result<Vec<Range<usize>>, Error> {
         let (mut batches, mut start) = (Vec::new(), 0);
@@ -212,9 +228,9 @@ impl Cluster {
         build: BuildRequest<'a>,
     ) -> BoxFuture<'a, Answered<Answer>> {
         Box::pin(async move {
-            let mut patience = self.patience();
+            let mut retry = self.retry();
             loop {
-                let deadline = self.host.now() + patience.left().min(MIN_TRY.max(self.timeout / 3));
+                let deadline = self.host.now() + retry.left().min(MIN_TRY.max(self.timeout / 3));
                 let target = match direction {
                     Direction::Forward => Target::at(stored_key.clone(), deadline),
                     Direction::Backward => Target::before(stored_key.clone(), deadline),
@@ -226,17 +242,13 @@ impl Cluster {
                 let is_unknown = matches!(error, RequestError::Undetermined { .. });
                 doubt.0.fetch_or(is_unknown, Ordering::Relaxed);
                 let may_pass = is_unknown || error.is_retryable() && !matches!(error, RequestError::DiskFull { .. });
-                if !may_pass || patience.left() < LAST_TRY || !patience.pause().await {
+                if !may_pass || retry.left() < LAST_TRY {
                     return Err(error.into());
                 }
+                retry.pause_or(error).await?;
             }
         })
     }
-}
-
-/// The results of all futures, in any order. They start in their order, a bounded number at a time.
-pub fn in_parallel<'a, T: Send + 'a>(futures: Vec<BoxFuture<'a, T>>) -> BoxFuture<'a, Vec<T>> {
-    Box::pin(stream::iter(futures).buffer_unordered(MAX_PARALLEL).collect())
 }
 
 fn response<C: Command>(answer: Option<Answer>) -> Result<C::Response, Error> {

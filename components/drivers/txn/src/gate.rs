@@ -94,8 +94,8 @@ impl Gate {
                 if let Some(early) = early {
                     gate.cluster.host().before(deadline, early).await;
                 }
-                let is_reached = gate.has_reached(timestamp) || gate.reach(timestamp, deadline).await.is_ok();
-                responder.respond(if is_reached { result } else { Err(UNCONFIRMED) });
+                let reached = if gate.has_reached(timestamp) { Ok(()) } else { gate.reach(timestamp, deadline).await };
+                responder.respond(if reached.is_ok() { result } else { Err(UNCONFIRMED) });
             });
         })
     }

@@ -8,7 +8,7 @@ use proto::kvrpcpb::{CheckTxnStatusRequest, Context, ScanRequest};
 use types::{KeyRange, Timestamp, successor};
 
 use crate::client::Client;
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::walk::OldLocks;
 
@@ -70,14 +70,7 @@ impl LongRead {
             limit: 0,
             ..Default::default()
         };
-        let mut rest = Some(range).filter(|range| !range.is_empty());
-        while let Some(range) = rest {
-            let (response, beyond) =
-                self.cluster.call_range::<ScanRequest>(&range, Direction::Forward, &request).await?;
-            Error::check(response.error)?;
-            rest = beyond;
-        }
-        Ok(())
+        self.cluster.call_each_region::<ScanRequest>(range, &request, |response| Error::check(response.error)).await
     }
 
     /// The transaction of the first lock in a range that may block the reads. A store shows no lock to the reads of a read-only

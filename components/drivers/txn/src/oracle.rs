@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use layer::{Host, Reply};
+use layer::{Host, Reply, Retry};
 use mvcc::Mvcc;
 use parking_lot::Mutex;
 use types::{Instant, RequestError, SafePoints, Timestamp};
 
-use crate::patience::Patience;
+use crate::cluster::PAUSES;
 
 /// The most callers that share one question.
 const MAX_SHARERS: usize = 1024;
@@ -120,7 +120,7 @@ impl SharedOracle {
 
     /// A new timestamp, from a question that leaves after this call.
     pub async fn timestamp(self: &Arc<Self>, deadline: Instant) -> Result<Timestamp, RequestError> {
-        self.answer(deadline).await
+        self.retry(deadline, &|| self.join()).await
     }
 
     /// The same with one try, which begins before the first poll.
@@ -130,17 +130,17 @@ impl SharedOracle {
 
     /// The safe points, from a question that leaves after this call.
     pub async fn safe_points(self: &Arc<Self>, deadline: Instant) -> Result<SafePoints, RequestError> {
-        self.answer(deadline).await
+        self.retry(deadline, &|| self.join()).await
     }
 
     /// See [`Oracle::advance`].
     pub async fn advance(&self, to: SafePoints, deadline: Instant) -> Result<SafePoints, RequestError> {
-        self.insist(deadline, &|| self.oracle.advance(to)).await
+        self.retry(deadline, &|| self.oracle.advance(to)).await
     }
 
     /// See [`Oracle::barrier`].
     pub async fn barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), RequestError> {
-        self.insist(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
+        self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
     }
 
     /// The oracle's last answer.
@@ -154,20 +154,13 @@ impl SharedOracle {
         Some(timestamp.plus(self.host.now().since(came)))
     }
 
-    async fn answer<T: Shareable>(self: &Arc<Self>, deadline: Instant) -> Result<T, RequestError> {
-        self.insist(deadline, &|| self.join::<T>()).await
-    }
-
     /// Asks until an answer comes.
-    async fn insist<T>(&self, deadline: Instant, ask: &(dyn Fn() -> Reply<T> + Sync)) -> Result<T, RequestError> {
-        let mut patience = Patience::until(&**self.host.executor(), deadline);
+    async fn retry<T>(&self, deadline: Instant, ask: &(dyn Fn() -> Reply<T> + Sync)) -> Result<T, RequestError> {
+        let mut retry = Retry::until(&**self.host.executor(), PAUSES, deadline);
         loop {
-            let error = match self.host.before(deadline, ask()).await.unwrap_or(Err(SILENT)) {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            if matches!(error, RequestError::Invalid { .. }) || !patience.pause().await {
-                return Err(error);
+            match self.host.before(deadline, ask()).await.unwrap_or(Err(SILENT)) {
+                Err(error) if !matches!(error, RequestError::Invalid { .. }) => retry.pause_or(error).await?,
+                outcome => return outcome,
             }
         }
     }

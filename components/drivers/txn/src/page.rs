@@ -15,9 +15,9 @@ pub const GROWTH: usize = 32;
 const SHRINKAGE: usize = 16;
 
 /// The length of the next page. A store fills each page, so the client must bound its bytes: by the sizes in the last page.
-pub struct PageLength(usize);
+pub struct PageSize(usize);
 
-impl PageLength {
+impl PageSize {
     pub fn new(first: usize) -> Self {
         Self(first)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use layer::BoxFuture;
+use layer::{BoxFuture, Retry};
 use mvcc::Outcome;
 use proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, LockInfo, Op, PessimisticRollbackRequest,
@@ -18,7 +18,6 @@ use types::Timestamp;
 
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::patience::Patience;
 
 /// How long a lock lives without a heartbeat, unless its transaction says otherwise.
 pub const DEFAULT_LOCK_TTL: Duration = Duration::from_secs(3);
@@ -94,38 +93,68 @@ async fn resolve_group(
     Ok(None)
 }
 
-/// A request's way past the locks that it meets. Only a running transaction makes the request wait.
-pub struct LockWait<'a> {
+/// Takes one read or prewrite past the locks that it meets. Only a running transaction makes the request wait.
+pub struct LockResolver<'a> {
     cluster: &'a Cluster,
-    patience: Patience<'a>,
+    /// The timestamp of a read; zero for a prewrite.
+    reader: Timestamp,
+    retry: Retry<'a>,
+    /// Transactions that can commit only above the reader.
+    pushed: Vec<u64>,
     /// The first of the locks that were cleared last.
     cleared: Option<(Bytes, u64)>,
 }
 
-impl<'a> LockWait<'a> {
-    pub fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, patience: cluster.patience(), cleared: None }
+impl<'a> LockResolver<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, reader: Timestamp) -> Self {
+        Self { cluster, reader, retry: cluster.retry(), pushed: Vec::new(), cleared: None }
+    }
+
+    /// The transactions whose locks the read may pass.
+    pub fn pushed(&self) -> &[u64] {
+        &self.pushed
     }
 
     /// The request has made progress, so its next lock gets a whole timeout.
-    pub fn renew(&mut self) {
-        self.patience = self.cluster.patience();
+    pub(crate) fn renew(&mut self) {
+        self.retry = self.cluster.retry();
     }
 
-    /// Returns when another try has a chance. Of the locks that the last try has met, those of the `blocking` transactions stay.
+    /// Resolves the locks that a try has met. Returns when another try has a chance.
     ///
-    /// A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries would never end.
-    pub async fn retry(&mut self, met: &[LockInfo], blocking: &[u64]) -> Result<(), Error> {
+    /// # Errors
+    /// `Locked` or `Request` after the timeout.
+    pub async fn resolve(&mut self, met: Vec<LockInfo>) -> Result<(), Error> {
+        self.resolve_or_conflict(met, |_| true).await
+    }
+
+    /// The same, but a running transaction is a conflict unless the request `may_wait` for its lock.
+    pub(crate) async fn resolve_or_conflict(
+        &mut self,
+        met: Vec<LockInfo>,
+        may_wait: impl Fn(&LockInfo) -> bool,
+    ) -> Result<(), Error> {
+        if met.is_empty() {
+            return Ok(());
+        }
+        let mut blocking = Vec::new();
+        for LiveLock { lock, is_pushed } in resolve(self.cluster, met.clone(), self.reader).await? {
+            if !may_wait(&lock) {
+                return Err(Error::Conflict { key: lock.key });
+            }
+            let list = if is_pushed { &mut self.pushed } else { &mut blocking };
+            list.push(lock.lock_version);
+        }
         let (staying, cleared): (Vec<_>, Vec<_>) = met.iter().partition(|lock| blocking.contains(&lock.lock_version));
+        // A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries would never end.
         let first = cleared.iter().map(|lock| (lock.key.clone(), lock.lock_version)).min();
         if first.is_some() && first != self.cleared {
             self.cleared = first;
             self.renew();
             return Ok(());
         }
-        let Some(lock) = staying.first().or(cleared.first()) else { return Ok(()) };
-        let has_time = self.patience.pause().await;
-        if has_time { Ok(()) } else { Err(Error::locked(lock)) }
+        let lock = staying.first().copied().unwrap_or(&met[0]);
+        self.retry.pause_or(Error::locked(lock)).await
     }
 }
 

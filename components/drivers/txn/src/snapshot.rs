@@ -9,8 +9,8 @@ use types::{KeyRange, Timestamp, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
-use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageLength, pair_bytes};
-use crate::resolver::{LockWait, resolve};
+use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
+use crate::resolver::LockResolver;
 
 const FIRST_PAGE_PAIRS: usize = 128;
 
@@ -33,14 +33,6 @@ struct Limits {
     bytes: usize,
 }
 
-/// The locks that one read has met. A store uses this for a client that may not resolve locks itself.
-pub struct Obstacles<'a> {
-    snapshot: &'a Snapshot,
-    wait: LockWait<'a>,
-    /// Transactions that can commit only above the snapshot.
-    pushed: Vec<u64>,
-}
-
 impl Snapshot {
     pub(crate) fn new(cluster: Cluster, timestamp: Timestamp) -> Self {
         Self { cluster, timestamp }
@@ -49,6 +41,11 @@ impl Snapshot {
     /// The snapshot has the transactions that are committed at or before this timestamp.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
+    }
+
+    /// For the locks that one read meets. A store uses this for a client that may not resolve locks itself.
+    pub fn lock_resolver(&self) -> LockResolver<'_> {
+        LockResolver::new(&self.cluster, self.timestamp)
     }
 
     /// The value of a key.
@@ -88,14 +85,15 @@ impl Snapshot {
 
     pub(crate) fn read(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
         Box::pin(async move {
-            let (mut obstacles, version) = (Obstacles::new(self), self.timestamp.get());
+            let mut resolver = self.lock_resolver();
+            let version = self.timestamp.get();
             loop {
                 let request =
-                    GetRequest { context: obstacles.context(), key: key.clone(), version, ..Default::default() };
+                    GetRequest { context: context(&resolver), key: key.clone(), version, ..Default::default() };
                 let response = self.cluster.call(&key, request).await?;
                 match response.error {
                     None => return Ok((!response.not_found).then_some(response.value)),
-                    Some(error) => obstacles.clear(vec![Error::lock_in(*error)?]).await?,
+                    Some(error) => resolver.resolve(vec![Error::lock_in(*error)?]).await?,
                 }
             }
         })
@@ -104,21 +102,23 @@ impl Snapshot {
     /// The keys that have a value.
     pub(crate) fn read_all(&self, mut keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
         Box::pin(async move {
-            let (mut obstacles, version) = (Obstacles::new(self), self.timestamp.get());
-            let (mut found, mut length) = (BTreeMap::new(), PageLength::new(usize::MAX));
+            let mut resolver = self.lock_resolver();
+            let version = self.timestamp.get();
+            let mut found = BTreeMap::new();
+            let mut page = PageSize::new(usize::MAX);
             while !keys.is_empty() {
                 keys.sort();
                 keys.dedup();
-                let (context, mut locks) = (obstacles.context(), Vec::new());
                 let request = |keys: Vec<Bytes>| BatchGetRequest {
-                    context: context.clone(),
+                    context: context(&resolver),
                     keys,
                     version,
                     ..Default::default()
                 };
-                let asked = length.at_most(keys.len());
+                let asked = page.at_most(keys.len());
                 let result = self.cluster.call_all::<BatchGetRequest>(&keys[..asked], &request).await;
-                let Some(responses) = length.accept(asked, result)? else { continue };
+                let Some(responses) = page.accept(asked, result)? else { continue };
+                let mut locks = Vec::new();
                 for response in responses {
                     Error::check(response.error)?;
                     for pair in response.pairs {
@@ -129,7 +129,7 @@ impl Snapshot {
                     }
                 }
                 keys.splice(..asked, locks.iter().map(|lock| lock.key.clone()));
-                obstacles.clear(locks).await?;
+                resolver.resolve(locks).await?;
             }
             Ok(found)
         })
@@ -153,18 +153,21 @@ impl Snapshot {
         direction: Direction,
     ) -> BoxFuture<'_, Result<(Pairs, Option<KeyRange>), Error>> {
         Box::pin(async move {
-            let (mut obstacles, mut rest) = (Obstacles::new(self), Some(range));
-            let (mut pairs, mut bytes, mut length) = (Pairs::new(), 0, PageLength::new(first_page));
+            let mut resolver = self.lock_resolver();
+            let mut rest = Some(range);
+            let mut pairs = Pairs::new();
+            let mut bytes = 0;
+            let mut page = PageSize::new(first_page);
             // Locks take the places of pairs. So after locks a page may be longer than the pairs that are still wanted.
             let mut spare = 0;
             while let Some(range) =
                 rest.clone().filter(|range| !range.is_empty() && pairs.len() < limit && bytes < max_bytes)
             {
                 let wanted = limit - pairs.len();
-                let (asked, context) = (length.at_most(wanted.saturating_add(spare)), obstacles.context());
-                let request = |part: KeyRange| self.page(part, asked, direction, context.clone());
+                let asked = page.at_most(wanted.saturating_add(spare));
+                let request = |part: KeyRange| self.scan_request(part, asked, direction, context(&resolver));
                 let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
-                let Some((response, beyond)) = length.accept(asked, result)? else { continue };
+                let Some((response, beyond)) = page.accept(asked, result)? else { continue };
                 Error::check(response.error)?;
                 let sizes: Vec<usize> = response.pairs.iter().map(pair_bytes).collect();
                 let (read, locks) = until_lock(response.pairs, wanted)?;
@@ -173,20 +176,26 @@ impl Snapshot {
                     (None, Some((last, _))) if sizes.len() >= asked.min(wanted) => behind(range, last, direction),
                     (None, _) => beyond,
                 };
-                length.fit(sizes.into_iter(), read.len() + locks.len());
+                page.fit(sizes.into_iter(), read.len() + locks.len());
                 spare = spare.max(GROWTH * locks.len());
                 if !read.is_empty() || locks.is_empty() {
-                    obstacles.wait.renew();
+                    resolver.renew();
                 }
                 bytes += read.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
                 pairs.extend(read);
-                obstacles.clear(locks).await?;
+                resolver.resolve(locks).await?;
             }
             Ok((pairs, rest.filter(|rest| !rest.is_empty())))
         })
     }
 
-    fn page(&self, part: KeyRange, limit: usize, direction: Direction, context: Option<Context>) -> ScanRequest {
+    fn scan_request(
+        &self,
+        part: KeyRange,
+        limit: usize,
+        direction: Direction,
+        context: Option<Context>,
+    ) -> ScanRequest {
         let reverse = direction == Direction::Backward;
         let (start_key, end_key) = if reverse { (part.end, part.start) } else { (part.start, part.end) };
         let (limit, version) = (limit as u32, self.timestamp.get());
@@ -226,34 +235,8 @@ fn behind(range: KeyRange, key: &Bytes, direction: Direction) -> Option<KeyRange
     }
 }
 
-impl<'a> Obstacles<'a> {
-    /// For a read of this snapshot.
-    pub fn new(snapshot: &'a Snapshot) -> Self {
-        Self { snapshot, wait: LockWait::new(&snapshot.cluster), pushed: Vec::new() }
-    }
-
-    /// The transactions whose locks the read may pass.
-    pub fn pushed(&self) -> &[u64] {
-        &self.pushed
-    }
-
-    fn context(&self) -> Option<Context> {
-        (!self.pushed.is_empty()).then(|| Context { resolved_locks: self.pushed.clone(), ..Default::default() })
-    }
-
-    /// Returns when another try of the read has a chance.
-    ///
-    /// # Errors
-    /// `Locked` or `Request` after the timeout.
-    pub async fn clear(&mut self, locks: Vec<LockInfo>) -> Result<(), Error> {
-        if locks.is_empty() {
-            return Ok(());
-        }
-        let mut blocking = Vec::new();
-        for live in resolve(&self.snapshot.cluster, locks.clone(), self.snapshot.timestamp).await? {
-            let list = if live.is_pushed { &mut self.pushed } else { &mut blocking };
-            list.push(live.lock.lock_version);
-        }
-        self.wait.retry(&locks, &blocking).await
-    }
+/// Tells a store which locks the read may pass.
+fn context(resolver: &LockResolver<'_>) -> Option<Context> {
+    let pushed = resolver.pushed();
+    (!pushed.is_empty()).then(|| Context { resolved_locks: pushed.to_vec(), ..Default::default() })
 }

@@ -7,7 +7,7 @@ use types::{KeyRange, SafePoints, Timestamp, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
-use crate::page::{PageLength, lock_bytes};
+use crate::page::{PageSize, lock_bytes};
 use crate::resolver::resolve_at;
 
 /// The lock of an async commit may list 256 KiB of keys.
@@ -42,18 +42,18 @@ pub struct OldLocks<'a> {
     cluster: &'a Cluster,
     at: Timestamp,
     rest: Option<KeyRange>,
-    length: PageLength,
+    page: PageSize,
 }
 
 impl<'a> OldLocks<'a> {
     pub fn new(cluster: &'a Cluster, range: KeyRange, at: Timestamp) -> Self {
-        Self { cluster, at, rest: Some(range), length: PageLength::new(FIRST_PAGE_LOCKS) }
+        Self { cluster, at, rest: Some(range), page: PageSize::new(FIRST_PAGE_LOCKS) }
     }
 
     /// The next page, which may be empty. `None` at the end of the range, or if no lock is wanted.
     pub async fn next(&mut self, wanted: usize) -> Result<Option<Vec<LockInfo>>, Error> {
         while let Some(range) = self.rest.clone().filter(|range| !range.is_empty() && wanted > 0) {
-            let (limit, max_version) = (self.length.at_most(wanted), self.at.get());
+            let (limit, max_version) = (self.page.at_most(wanted), self.at.get());
             let request = |part: KeyRange| ScanLockRequest {
                 max_version,
                 start_key: part.start,
@@ -62,10 +62,10 @@ impl<'a> OldLocks<'a> {
                 ..Default::default()
             };
             let result = self.cluster.call_range::<ScanLockRequest>(&range, Direction::Forward, &request).await;
-            let Some((response, beyond)) = self.length.accept(limit, result)? else { continue };
+            let Some((response, beyond)) = self.page.accept(limit, result)? else { continue };
             Error::check(response.error)?;
             let locks = response.locks;
-            self.length.fit(locks.iter().map(lock_bytes), locks.len());
+            self.page.fit(locks.iter().map(lock_bytes), locks.len());
             self.rest = match locks.last() {
                 Some(last) if locks.len() >= limit => Some(KeyRange::new(successor(&last.key), range.end)),
                 _ => beyond,

@@ -49,7 +49,8 @@ pub async fn run(cluster: Cluster, mut chores: Chores) {
                 }
             }
             Chore::Resolve(wish, responder) => {
-                if is_first(&resolving, &wish, responder) {
+                let is_first = enqueue(&resolving, &wish, responder);
+                if is_first {
                     host.spawn(resolve(cluster.clone(), wish, Arc::clone(&resolving)));
                 }
             }
@@ -67,7 +68,7 @@ async fn sync(cluster: Cluster, responder: Responder<Option<(Timestamp, SafePoin
 }
 
 /// Queues a responder, and says whether the resolver must start. A transaction has one outcome, so all goals can share a run.
-fn is_first(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
+fn enqueue(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
     let mut resolving = resolving.lock();
     let has_room = resolving.len() < MAX_RUNNING;
     match resolving.entry((wish.start_ts, wish.primary.clone())) {

@@ -117,7 +117,7 @@ impl Commit {
     /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock or the version.
     async fn commit_primary(&self, doubt: &Doubt) -> Result<Timestamp, Error> {
         let Owner { cluster, primary, .. } = &self.owner;
-        let patience = cluster.patience();
+        let retry = cluster.retry();
         loop {
             let commit_ts = cluster.timestamp().await?;
             validate(cluster, &self.reads, self.owner.start_ts, commit_ts).await?;
@@ -125,7 +125,7 @@ impl Commit {
             match cluster.call_stored(key::encode(primary), doubt, request).await?.1.error {
                 None => return Ok(commit_ts),
                 // A reader has passed the locks, so the commit must lie above that reader.
-                Some(error) if error.commit_ts_expired.is_some() && !patience.left().is_zero() => {}
+                Some(error) if error.commit_ts_expired.is_some() && !retry.left().is_zero() => {}
                 Some(error) => return Err(Error::of_key(*error)),
             }
         }

@@ -77,9 +77,10 @@ impl Owner {
         key: &Bytes,
         mut for_update_ts: Timestamp,
     ) -> Result<(Option<Bytes>, Timestamp), Error> {
-        let (host, patience) = (self.cluster.host(), self.cluster.patience());
+        let host = self.cluster.host();
+        let retry = self.cluster.retry();
         loop {
-            let wait = (patience.left() / 2).clamp(MIN_ROUND, MAX_WAIT);
+            let wait = (retry.left() / 2).clamp(MIN_ROUND, MAX_WAIT);
             let request = PessimisticLockRequest {
                 mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() }],
                 primary_lock: self.primary.clone(),
@@ -112,7 +113,7 @@ impl Owner {
                 }
                 Err(error) => return Err(error.or_lost_lock(key)),
             };
-            if patience.left().is_zero() {
+            if retry.left().is_zero() {
                 return Err(failure);
             }
         }

@@ -4,16 +4,17 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::StreamExt;
+use layer::in_parallel;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{KeyError, LockInfo, Mutation, PrewriteRequest};
 use types::Timestamp;
 
 use super::options::Protocol;
 use super::owner::Owner;
-use crate::cluster::{Doubt, in_parallel};
+use crate::cluster::{Doubt, MAX_PARALLEL};
 use crate::error::Error;
-use crate::resolver::{LockWait, is_pessimistic, resolve};
+use crate::resolver::{LockResolver, is_pessimistic};
 
 /// The prewrites of one transaction, in one protocol.
 pub struct Prewrite<'a> {
@@ -53,24 +54,20 @@ impl Prewritten {
 impl Prewrite<'_> {
     /// Prewrites all batches. After a failure no new request leaves, but those in flight are awaited: the clean-up must come behind them.
     pub async fn run(&self, batches: Vec<Range<usize>>) -> Result<Prewritten, Error> {
-        let has_failed = AtomicBool::new(false);
-        let mut calls = Vec::new();
-        for batch in batches {
-            let has_failed = &has_failed;
-            let call = async move {
-                let result = self.batch(batch, has_failed).await;
-                has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
-                result
-            };
-            calls.push(call.boxed());
-        }
-        let results = in_parallel(calls).await;
+        let has_failed = &AtomicBool::new(false);
+        let call = |batch| async move {
+            let result = self.batch(batch, has_failed).await;
+            has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
+            result
+        };
+        let results: Vec<_> = in_parallel(MAX_PARALLEL, batches.into_iter().map(call)).collect().await;
         results.into_iter().try_fold(Prewritten::Committed(Timestamp::ZERO), |all, one| Ok(all.and(one?)))
     }
 
     async fn batch(&self, mut batch: Range<usize>, has_failed: &AtomicBool) -> Result<Prewritten, Error> {
         let cluster = &self.owner.cluster;
-        let (mut result, mut wait) = (Prewritten::Committed(Timestamp::ZERO), LockWait::new(cluster));
+        let mut result = Prewritten::Committed(Timestamp::ZERO);
+        let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);
         while !batch.is_empty() && !has_failed.load(Ordering::Relaxed) {
             let start = batch.start;
             let request = move |count: usize| self.request(start..start + count);
@@ -78,7 +75,7 @@ impl Prewrite<'_> {
                 cluster.call_first::<PrewriteRequest>(&self.keys[batch.clone()], self.doubt, &request).await?;
             let Some(response) = response else { return Ok(Prewritten::Divided) };
             if !response.errors.is_empty() {
-                self.wait_for_locks(response.errors, &mut wait).await?;
+                self.wait_for_locks(response.errors, &mut resolver).await?;
                 continue;
             }
             result = result.and(match response.one_pc_commit_ts.max(response.min_commit_ts) {
@@ -119,15 +116,10 @@ impl Prewrite<'_> {
 
     /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no cycle. It is only
     /// for an older transaction that is in its own prewrite, and that transaction waits only for still older ones.
-    async fn wait_for_locks(&self, errors: Vec<KeyError>, wait: &mut LockWait<'_>) -> Result<(), Error> {
+    async fn wait_for_locks(&self, errors: Vec<KeyError>, resolver: &mut LockResolver<'_>) -> Result<(), Error> {
         let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>();
         let locks = locks.map_err(|error| error.or_lost_lock(&self.owner.primary))?;
-        let live = resolve(&self.owner.cluster, locks.clone(), Timestamp::ZERO).await?;
         let may_wait = |lock: &LockInfo| lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock);
-        if let Some(winner) = live.iter().find(|live| !may_wait(&live.lock)) {
-            return Err(Error::Conflict { key: winner.lock.key.clone() });
-        }
-        let blocking: Vec<u64> = live.iter().map(|live| live.lock.lock_version).collect();
-        wait.retry(&locks, &blocking).await
+        resolver.resolve_or_conflict(locks, may_wait).await
     }
 }

@@ -1,23 +1,22 @@
 //! Checks that the reads of a serializable transaction still hold at a later timestamp: that of a lock, or of its commit (T24).
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::StreamExt;
+use layer::in_parallel;
 use proto::kvrpcpb;
-use proto::txn::ValidateRequest;
+use proto::txn::{ValidateRequest, ValidateResponse};
 use types::{KeyRange, Timestamp};
 
-use crate::cluster::{Cluster, Direction, in_parallel};
+use crate::cluster::{Cluster, MAX_PARALLEL};
 use crate::error::Error;
 
 /// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change it by `to`.
 /// A transaction that has prewritten must give its start timestamp as `from`, which then names its own locks.
 pub async fn validate(cluster: &Cluster, ranges: &[KeyRange], from: Timestamp, to: Timestamp) -> Result<(), Error> {
     let starts: Vec<Bytes> = ranges.iter().map(|range| range.start.clone()).collect();
-    let mut checks = Vec::new();
-    for batch in cluster.batches(&starts, &|at| ranges[at].start.len() + ranges[at].end.len()).await? {
-        checks.push(validate_batch(cluster, &ranges[batch], from, to).boxed());
-    }
-    in_parallel(checks).await.into_iter().collect()
+    let batches = cluster.batches(&starts, &|at| ranges[at].start.len() + ranges[at].end.len()).await?;
+    let checks = batches.into_iter().map(|batch| validate_batch(cluster, &ranges[batch], from, to));
+    in_parallel(MAX_PARALLEL, checks).collect::<Vec<_>>().await.into_iter().collect()
 }
 
 /// The ranges begin in one region, but may reach into others.
@@ -27,13 +26,7 @@ async fn validate_batch(cluster: &Cluster, ranges: &[KeyRange], from: Timestamp,
         let ranges = inside.map(|range| kvrpcpb::KeyRange { start_key: range.start, end_key: range.end }).collect();
         ValidateRequest { ranges, start_ts: from.get(), commit_ts: to.get() }
     };
-    let mut rest = Some(KeyRange::new(ranges[0].start.clone(), ranges[ranges.len() - 1].end.clone()));
-    while let Some(span) = rest {
-        let (response, beyond) = cluster.call_range::<ValidateRequest>(&span, Direction::Forward, &request).await?;
-        if let Some(error) = response.error {
-            return Err(Error::of_key(error));
-        }
-        rest = beyond;
-    }
-    Ok(())
+    let span = KeyRange::new(ranges[0].start.clone(), ranges[ranges.len() - 1].end.clone());
+    let check = |response: ValidateResponse| Error::check(response.error.map(Box::new));
+    cluster.call_each_region::<ValidateRequest>(span, &request, check).await
 }

@@ -114,9 +114,8 @@ impl Sweep {
         cursor.seek_to_first()?;
         loop {
             let entry = cursor.entry();
-            if let Some(Row { row, delete: Some(delete), .. }) =
-                self.row.take_if(|row| entry.is_none_or(|(stored, _)| !stored.starts_with(&row.row)))
-            {
+            let ended = self.row.take_if(|row| entry.is_none_or(|(stored, _)| !stored.starts_with(&row.row)));
+            if let Some(Row { row, delete: Some(delete), .. }) = ended {
                 self.garbage.add(&row, ColumnFamily::Write, delete);
             }
             let Some((stored, value)) = entry else {
@@ -147,7 +146,8 @@ impl Sweep {
             }
             let record = (!is_rollback).then(|| Record::decode(value)).transpose()?;
             match record {
-                Some(record) if record.kind.is_data() && !std::mem::replace(&mut state.has_newest, true) => {
+                Some(record) if record.kind.is_data() && !state.has_newest => {
+                    state.has_newest = true;
                     state.delete = (record.kind == Kind::Delete).then(|| Bytes::copy_from_slice(stored));
                 }
                 record => {

@@ -9,7 +9,6 @@ use mvcc::{Answer, Request};
 use node::agent::Purpose;
 use proto::kvrpcpb::{BatchGetResponse, Context, GetResponse, KeyError, KvPair, LockInfo, ScanResponse};
 use tokio::sync::oneshot;
-use txn::Obstacles;
 use types::{ClusterKind, RequestError, Responder, Timestamp};
 
 use super::call::Conditions;
@@ -69,11 +68,11 @@ impl Evaluator {
     ) -> Outcome {
         let at = snapshot_of(&mut request).map_or(Timestamp::ZERO, |(at, _)| at);
         let snapshot = client.with_timeout(conditions.deadline.since(self.store().now())).snapshot(at);
-        let mut obstacles = Obstacles::new(&snapshot);
+        let mut resolver = snapshot.lock_resolver();
         loop {
             let mut attempt = request.clone();
             if let Some((_, context)) = snapshot_of(&mut attempt) {
-                context.get_or_insert_default().resolved_locks.extend(obstacles.pushed());
+                context.get_or_insert_default().resolved_locks.extend(resolver.pushed());
             }
             let (sender, receiver) = oneshot::channel();
             self.call_layer(attempt, conditions.clone(), move |answer, reservation| {
@@ -86,7 +85,7 @@ impl Evaluator {
             }
             // Before the wait: the answer has a share of the store's memory.
             drop(outcome);
-            if obstacles.clear(locks).await.is_err() {
+            if resolver.resolve(locks).await.is_err() {
                 return (Err(LOCKED), None);
             }
         }
