@@ -6,7 +6,7 @@
 //!
 //! One key takes one commit for each write of the log, so a million commits take many minutes; `--large` makes them all. Otherwise the
 //! key is rewritten for one turn, and the other versions are written into the engines of the stopped stores. That is the harder case for
-//! reads and sweeps, because all versions exist at once.
+//! reads and GC passes, because all versions exist at once.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -93,16 +93,16 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         let seconds = began.elapsed().as_secs_f64();
         wait::pause(LAST_FLUSH);
         let last = site.look()?;
-        println!("  at the end {last:.2?}; {} keys were swept", swept()?);
+        println!("  at the end {last:.2?}; {} keys were collected", swept()?);
         let mut add = |id, what: &str, figure: f64, goal| {
             report.add(id, format!("{count} {part}: {what}"), Spread::of([figure]), goal);
         };
         add("GARBAGE", "space at the end ÷ largest", last.mib / largest, Goal::AtMost(LEFT_SHARE));
         add("", "largest MiB of three state engines", largest, Goal::None);
         add("", "seconds until the space is back", seconds, Goal::None);
-        add("", "get before the sweeps ÷ at first", worst.get_ms / first.get_ms, Goal::AtMost(3.0));
+        add("", "get before GC ÷ at first", worst.get_ms / first.get_ms, Goal::AtMost(3.0));
         add("", "get at the end ÷ at first", last.get_ms / first.get_ms, Goal::AtMost(3.0));
-        add("", "ms of a scan over the garbage before the sweeps", worst.scan_ms, Goal::None);
+        add("", "ms of a scan over the garbage before GC", worst.scan_ms, Goal::None);
         add("", "this scan at the end ÷ at first", last.scan_ms / first.scan_ms, Goal::AtMost(3.0));
     }
     Ok(())

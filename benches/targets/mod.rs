@@ -67,8 +67,8 @@ pub const ALL: &[Target] = &[
         measure: timestamps::measure,
     },
     Target { id: "EMBEDDED", what: "transactions of embedded stores against raw puts", measure: embedded::measure },
-    Target { id: "SWEEPS", what: "updates with sweeps against updates without", measure: transactions::sweeps },
-    Target { id: "WALKS", what: "regions that a walk wakes", measure: walks::measure },
+    Target { id: "SWEEPS", what: "updates with GC against updates without", measure: transactions::sweeps },
+    Target { id: "WALKS", what: "regions that a resolve-locks pass wakes", measure: walks::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },
     Target { id: "PLACEMENT", what: "placement against a model of a large cluster", measure: placement::measure },
 ];

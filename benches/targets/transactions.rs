@@ -27,7 +27,7 @@ const LOAD: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None
 const KEYS: usize = 5;
 /// Reads and updates go to the keys that differ in so many last hexadecimal digits: 256 keys in each region.
 const EXISTING_DIGITS: usize = 2;
-/// With a life time of one second, sweeps run at their full rate after this time.
+/// With a life time of one second, GC passes run at their full rate after this time.
 const SWEEPS_BEGIN: Duration = Duration::from_secs(5);
 
 /// What each request of a turn does.
@@ -132,18 +132,16 @@ pub fn sweeps(options: &Options, report: &mut Report) -> Result<(), String> {
         let sample = clients::run(&runtime, &[client], service.processes(), LOAD, &warm)?;
         let swept = service.metric("raftyard_txn_swept_keys_total", &runtime)?;
         if (swept > 0.0) != must_sweep {
-            return Err(format!("with a life time of {life_time}, sweeps have deleted {swept} keys"));
+            return Err(format!("with a life time of {life_time}, GC passes have deleted {swept} keys"));
         }
-        println!("  {swept} old versions were swept");
+        println!("  {swept} old versions were collected");
         Ok(sample)
     };
-    let contenders = &mut [
-        Contender::new("with sweeps", || updates("1s", true)),
-        Contender::new("without", || updates("10m", false)),
-    ];
+    let contenders =
+        &mut [Contender::new("with GC", || updates("1s", true)), Contender::new("without", || updates("10m", false))];
     let samples = take_turns(options, contenders)?;
     let ratio = Spread::of_ratio(&samples[0], &samples[1], Sample::rate);
-    report.add("SWEEPS", "updates with sweeps ÷ without", ratio, Goal::AtLeast(0.85));
+    report.add("SWEEPS", "updates with GC ÷ without", ratio, Goal::AtLeast(0.85));
     Ok(())
 }
 

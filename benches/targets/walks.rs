@@ -1,4 +1,4 @@
-//! WALKS: a walk over sleeping regions without locks, and the sweeps after it, must wake none of them (T19, T20).
+//! WALKS: a resolve-locks pass over sleeping regions without locks, and the GC passes after it, must wake none of them (T19, T20).
 //!
 //! A region that wakes sends raft messages, so the stores' count of messages misses no region. The gauge of awake regions is only
 //! a sample.
@@ -14,14 +14,14 @@ use crate::sides::service::Service;
 
 /// The usual number of regions, and the most that a new cluster can have.
 const REGIONS: (u64, u64) = (2000, 16_000);
-/// The stores ask for the safe point eight times in a life time, and then sweep.
+/// The stores ask for the safe point eight times in a life time, and then run GC.
 const LIFE_TIME: &str = "8s";
-/// The time without a message after which all regions count as asleep, and the time that sweeps get after the walk.
+/// The time without a message after which all regions count as asleep, and the time that GC passes get after the resolve-locks pass.
 const QUIET: Duration = Duration::from_secs(5);
 /// Only a region that never sleeps takes this long.
 const SETTLE: Duration = Duration::from_secs(300);
 
-/// Measures one walk.
+/// Measures one resolve-locks pass.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     let regions = options.size.unwrap_or(if options.large { REGIONS.1 } else { REGIONS.0 }).min(REGIONS.1);
     let (directory, runtime) = (directory(options)?, clients::runtime()?);
@@ -49,11 +49,11 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     }
     let (reached, time) = runtime.block_on(walk).map_err(|error| error.to_string())?;
     if reached.map_err(|error| error.to_string())?.gc != safe_point {
-        return Err("the walk has not advanced the GC safe point".to_owned());
+        return Err("the resolve-locks pass has not advanced the GC safe point".to_owned());
     }
-    let what = format!("most peers awake during a walk over {regions} regions");
+    let what = format!("most peers awake during a resolve-locks pass over {regions} regions");
     report.add("WALKS", what, Spread::of([most_awake]), Goal::AtMost(0.0));
     report.add("", "raft messages meanwhile", Spread::of([messages()? - before]), Goal::AtMost(0.0));
-    report.add("", "seconds of the walk", Spread::of([time.as_secs_f64()]), Goal::None);
+    report.add("", "seconds of the resolve-locks pass", Spread::of([time.as_secs_f64()]), Goal::None);
     Ok(())
 }

@@ -257,7 +257,7 @@ fn a_backup_copies_the_other_ranges_and_waits_for_a_running_transaction() {
         let (folder, options) =
             (MemoryFolder::default(), BackupOptions { progress: Some(progress), ..Default::default() });
         let commit = async {
-            // Longer than three timeouts. The heartbeats keep the walks away from the transaction.
+            // Longer than three timeouts. The heartbeats keep the resolve-locks passes away from the transaction.
             for _ in 0..10 {
                 node.sleep(5 * SECOND).await;
                 send(&node, "b", TxnHeartBeatRequest { primary_lock: "b".into(), start_version, ..Default::default() })

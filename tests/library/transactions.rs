@@ -93,7 +93,7 @@ fn old_versions_are_collected() {
     // On a busy machine a transaction may outlast this life time, and is aborted.
     (0..5).for_each(|_| until("a count", || store.transact(count).wait()));
     let forgotten = begin(&store);
-    until("a sweep of four versions of two keys", || {
+    until("a GC pass of four versions of two keys", || {
         store.metrics().gather_text().lines().any(|line| line == "raftyard_txn_swept_keys_total{store=\"1\"} 8")
     });
     until("the safe point passes", || store.gc_status().unwrap().safe_points.gc > forgotten.start_ts().unwrap());

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use backup::{
-    Backup, BackupError, BackupOptions, Cluster, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
+    Backup, BackupError, BackupOptions, ClusterAccess, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
 };
 use folders::S3Options;
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
@@ -46,7 +46,7 @@ struct Bulk<'a> {
 
 /// The cluster of a command.
 struct Connected {
-    cluster: Cluster,
+    cluster: ClusterAccess,
     /// Names the cluster.
     output: Output,
     was_open: bool,
@@ -230,7 +230,7 @@ impl Bulk<'_> {
         let transactions =
             (kind == ClusterKind::TXN).then(|| client::layer::transactions(pd.clone()).with_timeout(timeout));
         let output = self.output.of(pd.cluster_id().0);
-        let cluster = Cluster::new(Arc::new(ClusterRegions::new(pd, timeout)), transactions);
+        let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd, timeout)), transactions);
         Ok(Connected { cluster, output, was_open })
     }
 

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use backup::{BackupError, Cluster, Contents, ExportOptions, FAILED_EXPORT};
+use backup::{BackupError, ClusterAccess, Contents, ExportOptions, FAILED_EXPORT};
 use rustix::fs::{AtFlags, CWD};
 use tempfile::TempPath;
 use tokio::runtime::Runtime;
@@ -51,14 +51,14 @@ pub fn mark_export_at_sigterm(runtime: &Runtime) -> io::Result<()> {
     Ok(())
 }
 
-pub async fn to_standard_output(cluster: &Cluster, options: &ExportOptions) -> Result<Contents, BackupError> {
+pub async fn to_standard_output(cluster: &ClusterAccess, options: &ExportOptions) -> Result<Contents, BackupError> {
     // The standard library's own writer would cut at the line ends.
     let out = io::stdout().as_fd().try_clone_to_owned().map_err(failed(Path::new("the output")))?;
     backup::export(cluster, options, &mut OpenLines { out: File::from(out), held: Vec::new() }).await
 }
 
 /// The file gets its name only when it is whole.
-pub async fn to_file(cluster: &Cluster, options: &ExportOptions, path: &Path) -> Result<Contents, BackupError> {
+pub async fn to_file(cluster: &ClusterAccess, options: &ExportOptions, path: &Path) -> Result<Contents, BackupError> {
     if path.symlink_metadata().is_ok() {
         return Err(BackupError::Usage(format!(
             "{} exists: name a new file, or redirect standard output",

@@ -1,5 +1,5 @@
 //! A bank and lists by client-go's transactions under the faults of a plan, while regions split, merge and move. The program in
-//! `tests/client_go` judges the history. Old versions live for seconds, so walks and sweeps run too.
+//! `tests/client_go` judges the history. Old versions live for seconds, so resolve-locks and GC passes run too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

@@ -76,7 +76,7 @@ fn old_versions_go_but_those_of_a_long_reader() {
         write("newest").await;
 
         let pd = cluster.pd().await;
-        until("a walk has come as far as the reader allows", async || {
+        until("a resolve-locks pass has come as far as the reader allows", async || {
             assert_eq!(client.get_at("key", &read).await.unwrap().as_deref(), Some("read"));
             let points = pd.safe_points().await.map_err(|error| error.to_string())?;
             if points.gc.0 > forgotten.version() { Ok(()) } else { Err(format!("the safe points are {points:?}")) }
@@ -89,7 +89,7 @@ fn old_versions_go_but_those_of_a_long_reader() {
         .await;
         assert_refused(client.get_at("key", &forgotten).await, "safe point");
 
-        until("both old versions are swept after the reader's last read", async || {
+        until("both old versions are collected after the reader's last read", async || {
             let swept = metric(&cluster, "raftyard_txn_swept_keys_total").await;
             if swept > 1.0 { Ok(()) } else { Err(format!("the safe points are {:?}", pd.safe_points().await)) }
         })

@@ -88,7 +88,7 @@ pub trait Regions: Send + Sync {
 
 /// The cluster that is read or written.
 #[derive(Clone)]
-pub struct Cluster {
+pub struct ClusterAccess {
     pub(crate) regions: Arc<dyn Regions>,
     pub(crate) transactions: Option<txn::Client>,
 }
@@ -131,7 +131,7 @@ where
     Box::pin(request()).await.map_err(E::into)
 }
 
-impl Cluster {
+impl ClusterAccess {
     /// A transactional cluster with a client, and a raw one without.
     pub fn new(regions: Arc<dyn Regions>, transactions: Option<txn::Client>) -> Self {
         Self { regions, transactions }

@@ -11,7 +11,7 @@ use types::limits::MAX_KEY_BYTES;
 use types::{ColumnFamily, KeyRange, successor};
 
 use crate::chunk::{self, ChunkWriter, WORKERS};
-use crate::cluster::{Cluster, Pair, behind_key, behind_part, retry};
+use crate::cluster::{ClusterAccess, Pair, behind_key, behind_part, retry};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, failed};
 use crate::manifest::{self, Entry, Header, Manifest};
@@ -60,7 +60,7 @@ pub struct Run {
 /// # Errors
 /// After any error the folder has no manifest, and so no backup; only an `Io` error of the manifest itself leaves that open.
 pub async fn create<'a>(
-    cluster: &Cluster,
+    cluster: &ClusterAccess,
     folder: &'a dyn Folder,
     options: &BackupOptions,
     run: Run,
@@ -70,7 +70,7 @@ pub async fn create<'a>(
 
 /// The same with chunks that are full at `chunk_bytes`.
 pub(crate) async fn create_with<'a>(
-    cluster: &Cluster,
+    cluster: &ClusterAccess,
     folder: &'a dyn Folder,
     options: &BackupOptions,
     Run { id, began_ms }: Run,
@@ -104,7 +104,7 @@ pub(crate) async fn create_with<'a>(
 }
 
 /// Cuts a range at the present borders of the regions.
-async fn parts(cluster: &Cluster, range: &KeyRange) -> Result<Vec<KeyRange>> {
+async fn parts(cluster: &ClusterAccess, range: &KeyRange) -> Result<Vec<KeyRange>> {
     let (mut parts, mut rest) = (Vec::new(), Some(range.clone()));
     while let Some(range) = rest {
         let part = range.intersect(&cluster.range_at(&range.start).await?);
@@ -131,7 +131,7 @@ fn ordered(mut entries: Vec<Entry>) -> Vec<Entry> {
 
 /// What the workers of one backup share.
 struct Copying<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a ClusterAccess,
     source: Source<'a>,
     folder: &'a dyn Folder,
     header: Header,

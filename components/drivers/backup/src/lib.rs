@@ -1,6 +1,6 @@
 //! Backup, restore, import and export, for `raftyard ctl` and for embedded stores.
 //!
-//! The program that asks moves the data between a [`Cluster`] and a [`Folder`], so stores need no credentials. A backup is a manifest
+//! The program that asks moves the data between a [`ClusterAccess`] and a [`Folder`], so stores need no credentials. A backup is a manifest
 //! and chunks of sorted pairs; `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K11.
 //!
 //! Invariants:
@@ -31,7 +31,7 @@ mod tests;
 mod text;
 mod transfer;
 
-pub use cluster::{Batch, Cluster, Failure, Pair, Regions, Served};
+pub use cluster::{Batch, ClusterAccess, Failure, Pair, Regions, Served};
 pub use create::{BackupOptions, DEFAULT_RATE, Run, create};
 pub use error::BackupError;
 pub use folder::{Folder, MemoryFolder, Stored};

@@ -7,7 +7,7 @@ use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange};
 
-use crate::cluster::{Batch, Cluster, Failure, Pair};
+use crate::cluster::{Batch, ClusterAccess, Failure, Pair};
 use crate::error::{BackupError, Result};
 use crate::meter::{Meter, Pace};
 
@@ -27,7 +27,7 @@ const TRANSACTIONAL: Batching = Batching { pairs: 512, bytes: 192 << 10, batches
 
 /// The writer of one restore or import.
 pub(crate) struct Loader<'a> {
-    pub(crate) cluster: &'a Cluster,
+    pub(crate) cluster: &'a ClusterAccess,
     pub(crate) pace: Pace<'a>,
     pub(crate) meter: Meter,
 }

@@ -9,7 +9,7 @@ use layer::in_parallel;
 use types::{ClusterKind, ColumnFamily, KeyRange};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
-use crate::cluster::{Cluster, Pair, behind_part};
+use crate::cluster::{ClusterAccess, Pair, behind_part};
 use crate::error::{BackupError, Result};
 use crate::loader::{Loader, size};
 use crate::manifest::{Contents, Entry};
@@ -38,7 +38,7 @@ pub struct RestoreOptions {
 /// # Errors
 /// `WrongKind` and `HasData` change nothing. With `replace`, `Damaged` changes nothing either, unless the files change during the
 /// restore. After any other error, a restore with `replace` goes on.
-pub async fn restore(cluster: &Cluster, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
+pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
     let (header, progress) = (backup.header(), options.progress.as_ref());
     if header.kind != cluster.kind() {
         return Err(BackupError::WrongKind { backup: header.kind, cluster: cluster.kind() });
@@ -67,7 +67,7 @@ pub async fn restore(cluster: &Cluster, backup: &Backup<'_>, options: &RestoreOp
 
 /// A key that the cluster has in a range.
 async fn first_key(
-    cluster: &Cluster,
+    cluster: &ClusterAccess,
     families: &[ColumnFamily],
     range: &KeyRange,
 ) -> Result<Option<(ColumnFamily, Bytes)>> {
@@ -208,7 +208,7 @@ impl Restore<'_> {
 }
 
 impl EntryScan {
-    async fn next(&mut self, cluster: &Cluster) -> Result<Option<Sides>> {
+    async fn next(&mut self, cluster: &ClusterAccess) -> Result<Option<Sides>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
         let (found, rest) = cluster.scan(self.family, &range, cluster.timestamp().await?).await?;
         if let Some(rest) = &rest {

@@ -5,14 +5,14 @@ use std::time::Duration;
 use txn::{Client, LongRead};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
-use crate::cluster::{Cluster, Failure, Pair, Served, retry};
+use crate::cluster::{ClusterAccess, Failure, Pair, Served, retry};
 use crate::error::Result;
 
 /// The timeout of the first try of a page. After this time the reader learns of a lock, and can turn to other ranges.
 const FIRST_TRY: Duration = Duration::from_secs(2);
 
 pub(crate) struct Source<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a ClusterAccess,
     /// `None` in a raw cluster.
     moment: Option<(&'a Client, LongRead)>,
     allow_range_deletes: bool,
@@ -27,7 +27,7 @@ pub(crate) enum Scanned {
 
 impl<'a> Source<'a> {
     /// Takes the timestamp, for the reads of a range.
-    pub(crate) async fn begin(cluster: &'a Cluster, range: &KeyRange, allow_range_deletes: bool) -> Result<Self> {
+    pub(crate) async fn begin(cluster: &'a ClusterAccess, range: &KeyRange, allow_range_deletes: bool) -> Result<Self> {
         let mut source = Self { cluster, moment: None, allow_range_deletes };
         if let Some(client) = &cluster.transactions {
             let read = retry(|| LongRead::begin(client)).await?;

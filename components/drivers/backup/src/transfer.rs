@@ -4,7 +4,7 @@ use std::io::Write;
 
 use types::{ColumnFamily, KeyRange};
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterAccess;
 use crate::error::{BackupError, Result};
 use crate::loader::Loader;
 use crate::manifest::{Contents, families};
@@ -25,7 +25,7 @@ const RECORD_BYTES: usize = 192;
 /// The first error of `records`, a record past the limits, or the cluster's error. Some earlier records may be written then. The
 /// same import may be repeated.
 pub async fn import(
-    cluster: &Cluster,
+    cluster: &ClusterAccess,
     records: &mut (dyn Iterator<Item = Result<Record>> + Send),
     total: u64,
     progress: Option<&OnProgress>,
@@ -35,7 +35,7 @@ pub async fn import(
 
 /// The same with runs of `run_bytes`.
 pub(crate) async fn import_with(
-    cluster: &Cluster,
+    cluster: &ClusterAccess,
     records: &mut (dyn Iterator<Item = Result<Record>> + Send),
     meter: Meter,
     run_bytes: usize,
@@ -87,7 +87,11 @@ pub struct ExportOptions {
 ///
 /// # Errors
 /// The cluster's error, or `Io` for `out`.
-pub async fn export(cluster: &Cluster, options: &ExportOptions, out: &mut (dyn Write + Send)) -> Result<Contents> {
+pub async fn export(
+    cluster: &ClusterAccess,
+    options: &ExportOptions,
+    out: &mut (dyn Write + Send),
+) -> Result<Contents> {
     let source = Source::begin(cluster, &options.range, options.allow_range_deletes).await?;
     let exported = write_lines(&source, families(cluster.kind()), options, out).await;
     source.end().await;

@@ -11,19 +11,19 @@ use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, LockInfo};
 use proto::txn::WaitsRequest;
 use types::{KeyRange, SafePoints, Timestamp};
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 use crate::error::Error;
 use crate::oracle::Oracle;
+use crate::resolve_locks::{OldLocks, resolve_locks};
 use crate::snapshot::Snapshot;
 use crate::transaction::{Transaction, TxnOptions};
-use crate::walk::{OldLocks, walk};
 
 /// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of regions.
 ///
 /// All keys and ranges are plain. An empty end of a range means "no end".
 #[derive(Clone)]
 pub struct Client {
-    cluster: Cluster,
+    cluster: ClusterSession,
 }
 
 /// A lock, and the transactions that wait for it.
@@ -40,7 +40,7 @@ pub struct HeldLock {
 impl Client {
     /// A client with a timeout of 10 s.
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
-        Self { cluster: Cluster::new(host, oracle) }
+        Self { cluster: ClusterSession::new(host, oracle) }
     }
 
     /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the time in which
@@ -55,7 +55,7 @@ impl Client {
         self.cluster.host()
     }
 
-    pub(crate) fn cluster(&self) -> &Cluster {
+    pub(crate) fn cluster(&self) -> &ClusterSession {
         &self.cluster
     }
 
@@ -178,6 +178,6 @@ impl Client {
     /// # Errors
     /// When a region or the oracle does not answer within the timeout, or the oracle refuses a timestamp in the future.
     pub async fn collect(&self, safe_point: Timestamp) -> Result<SafePoints, Error> {
-        walk(&self.cluster, safe_point, Duration::ZERO).await
+        resolve_locks(&self.cluster, safe_point, Duration::ZERO).await
     }
 }

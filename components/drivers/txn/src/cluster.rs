@@ -1,7 +1,7 @@
 //! Sends commands to the regions of plain keys and ranges, in bounded batches.
 //!
 //! Every command of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must know of such a
-//! try pass a [`Doubt`].
+//! try pass an [`UndeterminedFlag`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
 /// One try gets a third of the timeout, so that a lost message leaves time for a repeat; but at least this time.
 const MIN_TRY: Duration = Duration::from_secs(2);
-/// No try begins with less time: it would end without an answer, and turn a certain refusal into doubt.
+/// No try begins with less time: it would end without an answer, and turn a certain refusal into an unknown outcome.
 const LAST_TRY: Duration = Duration::from_millis(500);
 /// The bounds of one request. A single larger value goes alone.
 const MAX_BATCH_KEYS: usize = 512;
@@ -36,12 +36,12 @@ type Build<'a, In, Out> = &'a (dyn Fn(In) -> Out + Send + Sync);
 type BuildRequest<'a> = &'a (dyn Fn(&RegionDescriptor) -> Option<Request> + Send + Sync);
 type Answered<T> = Result<(Arc<RegionDescriptor>, Option<T>), Error>;
 
-/// Records that a try has ended without an answer. That copy of the request may have been served, or may still come.
+/// Set when a try has ended without an answer. That copy of the request may have been served, or may still come.
 #[derive(Default)]
-pub struct Doubt(AtomicBool);
+pub struct UndeterminedFlag(AtomicBool);
 
-impl Doubt {
-    pub fn is_raised(&self) -> bool {
+impl UndeterminedFlag {
+    pub fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -55,14 +55,14 @@ pub enum Direction {
 
 /// The regions and the oracle, with a caller's conditions.
 #[derive(Clone)]
-pub struct Cluster {
+pub struct ClusterSession {
     host: Host<Mvcc>,
     oracle: Arc<SharedOracle>,
     timeout: Duration,
     is_background: bool,
 }
 
-impl Cluster {
+impl ClusterSession {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
         Self { oracle: SharedOracle::new(host.clone(), oracle), host, timeout: DEFAULT_TIMEOUT, is_background: false }
     }
@@ -104,18 +104,18 @@ impl Cluster {
 
     /// Sends a command to the region of a plain key.
     pub async fn call<C: Command>(&self, key: &[u8], command: C) -> Result<C::Response, Error> {
-        Ok(self.call_stored(key::encode(key), &Doubt::default(), command).await?.1)
+        Ok(self.call_stored(key::encode(key), &UndeterminedFlag::default(), command).await?.1)
     }
 
     /// Sends a command to the region of a stored key.
     pub async fn call_stored<C: Command>(
         &self,
         stored_key: Bytes,
-        doubt: &Doubt,
+        undetermined: &UndeterminedFlag,
         command: C,
     ) -> Result<(Arc<RegionDescriptor>, C::Response), Error> {
         let (region, answer) =
-            self.send(stored_key, Direction::Forward, doubt, &|_| Some(command.clone().into())).await?;
+            self.send(stored_key, Direction::Forward, undetermined, &|_| Some(command.clone().into())).await?;
         Ok((region, response::<C>(answer)?))
     }
 
@@ -124,11 +124,11 @@ impl Cluster {
     pub async fn call_first<C: Command>(
         &self,
         keys: &[Bytes],
-        doubt: &Doubt,
+        undetermined: &UndeterminedFlag,
         build: Build<'_, usize, Option<C>>,
     ) -> Result<(usize, Option<C::Response>), Error> {
         let request = |region: &RegionDescriptor| -> Option<Request> { build(count_in(region, keys)).map(Into::into) };
-        let (region, answer) = self.send(key::encode(&keys[0]), Direction::Forward, doubt, &request).await?;
+        let (region, answer) = self.send(key::encode(&keys[0]), Direction::Forward, undetermined, &request).await?;
         let response = if answer.is_some() { Some(response::<C>(answer)?) } else { None };
         Ok((count_in(&region, keys), response))
     }
@@ -154,7 +154,7 @@ impl Cluster {
         let mut responses = Vec::new();
         while !keys.is_empty() {
             let command = move |count: usize| Some(build(keys[..count].to_vec()));
-            let (count, response) = self.call_first::<C>(keys, &Doubt::default(), &command).await?;
+            let (count, response) = self.call_first::<C>(keys, &UndeterminedFlag::default(), &command).await?;
             responses.extend(response);
             keys = &keys[count..];
         }
@@ -175,7 +175,7 @@ impl Cluster {
         // With a border that is no row, the store's refusal names the kind of the cluster.
         let part = |region: &RegionDescriptor| plain(region).map_or_else(|_| range.clone(), |own| own.intersect(range));
         let request = |region: &RegionDescriptor| -> Option<Request> { Some(build(part(region)).into()) };
-        let (region, answer) = self.send(stored_key, direction, &Doubt::default(), &request).await?;
+        let (region, answer) = self.send(stored_key, direction, &UndeterminedFlag::default(), &request).await?;
         let own = plain(&region)?;
         let rest = match direction {
             Direction::Forward => (!own.end.is_empty()).then(|| KeyRange::new(own.end, range.end.clone())),
@@ -224,7 +224,7 @@ impl Cluster {
         &'a self,
         stored_key: Bytes,
         direction: Direction,
-        doubt: &'a Doubt,
+        undetermined: &'a UndeterminedFlag,
         build: BuildRequest<'a>,
     ) -> BoxFuture<'a, Answered<Answer>> {
         Box::pin(async move {
@@ -240,7 +240,7 @@ impl Cluster {
                     Err(error) => error,
                 };
                 let is_unknown = matches!(error, RequestError::Undetermined { .. });
-                doubt.0.fetch_or(is_unknown, Ordering::Relaxed);
+                undetermined.0.fetch_or(is_unknown, Ordering::Relaxed);
                 let may_pass = is_unknown || error.is_retryable() && !matches!(error, RequestError::DiskFull { .. });
                 if !may_pass || retry.left() < LAST_TRY {
                     return Err(error.into());

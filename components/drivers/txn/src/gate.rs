@@ -6,7 +6,7 @@ use mvcc::{Answer, Request};
 use types::{Instant, RequestError, Responder, Timestamp};
 
 use crate::client::Client;
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 
 /// How far a timestamp may lie ahead of the estimate, because the oracle's answers take time. A client that uses the slack delays the
 /// commits of other clients by so much.
@@ -21,7 +21,7 @@ const UNCONFIRMED: RequestError =
 /// there, and no new transaction sees such a commit before the oracle gets there too.
 #[derive(Clone)]
 pub struct Gate {
-    cluster: Cluster,
+    cluster: ClusterSession,
 }
 
 /// Why a request has not passed the [`Gate`].

@@ -22,6 +22,7 @@ mod long_read;
 mod oracle;
 mod page;
 mod pending;
+mod resolve_locks;
 mod resolver;
 mod snapshot;
 mod tasks;
@@ -29,7 +30,6 @@ mod tasks;
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
 mod transaction;
-mod walk;
 
 pub use client::{Client, HeldLock};
 pub use error::Error;

@@ -8,9 +8,9 @@ use proto::kvrpcpb::{CheckTxnStatusRequest, Context, ScanRequest};
 use types::{KeyRange, Timestamp, successor};
 
 use crate::client::Client;
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 use crate::error::Error;
-use crate::walk::OldLocks;
+use crate::resolve_locks::OldLocks;
 
 /// The barrier of a dead process goes after this time.
 const BARRIER_TTL: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A timestamp with a barrier of its own. A task renews the barrier, also while the reader waits, until this value ends or is dropped.
 pub struct LongRead {
-    cluster: Cluster,
+    cluster: ClusterSession,
     timestamp: Timestamp,
     /// The task ends when this is dropped.
     stop: oneshot::Sender<()>,
@@ -122,7 +122,7 @@ fn backup_context() -> Context {
     Context { request_source: mvcc::BACKUP_SOURCE.to_owned(), ..Default::default() }
 }
 
-async fn hold(cluster: Cluster, name: Bytes, at: Timestamp, mut is_stopped: oneshot::Receiver<()>) {
+async fn hold(cluster: ClusterSession, name: Bytes, at: Timestamp, mut is_stopped: oneshot::Receiver<()>) {
     let host = cluster.host();
     let last = host.now() + MAX_AGE;
     while host.now() < last {

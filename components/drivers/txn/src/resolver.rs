@@ -1,7 +1,7 @@
 //! Finds out how another transaction has ended, ends it if its client is gone, and removes its locks (T14).
 //!
 //! Only the primary key says how a transaction has ended. The keys of an async commit say how it *should* end, and the resolver then
-//! asks the primary key to end so. Readers, writers, walks, a client in doubt and the store's chores all use this one resolver.
+//! asks the primary key to end so. Readers, writers, GC, a client with an undetermined commit and the store's tasks all use this one resolver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use proto::kvrpcpb::{
 };
 use types::Timestamp;
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 use crate::error::Error;
 
 /// How long a lock lives without a heartbeat, unless its transaction says otherwise.
@@ -42,23 +42,27 @@ enum Status {
     Unlocked,
 }
 
-/// One transaction, as the resolver names it.
-pub struct Resolver<'a> {
-    pub cluster: &'a Cluster,
+/// Finds out or decides the outcome of one transaction.
+pub struct TxnResolver<'a> {
+    pub cluster: &'a ClusterSession,
     pub primary: &'a Bytes,
     pub start_ts: Timestamp,
 }
 
 /// Removes those of the locks whose transactions have ended or expired. Returns one lock for each transaction that still runs.
 /// `reader` is the timestamp of a read that wants to pass such locks, or zero.
-pub async fn resolve(cluster: &Cluster, locks: Vec<LockInfo>, reader: Timestamp) -> Result<Vec<LiveLock>, Error> {
+pub async fn resolve(
+    cluster: &ClusterSession,
+    locks: Vec<LockInfo>,
+    reader: Timestamp,
+) -> Result<Vec<LiveLock>, Error> {
     let now = cluster.timestamp().await?;
     resolve_at(cluster, locks, reader, now).await
 }
 
 /// The same with the time given. At [`Timestamp::MAX`] all locks have expired.
 pub fn resolve_at(
-    cluster: &Cluster,
+    cluster: &ClusterSession,
     locks: Vec<LockInfo>,
     reader: Timestamp,
     now: Timestamp,
@@ -76,7 +80,7 @@ pub fn resolve_at(
 
 /// Resolves the locks that one transaction has on these keys. `lock` is one of them.
 async fn resolve_group(
-    cluster: &Cluster,
+    cluster: &ClusterSession,
     lock: LockInfo,
     mut keys: Vec<Bytes>,
     reader: Timestamp,
@@ -84,7 +88,7 @@ async fn resolve_group(
 ) -> Result<Option<LiveLock>, Error> {
     keys.sort();
     keys.dedup();
-    let resolver = Resolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
+    let resolver = TxnResolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
     match resolver.status(&lock, reader, now).await? {
         Status::Running { is_pushed } => return Ok(Some(LiveLock { lock, is_pushed })),
         Status::Ended(outcome) => resolver.finish(&keys, outcome).await?,
@@ -95,7 +99,7 @@ async fn resolve_group(
 
 /// Takes one read or prewrite past the locks that it meets. Only a running transaction makes the request wait.
 pub struct LockResolver<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a ClusterSession,
     /// The timestamp of a read; zero for a prewrite.
     reader: Timestamp,
     retry: Retry<'a>,
@@ -106,7 +110,7 @@ pub struct LockResolver<'a> {
 }
 
 impl<'a> LockResolver<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, reader: Timestamp) -> Self {
+    pub(crate) fn new(cluster: &'a ClusterSession, reader: Timestamp) -> Self {
         Self { cluster, reader, retry: cluster.retry(), pushed: Vec::new(), cleared: None }
     }
 
@@ -169,7 +173,7 @@ fn has_expired(lock: &LockInfo, now: Timestamp) -> bool {
     !now.is_finite() || now.since(Timestamp(lock.lock_version)) > ttl
 }
 
-impl Resolver<'_> {
+impl TxnResolver<'_> {
     /// Ends the transaction now. An async commit with all its locks is committed, and any other running transaction is rolled back.
     pub async fn decide(&self) -> Result<Outcome, Error> {
         self.outcome(self.ask(self.last_question()).await?)
@@ -198,7 +202,7 @@ impl Resolver<'_> {
             None if locks.iter().any(|lock| !lock.use_async_commit) => return Ok(None),
             None => locks.iter().map(|lock| Timestamp(lock.min_commit_ts)).fold(floor, Timestamp::max),
         };
-        // A client in doubt may roll the primary key back at this moment. So that key comes first, and its answer counts.
+        // A client with an undetermined commit may roll the primary key back at this moment. So that key comes first, and its answer counts.
         match self.cluster.call(self.primary, self.commit(vec![self.primary.clone()], commit_ts)).await?.error {
             None => Ok(Some(Outcome::Committed(commit_ts))),
             Some(_) => self.roll_back().await.map(Some),

@@ -7,7 +7,7 @@ use layer::BoxFuture;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
 use types::{KeyRange, Timestamp, successor};
 
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
 use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
 use crate::resolver::LockResolver;
@@ -22,7 +22,7 @@ pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 /// [`Error::Aborted`].
 #[derive(Clone)]
 pub struct Snapshot {
-    cluster: Cluster,
+    cluster: ClusterSession,
     timestamp: Timestamp,
 }
 
@@ -34,7 +34,7 @@ struct Limits {
 }
 
 impl Snapshot {
-    pub(crate) fn new(cluster: Cluster, timestamp: Timestamp) -> Self {
+    pub(crate) fn new(cluster: ClusterSession, timestamp: Timestamp) -> Self {
         Self { cluster, timestamp }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::{
-    Backup, BackupError, BackupOptions, Batch, Cluster, Contents, Failure, Folder, Pair, Record, Regions,
+    Backup, BackupError, BackupOptions, Batch, ClusterAccess, Contents, Failure, Folder, Pair, Record, Regions,
     RestoreOptions, Run, Served,
 };
 use bytes::Bytes;
@@ -80,7 +80,7 @@ impl Store {
         Run { id, began_ms: age.as_millis() as u64 }
     }
 
-    fn whole_cluster(&self) -> Result<Cluster, BackupError> {
+    fn whole_cluster(&self) -> Result<ClusterAccess, BackupError> {
         let (kind, transactions) = (self.handle().kind(), self.0.transactions.as_ref());
         if kind != ClusterKind::Raw && transactions.is_none() {
             return Err(BackupError::Usage(format!(
@@ -88,7 +88,7 @@ impl Store {
             )));
         }
         let regions = Arc::new(MemberRegions(self.0.node.one_region(), self.handle().groups().clone()));
-        Ok(Cluster::new(regions, transactions.map(|transactions| transactions.client.clone())))
+        Ok(ClusterAccess::new(regions, transactions.map(|transactions| transactions.client.clone())))
     }
 }
 

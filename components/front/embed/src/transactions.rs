@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::member::ClusterHandle;
-use mvcc::{Chores, Mvcc};
+use mvcc::{Mvcc, TaskQueue};
 use node::layers::AnyLayer;
 use node::{Error, StaticNode};
 use observe::{Registry, TxnMetrics};
@@ -21,7 +21,7 @@ use crate::config::Config;
 pub struct Unstarted {
     store: StoreId,
     mvcc: Mvcc,
-    chores: Chores,
+    queue: TaskQueue,
     gc: GcConfig,
 }
 
@@ -40,8 +40,8 @@ pub fn border(key: Bytes) -> Bytes {
 impl Unstarted {
     /// Old versions stay for `life_time`.
     pub fn new(store: StoreId, life_time: Duration, metrics: &Registry) -> Self {
-        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(metrics, store));
-        Self { store, mvcc, chores, gc: GcConfig { life_time, walks: true } }
+        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(metrics, store));
+        Self { store, mvcc, queue, gc: GcConfig { life_time, walks: true } }
     }
 
     /// Gives a configuration with transactions its layer, its borders and its replicas.
@@ -71,9 +71,9 @@ impl Unstarted {
 
     /// Starts the tasks that resolve locks and collect old versions.
     pub fn start(self, node: &StaticNode, cluster: &ClusterHandle, timeout: Duration, logger: &Logger) -> Transactions {
-        // The tasks keep the default timeout: the program's may be too short for a walk's requests.
+        // The tasks keep the default timeout: the program's may be too short for the requests that resolve old locks.
         let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
-        let tasks = txn::start(&client, self.store, self.mvcc, self.chores, self.gc, logger);
+        let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, logger);
         Transactions { client: client.with_timeout(timeout), tasks }
     }
 }

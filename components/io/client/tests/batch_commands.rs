@@ -6,10 +6,10 @@ use bytes::Bytes;
 use client::{ClientConfig, RawClient};
 use futures::future::join_all;
 
-use crate::common::{Cluster, Fault, region, soon};
+use crate::common::{Fault, MockCluster, region, soon};
 
-async fn start(config: ClientConfig) -> (Cluster, RawClient) {
-    let cluster = Cluster::start().await;
+async fn start(config: ClientConfig) -> (MockCluster, RawClient) {
+    let cluster = MockCluster::start().await;
     let client = cluster
         .client(ClientConfig {
             batch_commands: true,

@@ -7,7 +7,7 @@ use proto::{errorpb, metapb};
 use testkit::wait::eventually;
 use types::KeyRange;
 
-use crate::common::{Cluster, Fault, error, region, soon};
+use crate::common::{Fault, MockCluster, error, region, soon};
 
 fn quick() -> ClientConfig {
     ClientConfig { backoff_min: Duration::from_millis(1), backoff_max: Duration::from_millis(20), ..Default::default() }
@@ -19,8 +19,8 @@ fn patient() -> ClientConfig {
     ClientConfig { backoff_min: hour, backoff_max: hour, ..Default::default() }
 }
 
-async fn start() -> (Cluster, RawClient) {
-    let cluster = Cluster::start().await;
+async fn start() -> (MockCluster, RawClient) {
+    let cluster = MockCluster::start().await;
     let client = cluster.client(quick()).await;
     (cluster, client)
 }
@@ -185,7 +185,7 @@ async fn a_put_whose_answer_is_lost_is_repeated_only_when_allowed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_falls_silent_is_given_up_in_time() {
-    let cluster = Cluster::start().await;
+    let cluster = MockCluster::start().await;
     let config = ClientConfig { attempt_timeout: Duration::from_millis(50), ..quick() };
     let client = cluster.client(config).await;
     client.put("h", "1").await.unwrap();

@@ -9,7 +9,7 @@ use slog::Logger;
 use testkit::wait::eventually;
 use types::KeyRange;
 
-use crate::common::{CLUSTER, Cluster, Member, Shared, region, soon};
+use crate::common::{CLUSTER, Member, MockCluster, MockState, region, soon};
 
 fn config(endpoints: &[&Member]) -> PdConfig {
     PdConfig {
@@ -23,8 +23,8 @@ async fn connect(config: PdConfig) -> Result<PdClient, PdError> {
     soon(PdClient::connect(config, Logger::root(slog::Discard, slog::o!()))).await
 }
 
-pub async fn start() -> (Member, Shared, PdClient) {
-    let state = Shared::default();
+pub async fn start() -> (Member, MockState, PdClient) {
+    let state = MockState::default();
     state.lock().set_regions(vec![region(1, "", "g", 1, 1), region(2, "g", "p", 1, 2), region(3, "p", "", 1, 3)]);
     let member = Member::start(state.clone()).await;
     let client = connect(config(&[&member])).await.unwrap();
@@ -105,7 +105,7 @@ async fn bootstrap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_found_through_any_member() {
-    let (leader, follower) = (Member::start(Shared::default()).await, Member::start(Shared::default()).await);
+    let (leader, follower) = (Member::start(MockState::default()).await, Member::start(MockState::default()).await);
     follower.fake.own.lock().is_follower = true;
     follower.fake.own.lock().leader_url = Some(leader.url());
     let client = connect(config(&[&follower])).await.unwrap();
@@ -115,7 +115,7 @@ async fn the_leader_is_found_through_any_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_is_found_when_the_old_one_steps_down_or_dies() {
-    let (mut a, b) = (Member::start(Shared::default()).await, Member::start(Shared::default()).await);
+    let (mut a, b) = (Member::start(MockState::default()).await, Member::start(MockState::default()).await);
     b.fake.own.lock().leader_url = Some(a.url());
     let client = connect(config(&[&a, &b])).await.unwrap();
     client.alloc_id().await.unwrap();
@@ -127,7 +127,7 @@ async fn a_new_leader_is_found_when_the_old_one_steps_down_or_dies() {
     assert_eq!(soon(client.alloc_id()).await.unwrap(), 1, "the other member counts from one");
 
     a.server.kill();
-    let c = Member::start(Shared::default()).await;
+    let c = Member::start(MockState::default()).await;
     assert_eq!(soon(client.alloc_id()).await.unwrap(), 2);
     b.fake.own.lock().is_follower = true;
     b.fake.own.lock().leader_url = Some(c.url());
@@ -136,7 +136,7 @@ async fn a_new_leader_is_found_when_the_old_one_steps_down_or_dies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_comes_later_is_waited_for() {
-    let member = Member::start(Shared::default()).await;
+    let member = Member::start(MockState::default()).await;
     let url = member.fake.own.lock().leader_url.take();
     let connecting = tokio::spawn(connect(config(&[&member])));
     eventually("it was asked in vain", || member.fake.own.lock().searches >= 2).await;
@@ -165,7 +165,7 @@ async fn another_cluster_behind_the_endpoint_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_search_passes_an_address_of_another_cluster() {
-    let (a, b) = (Member::start(Shared::default()).await, Member::start(Shared::default()).await);
+    let (a, b) = (Member::start(MockState::default()).await, Member::start(MockState::default()).await);
     a.fake.own.lock().cluster_id = 78;
     let client = PdClient::of_cluster(config(&[&a, &b]), CLUSTER.into(), Logger::root(slog::Discard, slog::o!()));
     soon(client.alloc_id()).await.unwrap();
@@ -174,7 +174,7 @@ async fn the_search_passes_an_address_of_another_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_leader_ends_the_wait_for_a_silent_one() {
-    let (silent, next) = (Member::start(Shared::default()).await, Member::start(Shared::default()).await);
+    let (silent, next) = (Member::start(MockState::default()).await, Member::start(MockState::default()).await);
     let hour = Duration::from_secs(3600);
     let client =
         connect(PdConfig { attempt_timeout: hour, request_timeout: hour, ..config(&[&silent]) }).await.unwrap();
@@ -224,7 +224,7 @@ async fn heartbeats_go_on_over_broken_streams_and_new_leaders() {
     member.fake.own.lock().streams.clear();
     assert_eq!(beat(&mut heartbeats, 5).await, 5, "the stream was opened again");
 
-    let next = Member::start(Shared::default()).await;
+    let next = Member::start(MockState::default()).await;
     member.fake.own.lock().leader_url = Some(next.url());
     member.fake.own.lock().streams.clear();
     assert_eq!(beat(&mut heartbeats, 6).await, 6);
@@ -234,7 +234,7 @@ async fn heartbeats_go_on_over_broken_streams_and_new_leaders() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_beyond_the_queue_are_dropped() {
-    let mut member = Member::start(Shared::default()).await;
+    let mut member = Member::start(MockState::default()).await;
     let client = connect(PdConfig { heartbeat_queue: 3, ..config(&[&member]) }).await.unwrap();
     member.server.kill();
     let heartbeats = client.region_heartbeats();
@@ -243,7 +243,7 @@ async fn heartbeats_beyond_the_queue_are_dropped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_is_no_placement_driver() {
-    let cluster = Cluster::start().await;
+    let cluster = MockCluster::start().await;
     let store = cluster.stores[0].address.clone();
     // Waiting for ever makes no coordinator of a store.
     let patient = |endpoints: &[&String]| PdConfig {

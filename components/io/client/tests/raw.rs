@@ -4,11 +4,11 @@ use bytes::Bytes;
 use client::{Checksum, ClientConfig, RawClient, ScanOptions, Swap};
 use types::KeyRange;
 
-use crate::common::Cluster;
+use crate::common::MockCluster;
 
 /// One pair for each letter, value = letter twice.
-async fn filled(config: ClientConfig) -> (Cluster, RawClient) {
-    let cluster = Cluster::start().await;
+async fn filled(config: ClientConfig) -> (MockCluster, RawClient) {
+    let cluster = MockCluster::start().await;
     let client = cluster.client(config).await;
     client.batch_put(('a'..='z').map(|letter| (letter.to_string(), format!("{letter}{letter}")))).await.unwrap();
     (cluster, client)
@@ -24,7 +24,7 @@ fn keys(pairs: &[(Bytes, Bytes)]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_keys() {
-    let cluster = Cluster::start().await;
+    let cluster = MockCluster::start().await;
     let client = cluster.client(ClientConfig::default()).await;
     assert_eq!(client.get("k").await.unwrap(), None);
     client.put("k", "").await.unwrap();
@@ -39,7 +39,7 @@ async fn single_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compare_and_swap() {
-    let cluster = Cluster::start().await;
+    let cluster = MockCluster::start().await;
     let client = cluster.client(ClientConfig::default()).await;
     let swap = |swapped, previous: Option<&'static str>| Swap { swapped, previous: previous.map(Bytes::from) };
     assert_eq!(client.compare_and_swap("k", Some("v".into()), "w").await.unwrap(), swap(false, None));
@@ -65,7 +65,7 @@ async fn large_batches_are_cut() {
     let (cluster, client) = filled(ClientConfig { request_keys: 2, ..Default::default() }).await;
     assert_eq!(cluster.state.lock().asked_for("batch_put"), 3 + 5 + 6, "of 6, 9 and 11 keys");
     assert_eq!(client.batch_get(('a'..='z').map(|letter| letter.to_string())).await.unwrap().len(), 26);
-    let cluster = Cluster::start().await;
+    let cluster = MockCluster::start().await;
     let client = cluster.client(ClientConfig { request_bytes: 100, ..Default::default() }).await;
     client.batch_put(["a", "b", "c"].map(|key| (key, vec![0; 60]))).await.unwrap();
     assert_eq!(cluster.state.lock().asked_for("batch_put"), 3);

@@ -16,7 +16,7 @@
 //! margin that is longer than the interval between two heartbeats.
 //!
 //! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the new
-//! timestamps: a lost store may have swept further than any other store knows (T18).
+//! timestamps: a lost store may have run GC further than any other store knows (T18).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

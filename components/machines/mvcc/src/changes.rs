@@ -6,10 +6,10 @@ use observe::metrics::txn::CommitMode;
 use types::limits::MAX_BATCH_OPERATIONS;
 use types::{ColumnFamily, Growth, Timestamp, planted};
 
-use crate::chores::Outcome;
 use crate::context::Context;
 use crate::key;
 use crate::record::{Entry, Kind, Lock, Record};
+use crate::tasks::Outcome;
 
 /// A batch that grows. Nothing happens before [`write`](Self::write), so a command may drop its changes.
 pub(crate) struct Changes<'a> {

@@ -9,14 +9,14 @@ use proto::kvrpcpb::KeyError;
 use types::codec::DecodeError;
 use types::{Responder, Timestamp};
 
-use crate::chores::{Chore, Outcome, Resolve};
 use crate::errors::abort;
-use crate::shared::Mvcc;
+use crate::state::Mvcc;
+use crate::tasks::{LayerTask, Outcome, Resolve};
 use crate::tenure::Memory;
 use crate::versions::Versions;
 
-/// How long a request waits for a chore before it looks again, and repeats a chore that has failed.
-pub(crate) const CHORE_PAUSE: Duration = Duration::from_millis(200);
+/// How long a request waits for a task before it looks again, and repeats a task that has failed.
+pub(crate) const TASK_PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a command ends before its own step.
 pub(crate) enum Stop {
@@ -24,8 +24,8 @@ pub(crate) enum Stop {
     Read(ReadError),
     /// The command answers with this error, and writes nothing.
     Key(Box<KeyError>),
-    /// The command waits for a chore.
-    Chore,
+    /// The command waits for a task.
+    Task,
 }
 
 impl From<ReadError> for Stop {
@@ -70,7 +70,7 @@ impl<'a> Context<'a> {
     /// Waits for another answer of the oracle.
     pub(crate) fn sync_again(self) -> Stop {
         self.memory.sync(self.mvcc, self.turn.waker());
-        Stop::Chore
+        Stop::Task
     }
 
     /// Checks that the snapshot has all versions for a read at a timestamp (T18).
@@ -88,7 +88,7 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Checks that a transaction may take a new lock. At or below the safe point, its rollback may be swept (T18).
+    /// Checks that a transaction may take a new lock. At or below the safe point, its rollback may be collected (T18).
     pub(crate) fn check_new_lock(self, start_ts: Timestamp) -> Result<(), Stop> {
         let safe_point = self.mvcc.safe_points().txn;
         if start_ts <= safe_point { Err(self.too_old(start_ts, safe_point)) } else { Ok(()) }
@@ -133,9 +133,9 @@ impl<'a> Context<'a> {
             Some(Err(_)) | None => {
                 let (responder, receiver) = self.ask();
                 *asked = Some(receiver);
-                self.mvcc.queue(Chore::Resolve(resolve, responder));
+                self.mvcc.queue(LayerTask::Resolve(resolve, responder));
             }
         }
-        Err(Stop::Chore)
+        Err(Stop::Task)
     }
 }

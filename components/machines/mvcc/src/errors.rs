@@ -50,16 +50,22 @@ pub(crate) fn abort(text: impl Into<String>) -> KeyError {
     KeyError { abort: text.into(), ..KeyError::default() }
 }
 
-/// The transaction that a conflict is about.
+/// The write of another transaction that a conflict is about.
 #[derive(Clone, Copy)]
-pub(crate) struct Rival {
+pub(crate) struct ConflictingWrite {
     pub(crate) start_ts: Timestamp,
     /// Zero if the transaction has not committed.
     pub(crate) commit_ts: Timestamp,
 }
 
-pub(crate) fn conflict(key: &Bytes, primary: &Bytes, start_ts: Timestamp, rival: Rival, reason: Reason) -> KeyError {
-    let (conflict_ts, conflict_commit_ts) = (rival.start_ts.0, rival.commit_ts.0);
+pub(crate) fn conflict(
+    key: &Bytes,
+    primary: &Bytes,
+    start_ts: Timestamp,
+    write: ConflictingWrite,
+    reason: Reason,
+) -> KeyError {
+    let (conflict_ts, conflict_commit_ts) = (write.start_ts.0, write.commit_ts.0);
     let retryable = format!(
         "WriteConflict: write conflict of transaction {start_ts} with transaction {conflict_ts} at key {}",
         HexKey(key)

@@ -12,13 +12,12 @@
 //! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is served in several
 //!   batches, and an earlier one is written (T25).
 //!
-//! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`Chore`]s.
+//! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `chores`, `shared`, `graph`, `waiters`, `tenure`, `context`, `changes`,
+//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `state`, `graph`, `waiters`, `tenure`, `context`, `changes`,
 //! then `commands`.
 
 mod changes;
-mod chores;
 mod commands;
 mod context;
 mod errors;
@@ -28,7 +27,8 @@ mod limits;
 mod message;
 mod range_deletes;
 pub mod record;
-mod shared;
+mod state;
+mod tasks;
 mod tenure;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
@@ -36,10 +36,10 @@ mod tests;
 mod versions;
 mod waiters;
 
-pub use chores::{Chore, Chores, Goal, Outcome, Resolve};
-pub use commands::Progress;
+pub use commands::CommandProgress;
 pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
 pub use message::{Answer, Command, Request};
 pub use range_deletes::BACKUP_SOURCE;
-pub use shared::Mvcc;
+pub use state::Mvcc;
+pub use tasks::{Goal, LayerTask, Outcome, Resolve, TaskQueue};
 pub use tenure::Memory;

@@ -92,9 +92,7 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
                 .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
         }
         Request::Detect(detect) => detect.edge.iter().try_for_each(|edge| check_key(&edge.key)),
-        Request::Scan(_) | Request::ScanLock(_) | Request::Validate(_) | Request::Sweep(_) | Request::Waits(_) => {
-            Ok(())
-        }
+        Request::Scan(_) | Request::ScanLock(_) | Request::Validate(_) | Request::Gc(_) | Request::Waits(_) => Ok(()),
     }
 }
 

@@ -107,7 +107,7 @@ messages! {
     /// Checks the reads of a serializable transaction (T24).
     16 Validate(txn::ValidateRequest) -> txn::ValidateResponse;
     /// Deletes old versions (T20).
-    17 Sweep(txn::SweepRequest) -> txn::SweepResponse;
+    17 Gc(txn::RegionGcRequest) -> txn::RegionGcResponse;
     /// Changes the graph of waits (T16).
     18 Detect(txn::DetectRequest) -> txn::DetectResponse;
     /// Lists the region's waits.

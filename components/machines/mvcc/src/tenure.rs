@@ -7,9 +7,9 @@ use layer::Waker;
 use parking_lot::Mutex;
 use types::{Responder, Timestamp};
 
-use crate::chores::Chore;
 use crate::graph::Graph;
-use crate::shared::Mvcc;
+use crate::state::Mvcc;
+use crate::tasks::LayerTask;
 use crate::waiters::Waiters;
 
 /// The memory of one tenure. It begins empty.
@@ -62,7 +62,7 @@ impl Memory {
         *asking = Some(vec![waker]);
         drop(asking);
         let (reads, layer) = (Arc::clone(&self.reads), mvcc.clone());
-        mvcc.queue(Chore::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
+        mvcc.queue(LayerTask::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
             if let Some((timestamp, safe_points)) = answer {
                 layer.learn(safe_points);
                 reads.max_ts.fetch_max(timestamp.0, Ordering::SeqCst);

@@ -6,10 +6,10 @@ use layer::{Cursor, ReadError, Turn};
 use types::codec::DecodeError;
 use types::{ColumnFamily, KeyRange, Timestamp};
 
-use crate::chores::Outcome;
-use crate::errors::Rival;
+use crate::errors::ConflictingWrite;
 use crate::key;
 use crate::record::{Entry, Kind, Lock, Record};
+use crate::tasks::Outcome;
 
 /// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for long reads.
 const QUICK_DEAD: u64 = 4096;
@@ -28,8 +28,8 @@ impl Version {
         self.record.kind == Kind::Put
     }
 
-    pub(crate) fn rival(&self) -> Rival {
-        Rival { start_ts: self.record.start_ts, commit_ts: self.commit_ts }
+    pub(crate) fn as_conflict(&self) -> ConflictingWrite {
+        ConflictingWrite { start_ts: self.record.start_ts, commit_ts: self.commit_ts }
     }
 }
 
@@ -56,7 +56,7 @@ impl<'a> Versions<'a> {
         Ok(self.lock(row)?.filter(|lock| lock.start_ts == start_ts))
     }
 
-    /// Walks from the newest version down, because a transaction with an early start may have a late commit.
+    /// Reads from the newest version down, because a transaction with an early start may have a late commit.
     pub(crate) fn history(self, row: &[u8], start_ts: Timestamp) -> Result<History, ReadError> {
         let end =
             start_ts.0.checked_sub(1).map_or_else(|| key::behind(row), |before| key::commit(row, Timestamp(before)));

@@ -23,9 +23,9 @@ pub struct Collection {
     /// Why old versions stay, if the store sees a reason.
     #[serde(rename = "trouble")]
     pub last_error: Option<String>,
-    /// Which sweeps fail again and again, and why.
+    /// Which GC passes fail again and again, and why.
     #[serde(rename = "sweep_trouble")]
-    pub last_sweep_error: Option<String>,
+    pub last_gc_error: Option<String>,
     pub stale_locks: StaleLocks,
 }
 

@@ -124,7 +124,7 @@ fn a_barrier_whose_clock_is_set_back() {
 /// A store led a region again, and had not counted the writes under the other leader. Their old versions stayed. Also in
 /// `txn/src/tasks/ledger.rs`.
 #[test]
-fn a_region_that_comes_back_is_swept() {
+fn a_region_that_comes_back_is_collected() {
     passes(Settings { api: Api::Txn, steps: 50_000, regions: 20, ..Settings::new(1_798_307_559, Profile::Network) });
 }
 
@@ -154,7 +154,7 @@ fn a_member_that_splits_before_it_has_found_its_recovered_coordinator() {
     passes(soaked(1_798_513_342, Profile::Disaster, Api::Txn, WayIn::Init));
 }
 
-/// The reads of walks made a leader with a hanging log send heartbeats, so its followers never campaigned (P8).
+/// The reads of resolve-locks passes made a leader with a hanging log send heartbeats, so its followers never campaigned (P8).
 /// `store/tests/pre_transfer.rs`.
 #[test]
 fn a_leader_whose_log_hangs_while_it_is_read() {

@@ -120,14 +120,14 @@ scenes! {
     a_new_leader_has_an_old_safe_point: 1;
     // A repeated prewrite is checked against the safe point before it looks for its own commit (T18).
     the_safe_point_passes_a_prewrite: 1;
-    // A walk advances the GC safe point, and resolves no lock (T19).
-    // A walk rolls old locks back without a question to their primary keys (T19; TiDB 45134).
+    // A resolve-locks pass advances the GC safe point, and resolves no lock (T19).
+    // A resolve-locks pass rolls old locks back without a question to their primary keys (T19; TiDB 45134).
     a_secondary_outlives_its_primary: 1;
-    // A sweep removes a delete, and keeps the versions that it hides (T20).
+    // A GC pass removes a delete, and keeps the versions that it hides (T20).
     a_delete_is_swept: 1;
-    // The time until the next walk begins again with each leader of the first region (T19).
+    // The time until the next resolve-locks pass begins again with each leader of the first region (T19).
     the_first_region_changes_leaders: 1;
-    // A walk's scans set a barrier, which delays the next walk (T19).
+    // The scans of a resolve-locks pass set a barrier, which delays the next pass (T19).
     walks_follow_each_other: 1;
     // A store sets no barrier for its long readers (T19).
     a_reader_takes_long: 1;

@@ -45,7 +45,7 @@ pub struct TxnMetrics {
     pub waiters: IntGauge,
     /// How long requests have waited for a lock.
     pub wait_duration: Histogram,
-    /// Stored keys that sweeps have deleted.
+    /// Stored keys that GC passes have deleted.
     pub swept_keys: IntCounter,
     /// The age of the GC safe point; zero while the store knows none.
     pub safe_point_age: IntGauge,

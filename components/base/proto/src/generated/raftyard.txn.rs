@@ -47,13 +47,13 @@ pub struct ValidateResponse {
 }
 /// Deletes a bounded amount of old versions, by the GC safe point that the store knows (T20).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SweepRequest {
+pub struct RegionGcRequest {
     /// An encoded key, or empty for the start of the region.
     #[prost(bytes = "bytes", tag = "1")]
     pub start_row: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SweepResponse {
+pub struct RegionGcResponse {
     /// Where the next request starts; absent at the end of the region.
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub next_row: ::core::option::Option<::prost::bytes::Bytes>,

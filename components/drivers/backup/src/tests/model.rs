@@ -17,7 +17,8 @@ use crate::cluster::behind_key;
 use crate::create::create_with;
 use crate::error::Result;
 use crate::{
-    Backup, BackupOptions, Batch, Cluster, Contents, Failure, MemoryFolder, Pair, Regions, RestoreOptions, Run, Served,
+    Backup, BackupOptions, Batch, ClusterAccess, Contents, Failure, MemoryFolder, Pair, Regions, RestoreOptions, Run,
+    Served,
 };
 
 const PAGE_PAIRS: usize = 3;
@@ -104,8 +105,8 @@ impl Model {
         self.state().data.clone()
     }
 
-    pub(super) fn cluster(&self) -> Cluster {
-        Cluster::new(Arc::new(self.clone()), None)
+    pub(super) fn cluster(&self) -> ClusterAccess {
+        ClusterAccess::new(Arc::new(self.clone()), None)
     }
 
     pub(super) fn backup_into(&self, folder: &dyn crate::Folder, options: &BackupOptions) -> Result<Contents> {

@@ -8,7 +8,7 @@ pub struct GcConfig {
     /// How long an overwritten version stays at least; 10 minutes by default. All periods of the store's tasks follow from it. A
     /// value below [`MIN_LIFE_TIME`](Self::MIN_LIFE_TIME) counts as that time.
     pub life_time: Duration,
-    /// Whether the stores advance the safe points (T19); on by default. Without walks, an application must advance them.
+    /// Whether the stores resolve old locks and advance the safe points (T19); on by default. Otherwise an application must advance them.
     pub walks: bool,
 }
 
@@ -32,7 +32,7 @@ impl GcConfig {
         (self.lives(1) / 8).min(Duration::from_secs(10))
     }
 
-    /// How often a store looks whether a walk or a sweep is due.
+    /// How often a store looks whether a resolve-locks pass or a GC pass is due.
     pub(super) fn look_period(&self) -> Duration {
         (self.lives(1) / 4).min(Duration::from_secs(60))
     }

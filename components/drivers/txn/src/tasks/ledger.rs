@@ -1,6 +1,6 @@
 //! Knows which of a store's regions may have garbage, from the numbers of written keys and from their sizes (T20).
 //!
-//! A write is *ripe* when the GC safe point has passed it. Only then can a sweep delete the version that the write has replaced.
+//! A write is *ripe* when the GC safe point has passed it. Only then can a GC pass delete the version that the write has replaced.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,9 +12,9 @@ use types::{RegionDescriptor, RegionId, Timestamp};
 
 use crate::error::Error;
 
-/// A region with few writes waits one life time for so many keys between two sweeps: a day for a million keys, by default.
+/// A region with few writes waits one life time for so many keys between two GC passes: a day for a million keys, by default.
 const KEYS_PER_LIFE: f64 = 7000.0;
-/// So many failed sweeps of a region in a row are trouble. One may fail in an election.
+/// So many failed GC passes of a region in a row are reported. One may fail in an election.
 const FAILURES_TOLD: u32 = 2;
 /// After so many life times under other leaders, a region counts as unknown again.
 const LIVES_REMEMBERED: u32 = 16;
@@ -25,7 +25,7 @@ pub struct Ledger {
     accounts: BTreeMap<RegionId, Account>,
 }
 
-/// A region that should be swept.
+/// A region that should be collected.
 #[derive(Clone, Debug)]
 pub struct Due {
     pub region: Arc<RegionDescriptor>,
@@ -43,18 +43,18 @@ struct Mark {
 struct Account {
     led: Led,
     seen_at: Timestamp,
-    /// The last measurement, less the deletes of sweeps since.
+    /// The last measurement, less the deletes of GC passes since.
     keys: u64,
-    /// Deletes of sweeps that `Led::written_keys` does not show yet. They make no garbage.
+    /// Deletes of GC passes that `Led::written_keys` does not show yet. They make no garbage.
     own_writes: u64,
     latest: Mark,
     /// The next mark that becomes ripe. It stays while more writes come, or a busy region would never be ripe.
     next: Mark,
     ripe_writes: u64,
-    swept_writes: u64,
-    swept_at: Option<Timestamp>,
+    collected_writes: u64,
+    collected_at: Option<Timestamp>,
     tried_at: Option<Timestamp>,
-    /// How many sweeps in a row have failed, and the last reason.
+    /// How many GC passes in a row have failed, and the last reason.
     failures: Option<(u32, String)>,
 }
 
@@ -75,7 +75,7 @@ impl Ledger {
         }
     }
 
-    /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last sweep has failed.
+    /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last GC pass has failed.
     /// Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
     pub fn due(&mut self, now: Timestamp, safe_point: Timestamp, space: impl Fn(RegionId) -> Space) -> Vec<Due> {
         let life_time = self.life_time;
@@ -83,10 +83,10 @@ impl Ledger {
         let mut due = Vec::new();
         for account in self.accounts.values_mut().filter(|account| account.seen_at == now) {
             account.ripen(safe_point);
-            let writes = account.ripe_writes - account.swept_writes;
+            let writes = account.ripe_writes - account.collected_writes;
             let is_urgent = writes.saturating_mul(4) >= account.keys;
             let rest = account.keys as f64 / KEYS_PER_LIFE * life_time.as_secs_f64();
-            let has_rested = account.swept_at.is_none_or(|at| now.since(at).as_secs_f64() >= rest);
+            let has_rested = account.collected_at.is_none_or(|at| now.since(at).as_secs_f64() >= rest);
             let region = &account.led.region;
             let has_failed = account.failures.is_some();
             if writes > 0 && (is_urgent || has_rested || has_failed || needs_no_rest(space(region.id))) {
@@ -98,21 +98,21 @@ impl Ledger {
         due.into_iter().map(|(_, due)| due).collect()
     }
 
-    /// Notes a sweep of a due region. The result says whether the sweep has reached the region's end.
-    pub fn note_sweep(&mut self, region: RegionId, deleted_keys: u64, result: Result<bool, Error>) {
+    /// Notes a GC pass of a due region. The result says whether the GC pass has reached the region's end.
+    pub fn note_gc(&mut self, region: RegionId, deleted_keys: u64, result: Result<bool, Error>) {
         let Some(account) = self.accounts.get_mut(&region) else { return };
         account.own_writes += deleted_keys;
         account.keys = account.keys.saturating_sub(deleted_keys);
         account.tried_at = Some(account.seen_at);
         if result == Ok(true) {
-            (account.swept_writes, account.swept_at) = (account.ripe_writes, account.tried_at);
+            (account.collected_writes, account.collected_at) = (account.ripe_writes, account.tried_at);
         }
         let failures = account.failures.as_ref().map_or(0, |(count, _)| *count);
         account.failures = result.err().map(|error| (failures.saturating_add(1), error.to_string()));
     }
 
-    /// A sentence about the regions that were noted at `now`, and whose sweeps fail again and again.
-    pub fn trouble(&self, now: Timestamp) -> Option<String> {
+    /// A sentence about the regions that were noted at `now`, and whose GC passes fail again and again.
+    pub fn last_error(&self, now: Timestamp) -> Option<String> {
         let led = self.accounts.iter().filter(|(_, account)| account.seen_at == now);
         let failed = led.filter_map(|(region, account)| Some((region, account.failures.as_ref()?)));
         let mut failing = failed.filter(|(_, (count, _))| *count >= FAILURES_TOLD);
@@ -121,12 +121,12 @@ impl Ledger {
             0 => String::new(),
             others => format!(", and those of {others} more fail too"),
         };
-        Some(format!("the last {count} sweeps of region {region} have failed{others}: {reason}"))
+        Some(format!("the last {count} GC passes of region {region} have failed{others}: {reason}"))
     }
 }
 
-/// Whether even a few writes are worth a sweep. A write does not show the size of the value that it replaces. So where long values
-/// take a quarter of the bytes, a few writes may free that quarter. A sweep does not read these values.
+/// Whether even a few writes are worth a GC pass. A write does not show the size of the value that it replaces. So where long values
+/// take a quarter of the bytes, a few writes may free that quarter. A GC pass does not read these values.
 fn needs_no_rest(space: Space) -> bool {
     space.is_disk_short || space.default_bytes > space.bytes / 4
 }
@@ -143,8 +143,8 @@ impl Account {
             latest: mark,
             next: mark,
             ripe_writes: 0,
-            swept_writes: 0,
-            swept_at: None,
+            collected_writes: 0,
+            collected_at: None,
             tried_at: None,
             failures: None,
         }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     impl Rounds {
-        /// The region has had its first sweep.
+        /// The region has had its first GC pass.
         fn new() -> Self {
             let mut rounds = Self {
                 ledger: Ledger::new(LIFE),
@@ -216,7 +216,7 @@ mod tests {
             rounds
         }
 
-        /// In which round the region is due, with so many writes in each, and whether it is urgent. It is swept then.
+        /// In which round the region is due, with so many writes in each, and whether it is urgent. It is collected then.
         fn until_due(&mut self, writes: u64) -> Option<(u32, bool)> {
             (1..500).find_map(|round| {
                 (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);
@@ -226,7 +226,7 @@ mod tests {
                     Led { region: Arc::new(region), term: self.term, keys: KEYS, written_keys: self.written_keys };
                 self.ledger.note(vec![led], self.now);
                 let due = self.ledger.due(self.now, self.now.minus(LIFE), |_| self.space).pop()?;
-                self.ledger.note_sweep(due.region.id, 0, Ok(true));
+                self.ledger.note_gc(due.region.id, 0, Ok(true));
                 Some((round, due.is_urgent))
             })
         }
@@ -240,9 +240,9 @@ mod tests {
     }
 
     #[test]
-    fn the_deletes_of_a_sweep_make_no_region_due() {
+    fn the_deletes_of_gc_make_no_region_due() {
         let mut rounds = Rounds::new();
-        rounds.ledger.note_sweep(RegionId(1), KEYS / 2, Ok(true));
+        rounds.ledger.note_gc(RegionId(1), KEYS / 2, Ok(true));
         rounds.written_keys += KEYS / 2;
         assert_eq!(rounds.until_due(0), None);
         // The region's size has not been measured again, but it has only half of its keys.
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_that_was_led_elsewhere_between_two_looks_is_swept_again() {
+    fn a_region_that_was_led_elsewhere_between_two_looks_is_collected_again() {
         let mut rounds = Rounds::new();
         rounds.term = Term(8);
         assert_eq!(rounds.until_due(0), Some((143, false)));
@@ -291,15 +291,15 @@ mod tests {
         };
         ledger.note(vec![led(1, 0), led(2, KEYS)], now);
         assert_eq!(order(&mut ledger), [1, 2]);
-        ledger.note_sweep(RegionId(1), 0, Err(Error::aborted("damage")));
-        assert_eq!((order(&mut ledger), ledger.trouble(now)), (vec![2, 1], None));
-        ledger.note_sweep(RegionId(1), 0, Err(Error::aborted("damage")));
+        ledger.note_gc(RegionId(1), 0, Err(Error::aborted("damage")));
+        assert_eq!((order(&mut ledger), ledger.last_error(now)), (vec![2, 1], None));
+        ledger.note_gc(RegionId(1), 0, Err(Error::aborted("damage")));
         assert_eq!(
-            ledger.trouble(now).as_deref(),
-            Some("the last 2 sweeps of region 1 have failed: transaction aborted: damage")
+            ledger.last_error(now).as_deref(),
+            Some("the last 2 GC passes of region 1 have failed: transaction aborted: damage")
         );
-        assert_eq!(ledger.trouble(now.next()), None, "another store leads the region");
-        ledger.note_sweep(RegionId(1), 0, Ok(true));
-        assert_eq!((order(&mut ledger), ledger.trouble(now)), (vec![2], None));
+        assert_eq!(ledger.last_error(now.next()), None, "another store leads the region");
+        ledger.note_gc(RegionId(1), 0, Ok(true));
+        assert_eq!((order(&mut ledger), ledger.last_error(now)), (vec![2], None));
     }
 }

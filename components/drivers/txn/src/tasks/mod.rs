@@ -1,19 +1,19 @@
-//! The tasks of a store: the chores of its layer, the safe points with the store's barrier, walks and sweeps.
+//! The tasks of a store: the queue of its layer, the safe points with the store's barrier, resolve-locks and GC passes.
 //!
 //! Invariants: all their requests are in the background, so they keep no region from merging and set no barrier. Without old locks
 //! and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of them may stop at any step.
 
-mod chores;
+mod advance;
 mod config;
+mod gc;
 mod ledger;
+mod queue;
 mod safe_points;
 mod status;
-mod sweeps;
-mod walks;
 
 use std::sync::Arc;
 
-use mvcc::{Chores, Mvcc};
+use mvcc::{Mvcc, TaskQueue};
 use slog::Logger;
 use types::{KeyRange, StoreId, Timestamp};
 
@@ -34,15 +34,22 @@ pub struct Tasks {
 }
 
 /// Starts the tasks of a store whose cluster is transactional. They run until the host's executor drops them.
-pub fn start(client: &Client, store: StoreId, mvcc: Mvcc, chores: Chores, config: GcConfig, logger: &Logger) -> Tasks {
+pub fn start(
+    client: &Client,
+    store: StoreId,
+    mvcc: Mvcc,
+    queue: TaskQueue,
+    config: GcConfig,
+    logger: &Logger,
+) -> Tasks {
     let (host, cluster) = (client.host(), client.cluster().in_background());
     let reports = Arc::new(Reports::new(logger.clone()));
-    host.spawn(chores::run(cluster.clone(), chores));
+    host.spawn(queue::run(cluster.clone(), queue));
     host.spawn(safe_points::run(cluster.clone(), store, mvcc.clone(), config.clone(), Arc::clone(&reports)));
     if config.walks {
-        host.spawn(walks::run(cluster.clone(), config.clone(), Arc::clone(&reports)));
+        host.spawn(advance::run(cluster.clone(), config.clone(), Arc::clone(&reports)));
     }
-    host.spawn(sweeps::run(cluster, mvcc.clone(), config, Arc::clone(&reports)));
+    host.spawn(gc::run(cluster, mvcc.clone(), config, Arc::clone(&reports)));
     Tasks { client: client.clone(), gate: Gate::new(client), mvcc, reports }
 }
 
@@ -59,17 +66,17 @@ impl Tasks {
         }
     }
 
-    /// Sweeps a range of stored keys now, at the leaders of its regions (T20).
+    /// Runs GC on a range of stored keys now, at the leaders of its regions (T20).
     ///
     /// # Errors
-    /// When a region does not answer in time, or refuses. The rest of the range is not swept then.
-    pub async fn sweep(&self, range: &KeyRange) -> Result<(), Error> {
-        sweeps::sweep_now(&self.client.cluster().in_background(), range).await
+    /// When a region does not answer in time, or refuses. The rest of the range is not collected then.
+    pub async fn gc(&self, range: &KeyRange) -> Result<(), Error> {
+        gc::gc_now(&self.client.cluster().in_background(), range).await
     }
 
-    /// A sentence about the regions whose sweeps fail again and again, if there are any.
-    pub fn sweep_trouble(&self) -> Option<String> {
-        self.reports.trouble_of(Task::Sweep)
+    /// A sentence about the regions whose GC passes fail again and again, if there are any.
+    pub fn last_gc_error(&self) -> Option<String> {
+        self.reports.last_error_of(Task::Gc)
     }
 
     /// What the store knows of the collection of old versions.
@@ -80,7 +87,7 @@ impl Tasks {
             safe_points,
             age: now.filter(|_| safe_points.gc != Timestamp::ZERO).map(|now| now.since(safe_points.gc)),
             last_walk: last_walk.map(|at| self.client.host().now().since(at)),
-            trouble: self.reports.trouble(),
+            trouble: self.reports.last_error(),
         }
     }
 }

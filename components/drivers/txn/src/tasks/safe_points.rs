@@ -11,7 +11,7 @@ use types::{Instant, StoreId, Timestamp};
 
 use super::config::GcConfig;
 use super::status::{Reports, Task};
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 use crate::error::Error;
 
 /// A barrier protects no older timestamp, or one forgotten reader would fill the disks.
@@ -58,7 +58,7 @@ impl Barrier {
     /// Keeps the barrier below a timestamp, or ends the barrier.
     async fn keep(
         &mut self,
-        cluster: &Cluster,
+        cluster: &ClusterSession,
         config: &GcConfig,
         present: Timestamp,
         oldest: Option<Timestamp>,
@@ -80,13 +80,13 @@ impl Barrier {
     }
 }
 
-pub async fn run(cluster: Cluster, store: StoreId, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
+pub async fn run(cluster: ClusterSession, store: StoreId, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
     let mut barrier = Barrier { store, name: None, is_set: false };
     let mut in_use = InUse::default();
     loop {
         in_use.note(mvcc.take_oldest_used(), cluster.host().now(), config.lives(1));
-        let trouble = poll(&cluster, &mvcc, &config, &in_use, &mut barrier).await.err();
-        reports.report(Task::Poll, trouble.map(|error| format!("the store cannot renew its safe points: {error}")));
+        let error = poll(&cluster, &mvcc, &config, &in_use, &mut barrier).await.err();
+        reports.report(Task::Poll, error.map(|error| format!("the store cannot renew its safe points: {error}")));
         // The age must rise while the oracle is silent too, because an alert watches it.
         let gc = mvcc.safe_points().gc;
         if let Some(now) = cluster.oracle().estimate().filter(|_| gc != Timestamp::ZERO) {
@@ -97,7 +97,7 @@ pub async fn run(cluster: Cluster, store: StoreId, mvcc: Mvcc, config: GcConfig,
 }
 
 async fn poll(
-    cluster: &Cluster,
+    cluster: &ClusterSession,
     mvcc: &Mvcc,
     config: &GcConfig,
     in_use: &InUse,

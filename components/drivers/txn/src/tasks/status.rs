@@ -11,49 +11,49 @@ use types::{Instant, SafePoints};
 pub struct GcStatus {
     /// The safe points that the store has learned.
     pub safe_points: SafePoints,
-    /// The age of the GC safe point; `None` before the cluster's first walk.
+    /// The age of the GC safe point; `None` before the cluster's first resolve-locks pass.
     pub age: Option<Duration>,
-    /// How long ago this store has finished a walk.
+    /// How long ago this store has finished a resolve-locks pass.
     pub last_walk: Option<Duration>,
     /// A sentence that says why old versions stay; `None` if this store sees no reason.
     pub trouble: Option<String>,
 }
 
-/// The tasks that can have trouble. The trouble of an earlier one explains that of the later ones.
+/// The tasks that can fail. The error of an earlier one explains those of the later ones.
 #[derive(Clone, Copy)]
 pub enum Task {
     Poll,
-    Walk,
-    Sweep,
+    ResolveLocks,
+    Gc,
 }
 
 /// Where the tasks report.
 pub struct Reports {
     pub logger: Logger,
     pub last_walk: Mutex<Option<Instant>>,
-    troubles: Mutex<[Option<String>; 3]>,
+    last_errors: Mutex<[Option<String>; 3]>,
 }
 
 impl Reports {
     pub fn new(logger: Logger) -> Self {
-        Self { logger, last_walk: Mutex::default(), troubles: Mutex::default() }
+        Self { logger, last_walk: Mutex::default(), last_errors: Mutex::default() }
     }
 
-    /// Notes how a task's last round went. The log gets only the beginning and the end of a trouble.
-    pub fn report(&self, task: Task, trouble: Option<String>) {
-        let before = std::mem::replace(&mut self.troubles.lock()[task as usize], trouble.clone());
-        match (before, trouble) {
+    /// Notes how a task's last round went. The log gets only the beginning and the end of a series of errors.
+    pub fn report(&self, task: Task, error: Option<String>) {
+        let before = std::mem::replace(&mut self.last_errors.lock()[task as usize], error.clone());
+        match (before, error) {
             (None, Some(reason)) => warn!(self.logger, "old versions are not collected"; "reason" => reason),
             (Some(reason), None) => info!(self.logger, "the collection of old versions goes on"; "after" => reason),
             _ => {}
         }
     }
 
-    pub fn trouble_of(&self, task: Task) -> Option<String> {
-        self.troubles.lock()[task as usize].clone()
+    pub fn last_error_of(&self, task: Task) -> Option<String> {
+        self.last_errors.lock()[task as usize].clone()
     }
 
-    pub fn trouble(&self) -> Option<String> {
-        self.troubles.lock().iter().flatten().next().cloned()
+    pub fn last_error(&self) -> Option<String> {
+        self.last_errors.lock().iter().flatten().next().cloned()
     }
 }

@@ -1,4 +1,4 @@
-//! Walks, barriers and sweeps (T18 to T20).
+//! The resolution of old locks, barriers and GC (T18 to T20).
 
 use mvcc::Request;
 
@@ -9,12 +9,12 @@ fn world() -> World {
     World::with(&["b"], GcConfig { life_time: SECOND, walks: true })
 }
 
-fn sweeps(world: &World) -> usize {
-    world.count(|request| matches!(request, Request::Sweep(_)))
+fn gc_requests(world: &World) -> usize {
+    world.count(|request| matches!(request, Request::Gc(_)))
 }
 
 #[test]
-fn old_versions_go_also_across_a_split_and_then_sweeps_end() {
+fn old_versions_go_also_across_a_split_and_then_gc_ends() {
     let mut world = world();
     for _ in 0..700 {
         world.put(&["c", "d"], "1");
@@ -22,17 +22,17 @@ fn old_versions_go_also_across_a_split_and_then_sweeps_end() {
     world.shared.split("d");
     world.pass(3 * SECOND);
     assert_eq!(world.mvcc.metrics().swept_keys.get(), 2 * 699);
-    let (before, status) = (sweeps(&world), world.tasks.gc_status());
+    let (before, status) = (gc_requests(&world), world.tasks.gc_status());
     assert!(
         status.age.is_some_and(|age| age >= SECOND && age < 3 * SECOND) && status.last_walk.is_some(),
         "{status:?}"
     );
     world.pass(20 * SECOND);
-    assert_eq!((sweeps(&world), world.data().as_str()), (before, "c=1 d=1"));
+    assert_eq!((gc_requests(&world), world.data().as_str()), (before, "c=1 d=1"));
 }
 
 #[test]
-fn a_walk_resolves_old_locks_before_their_primary_is_swept() {
+fn old_locks_are_resolved_before_their_primary_is_collected() {
     let mut world = world();
     world.rule(|request| match request {
         Request::Commit(request) if request.keys[0] == "b" => Fate::Refuse,
@@ -64,13 +64,16 @@ fn a_transaction_holds_the_safe_point_while_it_reads() {
 }
 
 #[test]
-fn a_region_that_stops_walks_shows_in_the_status() {
+fn a_region_that_stops_the_resolution_of_locks_shows_in_the_status() {
     let mut world = world();
     world.pass(SECOND);
     world.rule(|_| Fate::Refuse);
     world.pass(25 * SECOND);
-    let trouble = world.tasks.gc_status().trouble.unwrap();
-    assert!(trouble.starts_with("the walk that advances the safe point has stopped") && trouble.contains("no quorum"));
+    let error = world.tasks.gc_status().trouble.unwrap();
+    assert!(
+        error.starts_with("the resolve-locks pass that advances the safe point has stopped")
+            && error.contains("no quorum")
+    );
     assert!(world.mvcc.metrics().safe_point_age.get() >= 25);
     world.rule(|_| Fate::Serve);
     world.pass(2 * SECOND);
@@ -107,20 +110,20 @@ fn a_restart_ends_no_reader_that_reads_once_in_each_life_time() {
 }
 
 #[test]
-fn sweeps_that_fail_again_and_again_show_while_the_safe_point_moves() {
+fn gc_passes_that_fail_again_and_again_show_while_the_safe_point_moves() {
     let mut world = world();
     world.put(&["a"], "1");
     world.put(&["a"], "2");
     world.rule(|request| match request {
-        Request::Sweep(sweep) if sweep.start_row.is_empty() => Fate::TooLarge,
+        Request::Gc(gc) if gc.start_row.is_empty() => Fate::TooLarge,
         _ => Fate::Serve,
     });
     world.put(&["c"], "1");
     world.put(&["c"], "2");
     world.pass(5 * SECOND);
-    assert!(world.tasks.sweep_trouble().unwrap().contains("sweeps of region 1 have failed"));
-    assert_eq!(world.mvcc.metrics().swept_keys.get(), 1, "the other region is swept");
+    assert!(world.tasks.last_gc_error().unwrap().contains("GC passes of region 1 have failed"));
+    assert_eq!(world.mvcc.metrics().swept_keys.get(), 1, "the other region is collected");
     world.rule(|_| Fate::Serve);
     world.pass(SECOND);
-    assert_eq!((world.tasks.sweep_trouble(), world.mvcc.metrics().swept_keys.get()), (None, 2));
+    assert_eq!((world.tasks.last_gc_error(), world.mvcc.metrics().swept_keys.get()), (None, 2));
 }

@@ -230,7 +230,7 @@ fn a_scan_waits_only_for_a_live_lock_before_its_last_pair() {
 }
 
 #[test]
-fn lists_and_walks_ask_for_fewer_locks_after_a_refusal() {
+fn lists_and_the_resolution_of_old_locks_ask_for_fewer_locks_after_a_refusal() {
     let mut world = abandoned(40, 40);
     world.rule(|request| match request {
         Request::ScanLock(scan) if scan.limit > 1 => Fate::TooLarge,

@@ -36,7 +36,7 @@ pub enum Fate {
     Refuse,
     TooLarge,
     LoseAnswer,
-    /// The caller hears of an unknown outcome, and the request waits in `Shared::delayed`.
+    /// The caller hears of an unknown outcome, and the request waits in `WorldState::delayed`.
     Delay,
 }
 
@@ -44,7 +44,7 @@ type Rule = Box<dyn FnMut(&Request) -> Fate + Send>;
 
 /// The parts that tasks reach.
 #[derive(Default)]
-pub struct Shared {
+pub struct WorldState {
     now: AtomicU64,
     seed: AtomicU64,
     is_woken: AtomicBool,
@@ -61,10 +61,10 @@ pub struct Shared {
 }
 
 /// The cluster's side of the links and of the oracle.
-struct Wire(Arc<Shared>);
+struct Wire(Arc<WorldState>);
 
 pub struct World {
-    pub shared: Arc<Shared>,
+    pub shared: Arc<WorldState>,
     pub client: Client,
     pub tasks: Tasks,
     pub mvcc: Mvcc,
@@ -78,14 +78,14 @@ impl World {
     }
 
     pub fn with(borders: &[&str], config: GcConfig) -> Self {
-        let (shared, store) = (Arc::new(Shared::default()), PEER.store_id);
-        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), store));
+        let (shared, store) = (Arc::new(WorldState::default()), PEER.store_id);
+        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), store));
         let epoch = RegionEpoch { conf_ver: 1, version: 1 };
         let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: vec![PEER] };
         shared.regions.lock().push(Arc::new(Sandbox::new(mvcc.clone(), region)));
         borders.iter().for_each(|border| shared.split(border));
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let tasks = crate::start(&shared.client(), store, mvcc.clone(), chores, config, &logger);
+        let tasks = crate::start(&shared.client(), store, mvcc.clone(), queue, config, &logger);
         Self { client: shared.client(), shared, tasks, mvcc, running: FuturesUnordered::new() }
     }
 
@@ -93,13 +93,13 @@ impl World {
     pub fn restart(&mut self, config: GcConfig) {
         self.running.clear();
         self.shared.spawned.lock().clear();
-        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), PEER.store_id));
+        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), PEER.store_id));
         for region in self.shared.regions.lock().iter_mut() {
             *region = Arc::new(Sandbox::on(mvcc.clone(), region.region().clone(), Arc::clone(region.state())));
             region.pass(self.shared.now().since(Instant::ORIGIN));
         }
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        self.tasks = crate::start(&self.shared.client(), PEER.store_id, mvcc.clone(), chores, config, &logger);
+        self.tasks = crate::start(&self.shared.client(), PEER.store_id, mvcc.clone(), queue, config, &logger);
         self.mvcc = mvcc;
     }
 
@@ -177,7 +177,7 @@ fn serve(region: &Sandbox<Mvcc>, request: Request, is_background: bool) -> Reply
     answer.map(Result::unwrap).boxed()
 }
 
-impl Shared {
+impl WorldState {
     /// A client that shares nothing with other clients.
     pub fn client(self: &Arc<Self>) -> Client {
         let wire = Arc::new(Wire(Arc::clone(self)));
@@ -250,13 +250,13 @@ impl Shared {
     }
 }
 
-impl Wake for Shared {
+impl Wake for WorldState {
     fn wake(self: Arc<Self>) {
         self.is_woken.store(true, Ordering::SeqCst);
     }
 }
 
-impl Executor for Shared {
+impl Executor for WorldState {
     fn now(&self) -> Instant {
         Instant(self.now.load(Ordering::SeqCst))
     }

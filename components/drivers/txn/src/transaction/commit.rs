@@ -14,7 +14,7 @@ use super::options::Protocol;
 use super::owner::Owner;
 use super::prewrite::{Prewrite, Prewritten};
 use super::validate::validate;
-use crate::cluster::Doubt;
+use crate::cluster::UndeterminedFlag;
 use crate::error::Error;
 
 /// The primary lock of an async commit lists all keys.
@@ -61,26 +61,34 @@ impl Commit {
         loop {
             let batches = self.batches().await?;
             self.protocol = self.fastest(batches.len());
-            let (min_commit_ts, doubt) = (self.min_commit_ts().await?, Doubt::default());
+            let (min_commit_ts, undetermined) = (self.min_commit_ts().await?, UndeterminedFlag::default());
             let Self { owner, keys, mutations, .. } = &*self;
             let (for_update_ts, protocol) = (self.for_update_ts, self.protocol);
-            let prewrite = Prewrite { owner, keys, mutations, for_update_ts, min_commit_ts, protocol, doubt: &doubt };
+            let prewrite = Prewrite {
+                owner,
+                keys,
+                mutations,
+                for_update_ts,
+                min_commit_ts,
+                protocol,
+                undetermined: &undetermined,
+            };
             let result = prewrite.run(batches).await;
             // Only these two protocols can commit by a prewrite.
-            let is_in_doubt = doubt.is_raised() && protocol != Protocol::TwoPhase;
+            let is_undetermined = undetermined.is_set() && protocol != Protocol::TwoPhase;
             match result {
                 Ok(Prewritten::Committed(commit_ts)) if protocol != Protocol::TwoPhase => return Ok(commit_ts),
                 Ok(Prewritten::Committed(_) | Prewritten::Locked) => break,
-                Ok(Prewritten::Divided) if !is_in_doubt => self.protocol = Protocol::Async,
+                Ok(Prewritten::Divided) if !is_undetermined => self.protocol = Protocol::Async,
                 Ok(Prewritten::Divided) => return self.settle(Error::Conflict { key: self.keys[0].clone() }).await,
-                Err(error) if is_in_doubt => return self.settle(error).await,
+                Err(error) if is_undetermined => return self.settle(error).await,
                 Err(error) => return Err(error),
             }
         }
         self.protocol = Protocol::TwoPhase;
-        let doubt = Doubt::default();
-        match self.commit_primary(&doubt).await {
-            Err(error) if doubt.is_raised() => self.settle(error).await,
+        let undetermined = UndeterminedFlag::default();
+        match self.commit_primary(&undetermined).await {
+            Err(error) if undetermined.is_set() => self.settle(error).await,
             result => result,
         }
     }
@@ -115,14 +123,14 @@ impl Commit {
     }
 
     /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock or the version.
-    async fn commit_primary(&self, doubt: &Doubt) -> Result<Timestamp, Error> {
+    async fn commit_primary(&self, undetermined: &UndeterminedFlag) -> Result<Timestamp, Error> {
         let Owner { cluster, primary, .. } = &self.owner;
         let retry = cluster.retry();
         loop {
             let commit_ts = cluster.timestamp().await?;
             validate(cluster, &self.reads, self.owner.start_ts, commit_ts).await?;
             let request = self.owner.resolver().commit(vec![primary.clone()], commit_ts);
-            match cluster.call_stored(key::encode(primary), doubt, request).await?.1.error {
+            match cluster.call_stored(key::encode(primary), undetermined, request).await?.1.error {
                 None => return Ok(commit_ts),
                 // A reader has passed the locks, so the commit must lie above that reader.
                 Some(error) if error.commit_ts_expired.is_some() && !retry.left().is_zero() => {}
@@ -149,8 +157,8 @@ impl Commit {
         if let Outcome::Committed(commit_ts) = outcome {
             return Ok(commit_ts);
         }
-        // The safe point is read after the keys: a sweep before that read may have deleted the record of the commit.
-        // Only the txn safe point bounds all sweeps: a recovered coordinator does not know the earlier GC safe point (T18).
+        // The safe point is read after the keys: a GC pass before that read may have deleted the record of the commit.
+        // Only the txn safe point bounds all GC passes: a recovered coordinator does not know the earlier GC safe point (T18).
         let safe_points = self.owner.cluster.safe_points().await.map_err(unknown)?;
         if safe_points.txn >= self.owner.start_ts {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();
@@ -160,7 +168,7 @@ impl Commit {
     }
 }
 
-/// Ends the locks of a decided transaction. If that fails, readers and walks resolve them.
+/// Ends the locks of a decided transaction. If that fails, readers and resolve-locks passes resolve them.
 async fn clean_up(owner: Owner, mut keys: Vec<Bytes>, protocol: Protocol, outcome: Outcome) {
     let resolver = owner.resolver();
     let Outcome::Committed(commit_ts) = outcome else {

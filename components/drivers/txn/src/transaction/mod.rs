@@ -6,10 +6,10 @@
 mod buffer;
 mod commit;
 mod detached;
+mod operations;
 mod options;
 mod owner;
 mod prewrite;
-mod shared;
 mod state;
 mod validate;
 
@@ -23,10 +23,10 @@ use types::{KeyRange, Timestamp};
 pub use self::buffer::MAX_TRANSACTION_BYTES;
 use self::buffer::Write;
 use self::detached::Detached;
+use self::operations::TxnCore;
 pub use self::options::{Isolation, Protocol, TxnOptions};
-use self::shared::Shared;
 use self::state::{Open, Phase};
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
 use crate::pending::{Pending, TxnOperation};
 
@@ -39,11 +39,11 @@ use crate::pending::{Pending, TxnOperation};
 /// A failed read leaves the transaction open. A failed [`get_for_update`](Self::get_for_update), or a write beyond a limit, ends
 /// it: each later read and the commit then return that error.
 #[derive(Clone)]
-pub struct Transaction(Arc<Shared>);
+pub struct Transaction(Arc<TxnCore>);
 
 impl Transaction {
-    pub(crate) fn new(cluster: Cluster, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
-        Self(Arc::new(Shared::new(cluster, options, start_ts)))
+    pub(crate) fn new(cluster: ClusterSession, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
+        Self(Arc::new(TxnCore::new(cluster, options, start_ts)))
     }
 
     /// The value of a key.

@@ -7,9 +7,9 @@ use layer::BoxFuture;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, TxnHeartBeatRequest};
 use types::{RequestError, Timestamp};
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 use crate::error::Error;
-use crate::resolver::{Resolver, resolve};
+use crate::resolver::{TxnResolver, resolve};
 
 /// Heartbeats end at this age, so a forgotten transaction does not hold its locks for ever.
 const MAX_AGE: Duration = Duration::from_secs(3600);
@@ -23,7 +23,7 @@ const NO_WAIT: i64 = -1;
 /// The names that all locks of a transaction carry.
 #[derive(Clone)]
 pub struct Owner {
-    pub cluster: Cluster,
+    pub cluster: ClusterSession,
     pub primary: Bytes,
     pub start_ts: Timestamp,
     pub ttl: Duration,
@@ -32,8 +32,8 @@ pub struct Owner {
 }
 
 impl Owner {
-    pub fn resolver(&self) -> Resolver<'_> {
-        Resolver { cluster: &self.cluster, primary: &self.primary, start_ts: self.start_ts }
+    pub fn resolver(&self) -> TxnResolver<'_> {
+        TxnResolver { cluster: &self.cluster, primary: &self.primary, start_ts: self.start_ts }
     }
 
     /// The time to live of a lock that is written now. It counts from the start timestamp.

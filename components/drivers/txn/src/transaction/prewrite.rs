@@ -12,7 +12,7 @@ use types::Timestamp;
 
 use super::options::Protocol;
 use super::owner::Owner;
-use crate::cluster::{Doubt, MAX_PARALLEL};
+use crate::cluster::{MAX_PARALLEL, UndeterminedFlag};
 use crate::error::Error;
 use crate::resolver::{LockResolver, is_pessimistic};
 
@@ -26,7 +26,7 @@ pub struct Prewrite<'a> {
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
     pub protocol: Protocol,
-    pub doubt: &'a Doubt,
+    pub undetermined: &'a UndeterminedFlag,
 }
 
 /// How prewrites have succeeded.
@@ -72,7 +72,7 @@ impl Prewrite<'_> {
             let start = batch.start;
             let request = move |count: usize| self.request(start..start + count);
             let (count, response) =
-                cluster.call_first::<PrewriteRequest>(&self.keys[batch.clone()], self.doubt, &request).await?;
+                cluster.call_first::<PrewriteRequest>(&self.keys[batch.clone()], self.undetermined, &request).await?;
             let Some(response) = response else { return Ok(Prewritten::Divided) };
             if !response.errors.is_empty() {
                 self.wait_for_locks(response.errors, &mut resolver).await?;

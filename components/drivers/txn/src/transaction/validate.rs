@@ -7,12 +7,17 @@ use proto::kvrpcpb;
 use proto::txn::{ValidateRequest, ValidateResponse};
 use types::{KeyRange, Timestamp};
 
-use crate::cluster::{Cluster, MAX_PARALLEL};
+use crate::cluster::{ClusterSession, MAX_PARALLEL};
 use crate::error::Error;
 
 /// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change it by `to`.
 /// A transaction that has prewritten must give its start timestamp as `from`, which then names its own locks.
-pub async fn validate(cluster: &Cluster, ranges: &[KeyRange], from: Timestamp, to: Timestamp) -> Result<(), Error> {
+pub async fn validate(
+    cluster: &ClusterSession,
+    ranges: &[KeyRange],
+    from: Timestamp,
+    to: Timestamp,
+) -> Result<(), Error> {
     let starts: Vec<Bytes> = ranges.iter().map(|range| range.start.clone()).collect();
     let batches = cluster.batches(&starts, &|at| ranges[at].start.len() + ranges[at].end.len()).await?;
     let checks = batches.into_iter().map(|batch| validate_batch(cluster, &ranges[batch], from, to));
@@ -20,7 +25,12 @@ pub async fn validate(cluster: &Cluster, ranges: &[KeyRange], from: Timestamp, t
 }
 
 /// The ranges begin in one region, but may reach into others.
-async fn validate_batch(cluster: &Cluster, ranges: &[KeyRange], from: Timestamp, to: Timestamp) -> Result<(), Error> {
+async fn validate_batch(
+    cluster: &ClusterSession,
+    ranges: &[KeyRange],
+    from: Timestamp,
+    to: Timestamp,
+) -> Result<(), Error> {
     let request = |part: KeyRange| {
         let inside = ranges.iter().map(|range| range.intersect(&part)).filter(|range| !range.is_empty());
         let ranges = inside.map(|range| kvrpcpb::KeyRange { start_key: range.start, end_key: range.end }).collect();

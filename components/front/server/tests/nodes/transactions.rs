@@ -79,7 +79,7 @@ fn the_first_raw_write_shuts_transactions_out() {
 }
 
 #[test]
-fn a_compaction_sweeps_first() {
+fn a_compaction_runs_gc_first() {
     let cluster = Cluster::with(open);
     let (_, client) = connect(&cluster);
     cluster.runtime.block_on(async {
@@ -120,7 +120,7 @@ fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
         pd.set_barrier(&name, held.next(), hour).await.unwrap();
         put_all(&client, "new").await.unwrap();
         let walked = async || pd.safe_points().await.unwrap().gc >= held;
-        eventually_within(Duration::from_secs(60), "a walk", walked).await;
+        eventually_within(Duration::from_secs(60), "a resolve-locks pass", walked).await;
         let present = client.timestamp().await.unwrap();
         let to_present = SafePoints { gc: Timestamp::ZERO, txn: present };
         assert_eq!(pd.advance_safe_points(to_present).await.unwrap(), SafePoints { gc: held, txn: held });

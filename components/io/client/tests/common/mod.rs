@@ -83,7 +83,7 @@ impl State {
     }
 }
 
-pub type Shared = Arc<Mutex<State>>;
+pub type MockState = Arc<Mutex<State>>;
 
 /// A region with a peer on each of three stores, led by the one on `leader`.
 pub fn region(id: u64, start: &str, end: &str, version: u64, leader: u64) -> Region {
@@ -137,7 +137,7 @@ pub struct Member {
 }
 
 impl Member {
-    pub async fn start(state: Shared) -> Self {
+    pub async fn start(state: MockState) -> Self {
         let fake = FakePd::new(state);
         let (pd, coordinator) = (PdServer::new(fake.clone()), CoordinatorServer::new(fake.clone()));
         let router = tonic::transport::Server::builder().add_service(pd).add_service(coordinator);
@@ -156,16 +156,16 @@ impl Member {
 }
 
 /// A coordinator and three stores.
-pub struct Cluster {
-    pub state: Shared,
+pub struct MockCluster {
+    pub state: MockState,
     pub pd: Member,
     pub stores: Vec<Server>,
 }
 
-impl Cluster {
+impl MockCluster {
     /// Three regions, `["", "g")` led by store 1, `["g", "p")` by store 2, `["p", "")` by store 3.
     pub async fn start() -> Self {
-        let state = Shared::default();
+        let state = MockState::default();
         state.lock().set_regions(vec![region(1, "", "g", 1, 1), region(2, "g", "p", 1, 2), region(3, "p", "", 1, 3)]);
         let pd = Member::start(Arc::clone(&state)).await;
         let mut cluster = Self { state, pd, stores: Vec::new() };

@@ -16,12 +16,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{CLUSTER, Region, Shared};
+use super::{CLUSTER, MockState, Region};
 
 /// What a coordinator does beside answering from the state.
 #[derive(Clone, Default)]
 pub struct FakePd {
-    state: Shared,
+    state: MockState,
     pub own: Arc<Mutex<Own>>,
 }
 
@@ -59,7 +59,7 @@ pub struct Own {
 }
 
 impl FakePd {
-    pub fn new(state: Shared) -> Self {
+    pub fn new(state: MockState) -> Self {
         Self { state, own: Arc::default() }
     }
 

@@ -15,16 +15,16 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{KeyRange, Peer, StoreId};
 
-use super::{Fault, Shared, State};
+use super::{Fault, MockState, State};
 
 #[derive(Clone)]
 pub struct FakeStore {
     id: StoreId,
-    state: Shared,
+    state: MockState,
 }
 
 impl FakeStore {
-    pub fn new(id: u64, state: Shared) -> Self {
+    pub fn new(id: u64, state: MockState) -> Self {
         Self { id: id.into(), state }
     }
 

@@ -121,7 +121,7 @@ impl MetaUpdate<'_> {
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
         } else if is_collector {
-            // An application's collector announces its target so. As a barrier it would stop all walks after the collector's last run.
+            // An application's collector announces its target so. As a barrier it would stop all resolve-locks passes after the collector's last run.
             self.advance_txn(at, safe_point)?;
         } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;

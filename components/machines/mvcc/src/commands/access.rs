@@ -8,7 +8,7 @@ use layer::Access;
 use proto::kvrpcpb::{Assertion, Op, ScanRequest};
 use types::{KeyRange, Timestamp};
 
-use super::progress::{PART_ROWS, Progress};
+use super::progress::{CommandProgress, PART_ROWS};
 use crate::key;
 use crate::message::{Answer, Request};
 use crate::tenure::Memory;
@@ -27,7 +27,7 @@ pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
     }
 }
 
-pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progress) -> Access {
+pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
     read_timestamps(request).into_iter().for_each(|timestamp| memory.raise_max_ts(timestamp));
     if progress.rows.is_empty() {
         progress.rows = rows(request);
@@ -63,7 +63,7 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progres
         | Request::CheckSecondaryLocks(_)
         | Request::PessimisticLock(_)
         | Request::PessimisticRollback(_) => Access::Write { rows, blocks_from: None },
-        Request::Sweep(_) => match progress.sweep.as_ref().map(|sweep| sweep.rows()) {
+        Request::Gc(_) => match progress.gc.as_ref().map(|gc| gc.rows()) {
             Some(rows) if !rows.is_empty() => Access::Write { rows: rows.to_vec(), blocks_from: None },
             _ => SEARCH,
         },

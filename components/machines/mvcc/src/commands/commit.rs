@@ -7,11 +7,11 @@ use proto::kvrpcpb::{
 };
 use types::{Growth, Timestamp};
 
-use super::progress::Progress;
+use super::progress::CommandProgress;
 use crate::changes::Changes;
-use crate::chores::{Goal, Outcome, Resolve};
 use crate::context::{Context, Evaluated};
 use crate::record::{Kind, Lock};
+use crate::tasks::{Goal, Outcome, Resolve};
 use crate::versions::plain;
 use crate::{errors, key};
 
@@ -19,7 +19,7 @@ use crate::{errors, key};
 pub(super) fn commit(
     context: Context<'_>,
     request: &CommitRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<CommitResponse> {
     let (start_ts, commit_ts) = (Timestamp(request.start_version), Timestamp(request.commit_version));
     let (versions, mut changes) = (context.versions(), Changes::new(context, Growth::Ends));
@@ -44,9 +44,9 @@ pub(super) fn commit(
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
                 Some(Outcome::RolledBack) | None => {
-                    // The version may be swept, and "not found" would make the client run its transaction again (T18).
+                    // The version may be collected, and "not found" would make the client run its transaction again (T18).
                     // A rollback record proves no more: a status check writes one where the version was.
-                    // After the recovery of a coordinator only the txn safe point bounds the earlier sweeps.
+                    // After the recovery of a coordinator only the txn safe point bounds the earlier GC passes.
                     context.await_sync()?;
                     let safe_point = context.mvcc.safe_points().txn;
                     let is_old = start_ts <= safe_point;
@@ -71,7 +71,7 @@ fn is_primary(row: &[u8], lock: &Lock) -> bool {
 pub(super) fn roll_back(
     context: Context<'_>,
     request: &BatchRollbackRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<BatchRollbackResponse> {
     let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
     // A row without a lock is still untouched.
@@ -125,7 +125,7 @@ pub(super) fn roll_back(
 pub(super) fn clean_up(
     context: Context<'_>,
     request: &CleanupRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<CleanupResponse> {
     let (row, start_ts, versions) = (&progress.rows[0], Timestamp(request.start_version), context.versions());
     let mut changes = Changes::new(context, Growth::Ends);

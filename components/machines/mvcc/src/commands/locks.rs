@@ -13,20 +13,20 @@ use proto::kvrpcpb::{
 };
 use types::{ColumnFamily, Growth, KeyRange, Timestamp};
 
-use super::progress::Progress;
+use super::progress::CommandProgress;
 use crate::changes::Changes;
-use crate::chores::Outcome;
 use crate::context::{Context, Evaluated, Stop};
 use crate::errors::{lock_bytes, lock_info};
 use crate::key;
 use crate::record::{Kind, Lock};
+use crate::tasks::Outcome;
 use crate::versions::plain;
 
 /// Most locks in one batch, and most bytes of their rows.
 const BATCH_LOCKS: usize = 256;
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Where a walk over locks has stopped.
+/// Where a scan of locks has stopped.
 #[derive(PartialEq)]
 enum Stopped {
     AtEnd,
@@ -36,7 +36,7 @@ enum Stopped {
 }
 
 /// Shows the locks of `rest` to a visitor while the visitor wants more. Moves the start of `rest` along.
-fn walk(
+fn visit_locks(
     context: Context<'_>,
     rest: &mut KeyRange,
     mut visit: impl FnMut(&[u8], Lock) -> Result<bool, Stop>,
@@ -60,13 +60,13 @@ fn walk(
 pub(super) fn scan(
     context: Context<'_>,
     request: &ScanLockRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<ScanLockResponse> {
     let (rest, locks) = (
         progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key)),
         &mut progress.locks,
     );
-    let stopped = walk(context, rest, |row, lock| {
+    let stopped = visit_locks(context, rest, |row, lock| {
         if lock.start_ts.0 <= request.max_version {
             let info = lock_info(&plain(row)?, &lock);
             context.turn.take_room(lock_bytes(&info))?;
@@ -85,7 +85,7 @@ pub(super) fn scan(
 pub(super) fn resolve(
     context: Context<'_>,
     request: &ResolveLockRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<ResolveLockResponse> {
     let mut statuses: BTreeMap<u64, u64> = request.txn_infos.iter().map(|info| (info.txn, info.status)).collect();
     if request.start_version != 0 {
@@ -102,7 +102,7 @@ pub(super) fn resolve(
 pub(super) fn release(
     context: Context<'_>,
     request: &PessimisticRollbackRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<PessimisticRollbackResponse> {
     // A later statement of the transaction may have taken the lock again.
     let is_meant = |lock: &Lock| {
@@ -125,7 +125,7 @@ pub(super) fn release(
 /// Ends the locks that `choose` has a plan for: at the request's keys, or in the whole region.
 fn end_locks<'a, Plan, R: Default>(
     context: Context<'a>,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
     has_keys: bool,
     choose: impl Fn(&Lock) -> Option<Plan>,
     end: impl Fn(&mut Changes<'a>, &Bytes, &Lock, Plan) -> Result<(), ReadError>,
@@ -133,7 +133,7 @@ fn end_locks<'a, Plan, R: Default>(
     if progress.rows.is_empty() {
         let (rest, found) = (progress.rest.get_or_insert_default(), &mut progress.found);
         let mut bytes: usize = found.iter().map(Bytes::len).sum();
-        let stopped = walk(context, rest, |row, lock| {
+        let stopped = visit_locks(context, rest, |row, lock| {
             if choose(&lock).is_some() {
                 bytes += row.len();
                 found.push(Bytes::copy_from_slice(row));

@@ -3,6 +3,7 @@
 mod access;
 mod commit;
 mod delete_range;
+mod gc;
 mod locks;
 mod pessimistic;
 mod prewrite;
@@ -10,7 +11,6 @@ mod progress;
 mod read;
 mod scan;
 mod status;
-mod sweep;
 
 use engine::EngineError;
 use layer::{Access, Layer, ReadError, Step, Turn};
@@ -19,10 +19,10 @@ use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
 use types::{RegionDescriptor, RequestError, Term};
 
-pub use self::progress::Progress;
-use crate::context::{CHORE_PAUSE, Context, Evaluated, Stop};
+pub use self::progress::CommandProgress;
+use crate::context::{Context, Evaluated, Stop, TASK_PAUSE};
 use crate::message::{Answer, Request};
-use crate::shared::Mvcc;
+use crate::state::Mvcc;
 use crate::tenure::Memory;
 use crate::{errors, key, limits};
 
@@ -31,7 +31,7 @@ impl Layer for Mvcc {
     type Request = Request;
     type Answer = Answer;
     type Memory = Memory;
-    type Progress = Progress;
+    type Progress = CommandProgress;
 
     fn row(stored_key: &[u8]) -> Option<&[u8]> {
         key::row(stored_key)
@@ -41,7 +41,7 @@ impl Layer for Mvcc {
         Memory::default()
     }
 
-    fn declare(&self, memory: &Memory, request: &Request, progress: &mut Progress) -> Access {
+    fn declare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
         // A request with rows has passed the check.
         if progress.rows.is_empty() {
             progress.refusal = limits::check(request).err();
@@ -53,13 +53,13 @@ impl Layer for Mvcc {
         &self,
         memory: &Memory,
         request: &Request,
-        progress: &mut Progress,
+        progress: &mut CommandProgress,
         turn: &Turn<'_>,
     ) -> Result<Step<Answer>, ReadError> {
         let step = match evaluate(Context { mvcc: self, memory, turn }, request, progress) {
             Ok(step) => step,
             Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
-            Err(Stop::Chore) => Step::Wait(turn.now() + CHORE_PAUSE),
+            Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
             // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
             Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
             Err(Stop::Read(error)) => return Err(error),
@@ -73,7 +73,7 @@ impl Layer for Mvcc {
     }
 }
 
-fn evaluate(context: Context<'_>, request: &Request, progress: &mut Progress) -> Evaluated<Answer> {
+fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgress) -> Evaluated<Answer> {
     if let Some(text) = progress.refusal.take() {
         return Err(errors::abort(text).into());
     }
@@ -103,9 +103,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut Progress) ->
             pessimistic::lock(context, request, &progress.rows, &mut progress.wait)?.map(Answer::PessimisticLock)
         }
         Request::DeleteRange(request) => delete_range::delete_range(context, request)?.map(Answer::DeleteRange),
-        Request::Sweep(request) => {
-            progress.sweep.get_or_insert_default().evaluate(context, request)?.map(Answer::Sweep)
-        }
+        Request::Gc(request) => progress.gc.get_or_insert_default().evaluate(context, request)?.map(Answer::Gc),
         Request::Detect(request) => {
             let (mut graph, mut cycle) = (context.memory.graph.lock(), Vec::new());
             match &request.edge {
@@ -152,7 +150,7 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
         }
         Request::DeleteRange(_) => with!(DeleteRange, DeleteRangeResponse, error: error.abort),
         Request::Validate(_) => Answer::Validate(txn::ValidateResponse { error: Some(*error) }),
-        Request::Sweep(_) | Request::Detect(_) | Request::Waits(_) => {
+        Request::Gc(_) | Request::Detect(_) | Request::Waits(_) => {
             return Err(RequestError::Invalid { reason: error.abort });
         }
     })

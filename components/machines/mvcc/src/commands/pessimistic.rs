@@ -16,12 +16,12 @@ use types::range::HexKey;
 use types::{Growth, Instant, Timestamp, planted};
 
 use crate::changes::Changes;
-use crate::chores::{Chore, Outcome};
 use crate::context::{Context, Evaluated, Stop};
-use crate::errors::{self, Rival};
+use crate::errors::{self, ConflictingWrite};
 use crate::graph::LONGEST_WAIT;
 use crate::key;
 use crate::record::{Kind, Lock};
+use crate::tasks::{LayerTask, Outcome};
 use crate::versions::Version;
 use crate::waiters::Joined;
 
@@ -66,7 +66,7 @@ pub(super) fn lock(
         let (key, row) = (&request.mutations[present.index].key, &rows[present.index]);
         let ended = match versions.own_lock(row, present.holder)? {
             Some(lock) => match present.end(request, key, &lock, now) {
-                None => return Ok(Step::Wait(since + patience(request))),
+                None => return Ok(Step::Wait(since + wait_timeout(request))),
                 ended => ended,
             },
             None if is_forced(request) => None,
@@ -77,8 +77,8 @@ pub(super) fn lock(
                 } else {
                     Timestamp::ZERO
                 };
-                let rival = Rival { start_ts: present.holder, commit_ts };
-                Some(errors::conflict(key, &request.primary_lock, start_ts, rival, Reason::PessimisticRetry))
+                let write = ConflictingWrite { start_ts: present.holder, commit_ts };
+                Some(errors::conflict(key, &request.primary_lock, start_ts, write, Reason::PessimisticRetry))
             }
         };
         context.mvcc.metrics().wait_duration.observe(now.since(since).as_secs_f64());
@@ -91,7 +91,7 @@ pub(super) fn lock(
     for (index, (mutation, row)) in request.mutations.iter().zip(rows).enumerate() {
         let held = match versions.lock(row)? {
             Some(lock) if lock.start_ts != start_ts => {
-                let until = since + patience(request);
+                let until = since + wait_timeout(request);
                 if until <= now {
                     return Err(errors::locked(&mutation.key, &lock).into());
                 }
@@ -117,7 +117,7 @@ pub(super) fn lock(
 }
 
 /// How long a request waits. Clients ask again after that, which also restores a lost graph.
-fn patience(request: &PessimisticLockRequest) -> Duration {
+fn wait_timeout(request: &PessimisticLockRequest) -> Duration {
     match u64::try_from(request.wait_timeout) {
         Err(_) => Duration::ZERO,
         Ok(0) => LONGEST_WAIT,
@@ -168,9 +168,14 @@ fn lock_key(
     if let Some(newer) = &newer
         && (!is_forced(request) || is_skipped || must_be_new && exists)
     {
-        return Err(
-            errors::conflict(key, &request.primary_lock, start_ts, newer.rival(), Reason::PessimisticRetry).into()
-        );
+        return Err(errors::conflict(
+            key,
+            &request.primary_lock,
+            start_ts,
+            newer.as_conflict(),
+            Reason::PessimisticRetry,
+        )
+        .into());
     }
     if must_be_new && exists {
         return Err(errors::already_exists(key).into());
@@ -266,7 +271,7 @@ impl Wait {
         // No transaction waits for one that has no lock.
         let cycle = (!request.is_first_lock).then(|| {
             let (responder, cycle) = context.ask();
-            context.mvcc.queue(Chore::Detect { edge, responder, ended });
+            context.mvcc.queue(LayerTask::Detect { edge, responder, ended });
             cycle
         });
         Self { index, holder, since, cycle, _joined, _edge }
@@ -282,6 +287,6 @@ impl Wait {
                 Deadlock { lock_ts: self.holder.0, lock_key: key.clone(), deadlock_key_hash, deadlock_key, wait_chain };
             return Some(KeyError { deadlock: Some(deadlock), ..KeyError::default() });
         }
-        (now >= self.since + patience(request)).then(|| errors::locked(key, lock))
+        (now >= self.since + wait_timeout(request)).then(|| errors::locked(key, lock))
     }
 }

@@ -11,12 +11,12 @@ use proto::kvrpcpb::{
 use types::range::HexKey;
 use types::{Growth, Timestamp};
 
-use super::progress::Progress;
+use super::progress::CommandProgress;
 use crate::changes::Changes;
-use crate::chores::Outcome;
 use crate::context::{Context, Evaluated, Stop};
-use crate::errors::{self, Rival};
+use crate::errors::{self, ConflictingWrite};
 use crate::record::{Kind, Lock, Record};
+use crate::tasks::Outcome;
 use crate::versions::Version;
 
 /// The longest value in a lock. A commit copies it.
@@ -61,7 +61,7 @@ struct Prewrite<'a> {
 pub(super) fn prewrite(
     context: Context<'_>,
     request: &PrewriteRequest,
-    progress: &Progress,
+    progress: &CommandProgress,
 ) -> Evaluated<PrewriteResponse> {
     context.await_sync()?;
     let prewrite = Prewrite {
@@ -154,30 +154,31 @@ impl Prewrite<'_> {
     fn examine(&self, index: usize, mutation: &Mutation, row: &[u8]) -> Result<Found, Stop> {
         let (key, start_ts, action) = (&mutation.key, self.start_ts, self.action(index));
         let must_hold = action == Some(PessimisticAction::DoPessimisticCheck);
-        let rival = match self.context.versions().lock(row)? {
+        let other_lock = match self.context.versions().lock(row)? {
             Some(lock) if lock.start_ts == start_ts => return self.examine_own(index, mutation, row, lock),
-            rival => rival,
+            other => other,
         };
         let history = self.context.versions().history(row, start_ts)?;
         let is_blind = action == Some(PessimisticAction::SkipPessimisticCheck);
         let conflict =
-            |rival, reason| errors::conflict(key, &self.request.primary_lock, start_ts, rival, reason).into();
+            |write, reason| errors::conflict(key, &self.request.primary_lock, start_ts, write, reason).into();
         let newer = history.newest.as_ref().filter(|newest| newest.commit_ts > start_ts);
-        Ok(match (history.own, rival, newer) {
+        Ok(match (history.own, other_lock, newer) {
             (Some(Outcome::Committed(commit_ts)), ..) => Found::Committed(commit_ts),
             // A lost pessimistic lock is taken again only if the key has not changed since the start.
-            (own, rival, newer) if must_hold && (own.is_some() || rival.is_some() || newer.is_some()) => {
+            (own, other_lock, newer) if must_hold && (own.is_some() || other_lock.is_some() || newer.is_some()) => {
                 errors::pessimistic_lock_not_found(key, start_ts).into()
             }
             (Some(Outcome::RolledBack), ..) => {
-                conflict(Rival { start_ts, commit_ts: start_ts }, Reason::SelfRolledBack)
+                conflict(ConflictingWrite { start_ts, commit_ts: start_ts }, Reason::SelfRolledBack)
             }
             // Without its time to live the client resolves the lock at once. Else two such prewrites could wait for each other for ever.
             (None, Some(lock), _) if action.is_some() => errors::locked(key, &Lock { ttl_ms: 0, ..lock }).into(),
             (None, Some(lock), _) => errors::locked(key, &lock).into(),
-            (None, None, Some(newer)) if !is_blind => {
-                conflict(newer.rival(), if action.is_some() { Reason::LazyUniquenessCheck } else { Reason::Optimistic })
-            }
+            (None, None, Some(newer)) if !is_blind => conflict(
+                newer.as_conflict(),
+                if action.is_some() { Reason::LazyUniquenessCheck } else { Reason::Optimistic },
+            ),
             (None, None, _) => match self.check_value(mutation, row, !is_blind)? {
                 Some(error) => error.into(),
                 None => Found::Free { held: None, newest: newer.map_or(Timestamp::ZERO, |newer| newer.commit_ts) },

@@ -8,17 +8,17 @@ use layer::Step;
 use proto::kvrpcpb::{KvPair, LockInfo};
 use types::KeyRange;
 
+use super::gc::GcPass;
 use super::pessimistic::Wait;
-use super::sweep::Sweep;
 use crate::changes::Changes;
-use crate::chores::Outcome;
+use crate::tasks::Outcome;
 
 /// Most rows that are latched at a time by a request which may be served part by part (T25).
 pub(super) const PART_ROWS: usize = 32 << 10;
 
 /// What a request keeps between two evaluations. Each command uses a few of the fields.
 #[derive(Default)]
-pub struct Progress {
+pub struct CommandProgress {
     /// Why the request is beyond the limits.
     pub(super) refusal: Option<String>,
     /// The rows of the request's keys, in their order. For a request in parts or without keys, the rows of its next batch.
@@ -42,10 +42,10 @@ pub struct Progress {
     /// The question to the store's resolver.
     pub(super) resolving: Option<oneshot::Receiver<Outcome>>,
     pub(super) wait: Option<Box<Wait>>,
-    pub(super) sweep: Option<Box<Sweep>>,
+    pub(super) gc: Option<Box<GcPass>>,
 }
 
-impl Progress {
+impl CommandProgress {
     /// Writes the changes of the present part, and chooses the next one. `left` are the rows that have found no space in the batch. The
     /// answer is given after the last part.
     pub(super) fn write_part<R>(&mut self, changes: Changes<'_>, left: Vec<Bytes>, answer: Option<R>) -> Step<R> {

@@ -8,9 +8,9 @@ use proto::kvrpcpb::{
 };
 use types::Timestamp;
 
-use super::progress::Progress;
+use super::progress::CommandProgress;
 use crate::context::{Context, Evaluated, Stop};
-use crate::errors::{self, Rival};
+use crate::errors::{self, ConflictingWrite};
 use crate::record::Lock;
 use crate::versions::Version;
 
@@ -55,7 +55,9 @@ impl<'a> Reader<'a> {
             return Meaning::Nothing;
         }
         if self.isolation == IsolationLevel::RcCheckTs {
-            return Meaning::Blocks(self.changed(key, Rival { start_ts: lock.start_ts, commit_ts: Timestamp::ZERO }));
+            return Meaning::Blocks(
+                self.changed(key, ConflictingWrite { start_ts: lock.start_ts, commit_ts: Timestamp::ZERO }),
+            );
         }
         // While the primary of a two-phase commit is locked, its transaction has not committed.
         let is_undecided = !self.at.is_finite() && lock.primary == key && !lock.is_async;
@@ -78,7 +80,7 @@ impl<'a> Reader<'a> {
         key_only: bool,
     ) -> Result<Option<KvPair>, Stop> {
         if version.commit_ts > self.at {
-            return Err(Stop::Key(self.changed(&key, version.rival())));
+            return Err(Stop::Key(self.changed(&key, version.as_conflict())));
         }
         if !version.has_value() {
             return Ok(None);
@@ -99,8 +101,8 @@ impl<'a> Reader<'a> {
         version.map_or(Ok(None), |version| self.pair(context, row, key.clone(), version, false))
     }
 
-    fn changed(&self, key: &Bytes, rival: Rival) -> Box<KeyError> {
-        Box::new(errors::conflict(key, &Bytes::new(), self.at, rival, Reason::RcCheckTs))
+    fn changed(&self, key: &Bytes, write: ConflictingWrite) -> Box<KeyError> {
+        Box::new(errors::conflict(key, &Bytes::new(), self.at, write, Reason::RcCheckTs))
     }
 }
 
@@ -133,7 +135,7 @@ pub(super) fn get(context: Context<'_>, request: &GetRequest, row: &[u8]) -> Eva
 pub(super) fn batch_get(
     context: Context<'_>,
     request: &BatchGetRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<BatchGetResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
     context.check_read(reader.at)?;

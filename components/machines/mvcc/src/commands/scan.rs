@@ -13,7 +13,7 @@ use proto::txn::{ValidateRequest, ValidateResponse};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
 use super::access::scan_range;
-use super::progress::Progress;
+use super::progress::CommandProgress;
 use super::read::{Meaning, Reader, blocked};
 use crate::context::{Context, Evaluated, Stop};
 use crate::record::Lock;
@@ -115,7 +115,11 @@ fn read_chunk(
     Ok(chunk)
 }
 
-pub(super) fn scan(context: Context<'_>, request: &ScanRequest, progress: &mut Progress) -> Evaluated<ScanResponse> {
+pub(super) fn scan(
+    context: Context<'_>,
+    request: &ScanRequest,
+    progress: &mut CommandProgress,
+) -> Evaluated<ScanResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), false);
     context.check_read(reader.at)?;
     super::delete_range::check_backup(context, request)?;
@@ -161,10 +165,10 @@ fn pair(
 pub(super) fn validate(
     context: Context<'_>,
     request: &ValidateRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<ValidateResponse> {
     let (start_ts, reader) = (Timestamp(request.start_ts), Reader::new(request.commit_ts, None, false));
-    // A delete between both timestamps may be swept as soon as the safe point has passed the start.
+    // A delete between both timestamps may be collected as soon as the safe point has passed the start.
     context.check_read(start_ts)?;
     while let Some(range) = request.ranges.get(progress.done) {
         if context.turn.is_slice_over() {
@@ -180,7 +184,7 @@ pub(super) fn validate(
                     &plain(&row)?,
                     &Bytes::new(),
                     start_ts,
-                    version.rival(),
+                    version.as_conflict(),
                     Reason::Optimistic,
                 )
                 .into());

@@ -9,13 +9,13 @@ use proto::kvrpcpb::{
 };
 use types::{Growth, Responder, Timestamp};
 
-use super::progress::Progress;
+use super::progress::CommandProgress;
 use crate::changes::Changes;
-use crate::chores::{Chore, Goal, Outcome, Resolve};
 use crate::context::{Context, Evaluated};
 use crate::errors::{self, lock_info};
 use crate::range_deletes::BACKUP_SOURCE;
 use crate::record::{Kind, Lock};
+use crate::tasks::{Goal, LayerTask, Outcome, Resolve};
 use crate::versions::plain;
 
 /// A backup waits so long for a lock without `min_commit_ts`. No client holds a commit timestamp for as long.
@@ -88,7 +88,7 @@ fn check_lock(
         // Only all locks together decide. Some clients never look at the others, so the store's resolver does (T14).
         if lock.is_expired(context.memory.max_ts().minus(CLIENTS_TURN)) {
             let resolve = Resolve { primary: lock.primary.clone(), start_ts: lock.start_ts, goal: Goal::Decide };
-            context.mvcc.queue(Chore::Resolve(resolve, Responder::new(drop)));
+            context.mvcc.queue(LayerTask::Resolve(resolve, Responder::new(drop)));
         }
     } else if lock.is_expired(current_ts) {
         context.mvcc.metrics().expired.inc();
@@ -139,7 +139,7 @@ fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
 pub(super) fn check_secondaries(
     context: Context<'_>,
     request: &CheckSecondaryLocksRequest,
-    progress: &mut Progress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<CheckSecondaryLocksResponse> {
     let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
     let mut changes = Changes::new(context, Growth::Ends);

@@ -1,12 +1,12 @@
 //! The layer in a sandbox: one region, an oracle that the test moves, and the stored keys in view.
 
 mod formats;
+mod gc;
 mod locking;
 mod model;
 mod parts;
 mod status;
 mod steps;
-mod sweeps;
 mod writes;
 
 use std::sync::Arc;
@@ -22,17 +22,17 @@ use proto::kvrpcpb::{CommitRequest, GetRequest, GetResponse, KeyError, Mutation,
 use proto::txn::DetectRequest;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Responder, SafePoints, StoreId, Timestamp};
 
-use crate::{Answer, Chore, Chores, Command, Mvcc, Outcome, Resolve};
+use crate::{Answer, Command, LayerTask, Mvcc, Outcome, Resolve, TaskQueue};
 
 const MAX: u64 = u64::MAX;
 
 struct Region {
     sandbox: Sandbox<Mvcc>,
-    chores: Chores,
+    queue: TaskQueue,
     /// The oracle's next answer, and how many it has given.
     oracle: (u64, SafePoints),
     syncs: usize,
-    /// The chores that wait for the resolver.
+    /// The tasks that wait for the resolver.
     resolves: Vec<(Resolve, Responder<Option<Outcome>>)>,
 }
 
@@ -47,9 +47,9 @@ impl<C: Command> Pending<C> {
 
 impl Region {
     fn new() -> Self {
-        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
+        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
         let sandbox = Sandbox::new(mvcc, RegionDescriptor::default());
-        Self { sandbox, chores, oracle: (1, SafePoints::default()), syncs: 0, resolves: Vec::new() }
+        Self { sandbox, queue, oracle: (1, SafePoints::default()), syncs: 0, resolves: Vec::new() }
     }
 
     /// The same data at another store.
@@ -71,17 +71,17 @@ impl Region {
         self.send(request).poll().expect("the request does not wait")
     }
 
-    /// Moves the clock, and does all chores but the resolver's.
+    /// Moves the clock, and does all tasks but the resolver's.
     fn pass(&mut self, millis: u64) {
         self.sandbox.pass(Duration::from_millis(millis));
-        while let Some(chore) = self.chores.next().now_or_never().flatten() {
-            match chore {
-                Chore::Sync(responder) => {
+        while let Some(task) = self.queue.next().now_or_never().flatten() {
+            match task {
+                LayerTask::Sync(responder) => {
                     self.syncs += 1;
                     responder.respond(Some((Timestamp(self.oracle.0), self.oracle.1)));
                 }
-                Chore::Resolve(resolve, responder) => self.resolves.push((resolve, responder)),
-                Chore::Detect { edge, responder, .. } => {
+                LayerTask::Resolve(resolve, responder) => self.resolves.push((resolve, responder)),
+                LayerTask::Detect { edge, responder, .. } => {
                     responder.respond(Some(self.call(DetectRequest { edge: Some(edge), withdraw: false }).cycle))
                 }
             }

@@ -1,9 +1,9 @@
-//! Scans and sweeps against a history that forgets nothing.
+//! Scans and GC passes against a history that forgets nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::kvrpcpb::{BatchGetRequest, BatchRollbackRequest, KvPair, ScanRequest};
-use proto::txn::SweepRequest;
+use proto::txn::RegionGcRequest;
 use types::seed::Rng;
 
 use super::*;
@@ -23,16 +23,16 @@ fn scan(region: &mut Region, (low, high): (&str, &str), version: u64, limit: u32
     seen(region.call(ScanRequest { start_key, end_key, version, limit, reverse, ..Default::default() }).pairs)
 }
 
-/// Sweeps the whole region, and returns the number of requests.
-fn sweep(region: &mut Region) -> usize {
+/// Runs GC on the whole region, and returns the number of requests.
+fn gc(region: &mut Region) -> usize {
     std::iter::successors(Some(Bytes::new()), |start_row| {
-        region.call(SweepRequest { start_row: start_row.clone() }).next_row
+        region.call(RegionGcRequest { start_row: start_row.clone() }).next_row
     })
     .count()
 }
 
 #[test]
-fn reads_equal_the_history_before_and_after_sweeps() {
+fn reads_equal_the_history_before_and_after_gc() {
     const KEYS: [&str; 8] = ["", "a", "a\0", "abcdefg", "abcdefgh", "abcdefgh\0", "b", "c"];
     for seed in 0..30 {
         let (mut region, mut rng) = (Region::new(), Rng::new(seed));
@@ -64,7 +64,7 @@ fn reads_equal_the_history_before_and_after_sweeps() {
                 _ if locked.is_empty() => {
                     safe_point += rng.below(now - safe_point);
                     region.learn(safe_point);
-                    sweep(&mut region);
+                    gc(&mut region);
                 }
                 _ => {}
             }
@@ -97,7 +97,7 @@ fn reads_equal_the_history_before_and_after_sweeps() {
         }
         if locked.is_empty() {
             region.learn(2000);
-            sweep(&mut region);
+            gc(&mut region);
             let values: Vec<&Bytes> = history.values().filter_map(|versions| versions.last()?.1.as_ref()).collect();
             assert_eq!(
                 region.stored(),
@@ -125,7 +125,7 @@ fn a_page_is_filled_across_slices_of_deleted_keys_and_of_locks() {
 }
 
 #[test]
-fn a_deleted_key_stays_deleted_between_the_batches_of_its_sweep() {
+fn a_deleted_key_stays_deleted_between_the_batches_of_its_gc() {
     let mut region = Region::new();
     for start_ts in (2..6000).step_by(2) {
         region.call(one_phase(prewrite(
@@ -134,7 +134,7 @@ fn a_deleted_key_stays_deleted_between_the_batches_of_its_sweep() {
         )));
     }
     region.write(mutation(Op::Del, "hot"), 7000, 7001);
-    assert_eq!((sweep(&mut region), region.stored()[2]), (1, 5999), "without a safe point nothing goes");
+    assert_eq!((gc(&mut region), region.stored()[2]), (1, 5999), "without a safe point nothing goes");
     region.learn(8000);
-    assert_eq!((sweep(&mut region), region.stored()[2], region.value("hot", 8000)), (2, 2999, None));
+    assert_eq!((gc(&mut region), region.stored()[2], region.value("hot", 8000)), (2, 2999, None));
 }

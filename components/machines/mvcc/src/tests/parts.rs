@@ -10,7 +10,7 @@ use proto::kvrpcpb::{
 use types::Instant;
 
 use super::*;
-use crate::{Memory, Progress, Request};
+use crate::{CommandProgress, Memory, Request};
 
 const KEYS: usize = 200;
 /// The primary key stands last in each request.
@@ -223,7 +223,7 @@ fn short_secondary_keys_take_no_more_room_in_an_answer_than_in_their_lock() {
 
     let (mvcc, descriptor) = (region.sandbox.layer(), RegionDescriptor::default());
     let (memory, data) = (Memory::default(), region.sandbox.state().snapshot());
-    let (request, mut progress): (Request, _) = (status().into(), Progress::default());
+    let (request, mut progress): (Request, _) = (status().into(), CommandProgress::default());
     let room = Room::default();
     mvcc.declare(&memory, &request, &mut progress);
     mvcc.evaluate(&memory, &request, &mut progress, &Turn::new(&descriptor, &*data, &room)).unwrap();

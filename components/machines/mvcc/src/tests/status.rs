@@ -53,13 +53,13 @@ fn a_live_lock_is_pushed_and_an_expired_one_is_rolled_back_for_good() {
 fn a_missing_primary_is_rolled_back_only_on_request() {
     let mut region = Region::new();
     assert!(region.call(check("a", 10, 20)).error.unwrap().txn_not_found.is_some());
-    let insisting = CheckTxnStatusRequest { rollback_if_not_exist: true, ..check("a", 10, 20) };
+    let forcing = CheckTxnStatusRequest { rollback_if_not_exist: true, ..check("a", 10, 20) };
     assert_eq!(
-        region.call(CheckTxnStatusRequest { resolving_pessimistic_lock: true, ..insisting.clone() }).action(),
+        region.call(CheckTxnStatusRequest { resolving_pessimistic_lock: true, ..forcing.clone() }).action(),
         Action::LockNotExistDoNothing
     );
     assert_eq!(region.stored(), [0; 3]);
-    assert_eq!(region.call(insisting).action(), Action::LockNotExistRollback);
+    assert_eq!(region.call(forcing).action(), Action::LockNotExistRollback);
     assert!(region.call(prewrite(vec![put("a", "1")], 10)).errors[0].conflict.is_some());
 }
 
@@ -95,7 +95,7 @@ fn a_secondary_is_rolled_back_only_after_its_primary() {
         region.call(PrewriteRequest { primary_lock: bytes("elsewhere"), ..prewrite(vec![put("b", "1")], 10) });
         let mut rollback =
             region.send(BatchRollbackRequest { start_version: 10, keys: all(&["b"]), ..Default::default() });
-        // The first chore fails.
+        // The first task fails.
         assert_eq!(region.resolves.pop().unwrap().0.goal, Goal::RollBack);
         region.pass(200);
         assert!(rollback.poll().is_none());

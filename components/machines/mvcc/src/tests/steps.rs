@@ -7,7 +7,7 @@ use types::Instant;
 use types::seed::Rng;
 
 use super::*;
-use crate::{Progress, Request, key};
+use crate::{CommandProgress, Request, key};
 
 /// The first slice of a request.
 struct FirstSlice;
@@ -44,7 +44,7 @@ fn steps(region: &mut Region, request: Request) -> usize {
     let (memory, data) = (crate::Memory::default(), region.sandbox.state().snapshot());
     memory.sync(&mvcc, FirstSlice.waker());
     region.pass(0);
-    let (turn, mut progress) = (Turn::new(&descriptor, &*data, &FirstSlice), Progress::default());
+    let (turn, mut progress) = (Turn::new(&descriptor, &*data, &FirstSlice), CommandProgress::default());
     mvcc.declare(&memory, &request, &mut progress);
     let step = mvcc.evaluate(&memory, &request, &mut progress, &turn).unwrap();
     assert!(matches!(step, Step::Answer(_) | Step::Write(_, Some(_))), "{step:?}");

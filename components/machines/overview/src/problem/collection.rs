@@ -9,7 +9,7 @@ use crate::collection::{Barrier, SafePointsRow};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
 
-/// A walk begins when the GC safe point is two life times old (T19). It gets one more life time, and these seconds, to end.
+/// A resolve-locks pass begins when the GC safe point is two life times old (T19). It gets one more life time, and these seconds, to end.
 const LIFE_TIMES: u64 = 3;
 const SLACK_SECONDS: u64 = 5;
 
@@ -17,7 +17,7 @@ const SLACK_SECONDS: u64 = 5;
 const STORE_BARRIER: &str = "raftyard-store-";
 
 pub(super) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
-    standstill(poll, summary, unix_ms).into_iter().chain(failing_sweeps(poll)).chain(stale_locks(poll)).collect()
+    standstill(poll, summary, unix_ms).into_iter().chain(failing_gc(poll)).chain(stale_locks(poll)).collect()
 }
 
 /// A sentence for a cluster whose stores leave the safe points to others.
@@ -69,7 +69,7 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
         poll.collections().filter(|(_, collection)| !collection.walks).map(|(store, _)| store).collect();
     if !idle.is_empty() {
         causes.push(format!(
-            "gc.walks is off at {}, and only the leader of the first region walks.",
+            "gc.walks is off at {}, and only the leader of the first region advances the safe point.",
             name("store", &idle)
         ));
     }
@@ -90,9 +90,9 @@ fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
     }
 }
 
-fn failing_sweeps(poll: &Poll) -> impl Iterator<Item = Problem> {
+fn failing_gc(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.collections().filter_map(|(store, collection)| {
-        let text = format!("Store {store} cannot delete old versions: {}.", collection.last_sweep_error.as_ref()?);
+        let text = format!("Store {store} cannot delete old versions: {}.", collection.last_gc_error.as_ref()?);
         Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text))
     })
 }

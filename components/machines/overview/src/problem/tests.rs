@@ -532,8 +532,8 @@ fn a_safe_point_stands_still_only_after_stores_had_time_to_move_it() {
 }
 
 #[test]
-fn sweeps_that_fail_are_a_problem_while_the_safe_point_moves() {
-    let found = find(&collecting(|store, now| now.last_sweep_error = (store == 2).then(|| "damage".to_owned())));
+fn gc_passes_that_fail_are_a_problem_while_the_safe_point_moves() {
+    let found = find(&collecting(|store, now| now.last_gc_error = (store == 2).then(|| "damage".to_owned())));
     let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
     assert_eq!(found, [(Kind::SweepsFail, "Store 2 cannot delete old versions: damage.")]);
 }

@@ -51,7 +51,7 @@ impl Checker for Oracle {
     }
 
     fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
-        // A recovered coordinator may have an older point for sweeps, which only keeps garbage longer (U7).
+        // A recovered coordinator may have an older point for GC, which only keeps garbage longer (U7).
         if ledger.successors().iter().any(|successor| successor.is_system()) {
             self.gc_safe_points = Rise::default();
         }

@@ -92,7 +92,7 @@ pub enum TxnEvent {
     },
     /// From now on there are faults, or none.
     Faults(bool),
-    /// Clients have ended, and walks and sweeps have had their time.
+    /// Clients have ended, and resolve-locks and GC passes have had their time.
     Collected,
 }
 

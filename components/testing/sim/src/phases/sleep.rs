@@ -32,7 +32,7 @@ const TAKE_OVER_TIMEOUTS: u32 = 8;
 
 /// Runs on a settled cluster without clients, and leaves the cluster settled.
 pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Result<(), Wrong> {
-    // Without leases each read of a walk needs a quorum, and so wakes its region.
+    // Without leases each read of a resolve-locks pass needs a quorum, and so wakes its region.
     if !simulation.world.shape.store.region.sleep
         || transactions::is_transactional(&simulation.world) && !simulation.world.shape.store.region.lease_reads
     {
@@ -85,7 +85,7 @@ fn stay_still(simulation: &mut Simulation, lasts: Duration) -> Result<(), Wrong>
     let (mut since, mut stirs) = (simulation.world.now, simulation.world.stirs);
     while simulation.world.now < since + lasts {
         simulation.step()?;
-        // A store that stands still, or hangs in its disk, is not asleep. The coordinator writes for each walk (T19).
+        // A store that stands still, or hangs in its disk, is not asleep. The coordinator writes for each resolve-locks pass (T19).
         let hangs = |node: &Node| {
             // A voter of the system region may write for it at any time, so only a long write counts there.
             let is_long = |running: &Running| {

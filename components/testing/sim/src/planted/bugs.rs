@@ -227,7 +227,7 @@ bugs! {
         "The rollback of a lock leaves no record.",
         &[("versions", "has two ends")];
     a_walk_that_is_never_due: "walk-never-due", "T19", Calm in the_first_region_changes_leaders,
-        "The leader of the first region never begins a walk.",
+        "The leader of the first region never begins a resolve-locks pass.",
         &[("garbage", "keeps the old version")];
     a_wait_without_an_edge: "wait-without-edge", "T16", Calm in two_locks_close_a_cycle,
         "A waiting request does not tell the graph of its wait.",

@@ -75,7 +75,7 @@ pub(super) fn a_resolver_commits_in_doubt(stage: &mut StagedCluster<'_>) -> Play
     require(outcome.is_ok(), "the client must learn of its commit", outcome)
 }
 
-/// A commit in one phase gets no answer. Its client stands still until the version is overwritten and swept.
+/// A commit in one phase gets no answer. Its client stands still until the version is overwritten and collected.
 pub(super) fn a_commit_is_swept_in_doubt(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (client, tap) = stage.tapped_client();
@@ -86,8 +86,8 @@ pub(super) fn a_commit_is_swept_in_doubt(stage: &mut StagedCluster<'_>) -> Playe
     stage.pass(MOMENT)?;
     tap.set(Mishap::HoldsRequests);
     stage.put("a")?;
-    stage.walk()?;
-    stage.sweep()?;
+    stage.resolve_locks()?;
+    stage.gc()?;
     tap.set(Mishap::None);
     let outcome = stage.wait(commit)?;
     require(outcome.as_ref().is_err_and(Error::is_undetermined), "the outcome must be unknown", outcome)
@@ -105,7 +105,7 @@ pub(super) fn two_scans_miss_each_other(stage: &mut StagedCluster<'_>) -> Played
     require(outcomes.0.is_ok(), "the first commit must succeed", outcomes)
 }
 
-/// A transaction has read a key that is then deleted and swept. It commits in a store that has an old safe point.
+/// A transaction has read a key that is then deleted and collected. It commits in a store that has an old safe point.
 pub(super) fn a_read_key_is_deleted_and_swept(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
@@ -114,7 +114,7 @@ pub(super) fn a_read_key_is_deleted_and_swept(stage: &mut StagedCluster<'_>) -> 
     stage.write(&skewed, &["x"]);
     let start_ts = stage.timestamp()?;
     stage.send(one_phase_of(Op::Del, "a", start_ts))?;
-    stage.walk()?;
-    stage.sweep()?;
+    stage.resolve_locks()?;
+    stage.gc()?;
     stage.commit(skewed).map(drop)
 }

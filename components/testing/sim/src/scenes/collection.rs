@@ -1,9 +1,9 @@
-//! Scenes of safe points, walks and sweeps (T18 to T20).
+//! Scenes of safe points, resolve-locks and GC passes (T18 to T20).
 
 use std::time::Duration;
 
 use proto::kvrpcpb::Op;
-use proto::txn::SweepRequest;
+use proto::txn::RegionGcRequest;
 use types::Timestamp;
 
 use super::requests::{EXPIRY, commit, get, one_phase, one_phase_of, prewrite};
@@ -12,21 +12,21 @@ use crate::check::txn::{TxnEvent, garbage};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Of [`walks_follow_each_other`]. A walk is due at two life times, and a store looks after each quarter.
+/// Of [`walks_follow_each_other`]. A resolve-locks pass is due at two life times, and a store looks after each quarter.
 pub(super) const LIFE_TIME: Duration = Duration::from_secs(4);
 
-/// One store sweeps. Another one takes over before its next question for the safe points, and gets an old read.
+/// One store runs GC. Another one takes over before its next question for the safe points, and gets an old read.
 pub(super) fn a_new_leader_has_an_old_safe_point(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
     let old = stage.timestamp()?;
     stage.put("a")?;
-    stage.walk()?;
+    stage.resolve_locks()?;
     // A store asks at its start.
     stage.restart(2)?;
     stage.lead("a", 2)?;
-    let swept = stage.send(SweepRequest::default())?;
-    require(swept.deleted_keys > 0, "the sweep must delete the old version", swept)?;
+    let collected = stage.send(RegionGcRequest::default())?;
+    require(collected.deleted_keys > 0, "the GC pass must delete the old version", collected)?;
     stage.lead("a", 0)?;
     stage.send(get("a", old)).map(drop)
 }
@@ -36,12 +36,12 @@ pub(super) fn the_safe_point_passes_a_prewrite(stage: &mut StagedCluster<'_>) ->
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(one_phase("a", start_ts))?;
-    stage.walk()?;
-    stage.sweep()?;
+    stage.resolve_locks()?;
+    stage.gc()?;
     stage.send(one_phase("a", start_ts)).map(drop)
 }
 
-/// A client dies after the commit of its primary key. That key is overwritten and swept, and then a reader wants the secondary key.
+/// A client dies after the commit of its primary key. That key is overwritten and collected, and then a reader wants the secondary key.
 pub(super) fn a_secondary_outlives_its_primary(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
@@ -51,8 +51,8 @@ pub(super) fn a_secondary_outlives_its_primary(stage: &mut StagedCluster<'_>) ->
     stage.send(commit("a", start_ts, commit_ts))?;
     stage.put("a")?;
     stage.pass(EXPIRY)?;
-    stage.walk()?;
-    stage.sweep()?;
+    stage.resolve_locks()?;
+    stage.gc()?;
     stage.read_now("x")
 }
 
@@ -62,8 +62,8 @@ pub(super) fn a_delete_is_swept(stage: &mut StagedCluster<'_>) -> Played {
     stage.put("a")?;
     let start_ts = stage.timestamp()?;
     stage.send(one_phase_of(Op::Del, "a", start_ts))?;
-    stage.walk()?;
-    stage.sweep()?;
+    stage.resolve_locks()?;
+    stage.gc()?;
     stage.tell(TxnEvent::Collected);
     Ok(())
 }
@@ -82,7 +82,7 @@ pub(super) fn the_first_region_changes_leaders(stage: &mut StagedCluster<'_>) ->
     Ok(())
 }
 
-/// No client does anything, so no barrier may delay a later walk.
+/// No client does anything, so no barrier may delay a later resolve-locks pass.
 pub(super) fn walks_follow_each_other(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     for _ in 0..20 {
@@ -93,7 +93,7 @@ pub(super) fn walks_follow_each_other(stage: &mut StagedCluster<'_>) -> Played {
         require(age.is_none_or(|age| age < LIFE_TIME * 19 / 8), "the safe point must not grow old", age)?;
     }
     let (client, present) = (stage.client.clone(), Timestamp(stage.timestamp()?));
-    let points = stage.run("a walk", Box::pin(async move { client.collect(present).await }))?;
+    let points = stage.run("a resolve-locks pass", Box::pin(async move { client.collect(present).await }))?;
     require(points.gc >= present, "no barrier may hold the safe point", points)
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mvcc::key;
-use proto::txn::SweepRequest;
+use proto::txn::RegionGcRequest;
 use types::{Responder, Timestamp};
 
 use super::requests::get;
@@ -90,19 +90,19 @@ impl StagedCluster<'_> {
         })
     }
 
-    /// One walk: both safe points pass all that has happened so far. No store knows them yet.
-    pub(super) fn walk(&mut self) -> Played {
+    /// One resolve-locks pass: both safe points pass all that has happened so far. No store knows them yet.
+    pub(super) fn resolve_locks(&mut self) -> Played {
         let (client, now) = (self.client.clone(), Timestamp(self.timestamp()?));
-        let points = self.run("a walk", Box::pin(async move { client.collect(now).await }))?;
-        require(points.gc == now, "a walk must reach its target", points)
+        let points = self.run("a resolve-locks pass", Box::pin(async move { client.collect(now).await }))?;
+        require(points.gc == now, "a resolve-locks pass must reach its target", points)
     }
 
-    /// The third store takes the first region over, learns the safe points by its sync, and sweeps.
-    pub(super) fn sweep(&mut self) -> Played {
+    /// The third store takes the first region over, learns the safe points by its sync, and runs GC.
+    pub(super) fn gc(&mut self) -> Played {
         self.lead("a", 2)?;
         let now = self.timestamp()?;
         self.send(get("first", now))?;
-        self.send(SweepRequest::default()).map(drop)
+        self.send(RegionGcRequest::default()).map(drop)
     }
 
     /// Lets every store write all that it has to its disk.

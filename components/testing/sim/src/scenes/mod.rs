@@ -52,7 +52,7 @@ pub struct Scene {
     kind: ClusterKind,
     way: WayIn,
     stores: usize,
-    /// With a life time the stores walk. Without one, only the script moves the safe points.
+    /// With a life time the stores advance the safe points. Without one, only the script moves the safe points.
     life_time: Option<Duration>,
     script: fn(&mut StagedCluster<'_>) -> Played,
 }

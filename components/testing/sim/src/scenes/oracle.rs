@@ -74,7 +74,7 @@ pub(super) fn the_clock_is_set_back(stage: &mut StagedCluster<'_>) -> Played {
 /// A coordinator is asked for the safe points before it has replayed its log.
 pub(super) fn the_coordinator_restarts(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    stage.walk()?;
+    stage.resolve_locks()?;
     let (home, client) = (stage.simulation.world.home(), stage.client.clone());
     faults::rest_apply(&mut stage.simulation.world, home, MOMENT * 4);
     stage.restart(home)?;

@@ -74,7 +74,7 @@ impl CollectionStatus {
             life_time_seconds: config.life_time.as_secs(),
             walks: config.walks,
             last_error: status.trouble,
-            last_sweep_error: tasks.sweep_trouble(),
+            last_gc_error: tasks.last_gc_error(),
             stale_locks: seen.stale_locks.clone(),
         })
     }

@@ -26,7 +26,7 @@ use crate::kv::moves::{Splits, ask, inspect};
 /// Largest body that is read.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// How long a compaction waits until a replica has applied the deletes of a sweep.
+/// How long a compaction waits until a replica has applied the deletes of a GC pass.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Does what people ask of a store.
@@ -70,8 +70,8 @@ impl StoreOperations {
         Ok(view)
     }
 
-    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failed sweep: each may take a timeout.
-    async fn sweep(&self, range: &KeyRange) -> Result<(), String> {
+    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failed GC pass: each may take a timeout.
+    async fn gc(&self, range: &KeyRange) -> Result<(), String> {
         let Some((_, tasks)) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
         tasks.renew_safe_points().await;
         let mut outcome = Ok(());
@@ -81,9 +81,9 @@ impl StoreOperations {
                 continue;
             }
             tasks
-                .sweep(&part)
+                .gc(&part)
                 .await
-                .map_err(|error| format!("the sweep of region {} has failed: {error}", region.id))?;
+                .map_err(|error| format!("the GC pass of region {} has failed: {error}", region.id))?;
             // Before the compaction, which frees only the space of the deletes that this replica has applied.
             let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
             let deadline = self.store.now() + APPLY_TIMEOUT;
@@ -171,7 +171,7 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     let state = Arc::clone(&store.store.engines().state);
     info!(store.logger, "compaction begins on request"; "range" => %range);
     let before = state.statistics().disk_bytes;
-    let sweep_trouble = store.sweep(&range).await.err();
+    let sweep_trouble = store.gc(&range).await.err();
     if let Some(reason) = &sweep_trouble {
         warn!(store.logger, "the compaction keeps some old versions"; "reason" => reason);
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use layer::{Call, Executor, Host, Links};
-use mvcc::{Answer, Chores, Mvcc, Request};
+use mvcc::{Answer, Mvcc, Request, TaskQueue};
 use observe::metrics::txn::TxnMetrics;
 use parking_lot::Mutex;
 use slog::Logger;
@@ -35,7 +35,7 @@ struct Parts {
     client: txn::Client,
     gate: Gate,
     /// What the tasks take when they start.
-    unstarted: Mutex<Option<(Mvcc, Chores)>>,
+    unstarted: Mutex<Option<(Mvcc, TaskQueue)>>,
     tasks: OnceLock<(GcConfig, Tasks)>,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Submission {
 impl Transactions {
     /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
     pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
-        let (mvcc, chores) = Mvcc::new(dependencies.metrics);
+        let (mvcc, queue) = Mvcc::new(dependencies.metrics);
         let layer = store.attach_layer(mvcc.clone());
         let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: dependencies.links };
         let client = txn::Client::new(Host::new(dependencies.executor, Arc::new(links)), dependencies.oracle);
@@ -59,16 +59,16 @@ impl Transactions {
             layer,
             gate: Gate::new(&client),
             client,
-            unstarted: Mutex::new(Some((mvcc, chores))),
+            unstarted: Mutex::new(Some((mvcc, queue))),
             tasks: OnceLock::new(),
         }))
     }
 
-    /// Starts the store's tasks: chores, safe points, walks and sweeps. Call it when the cluster's kind is txn. A second call does nothing.
+    /// Starts the store's tasks: the layer's queue, safe points, resolve-locks and GC passes. Call it when the cluster's kind is txn. A second call does nothing.
     pub fn start(&self, config: GcConfig, logger: &Logger) {
         let Parts { store, client, unstarted, tasks, .. } = &*self.0;
-        let Some((mvcc, chores)) = unstarted.lock().take() else { return };
-        tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, chores, config, logger)));
+        let Some((mvcc, queue)) = unstarted.lock().take() else { return };
+        tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, queue, config, logger)));
     }
 
     /// The store's tasks and their settings, once they have started.

@@ -221,7 +221,7 @@ fn scanned(scan: &ScanRequest, pairs: &[KvPair], region: &KeyRange) -> Option<Ke
     Some(if scan.reverse { KeyRange::new(last, range.end) } else { KeyRange::new(range.start, successor(&last)) })
 }
 
-/// A scan of locks is a read too: a walk relies on it that no lock or commit appears behind the scan (T19).
+/// A scan of locks is a read too: a resolve-locks pass relies on it that no lock or commit appears behind the scan (T19).
 fn check_locks(
     history: &mut History,
     scan: &ScanLockRequest,
@@ -276,7 +276,7 @@ fn check_prewrite(
     };
     if let Some(error) = got.errors.first() {
         let was_there = |key: &Bytes| {
-            let record = history.version(key, start_ts).filter(|(_, version)| !version.is_swept);
+            let record = history.version(key, start_ts).filter(|(_, version)| !version.is_collected);
             let since = record.map(|(_, version)| version.since).or(prewritten(key).map(|held| held.since));
             since.is_some_and(|since| since < called)
         };

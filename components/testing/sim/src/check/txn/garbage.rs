@@ -1,4 +1,4 @@
-//! The checker `garbage`: when walks and sweeps have had their time, no lock is left, and each row has one put at most
+//! The checker `garbage`: when resolve-locks and GC passes have had their time, no lock is left, and each row has one put at most
 //! (T19, T20).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Every lock, version and rollback that the committed log has made, and how each transaction has ended. Keys are plain.
 //!
-//! Sweeps remove nothing from the history. A range delete is no transaction, so the history says nothing about its range.
+//! GC passes remove nothing from the history. A range delete is no transaction, so the history says nothing about its range.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -21,8 +21,8 @@ pub(super) struct Version {
     /// Of a put.
     pub(super) value: Option<Bytes>,
     pub(super) since: Moment,
-    /// Whether a sweep has removed its record.
-    pub(super) is_swept: bool,
+    /// Whether a GC pass has removed its record.
+    pub(super) is_collected: bool,
 }
 
 /// The lock of a key.

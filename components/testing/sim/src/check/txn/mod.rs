@@ -1,6 +1,6 @@
 //! The checkers of transactions.
 //!
-//! They share a `History` of the committed log that also keeps the versions that sweeps remove. The history shares only the
+//! They share a `History` of the committed log that also keeps the versions that GC passes remove. The history shares only the
 //! codecs of keys and records with `mvcc`.
 //!
 //! | checker | what must hold |

@@ -4,7 +4,7 @@
 //! - A key gets a record only from its transaction's prewritten lock, or by a commit in one phase.
 //! - A commit is above all versions of its key, and above every timestamp at which the key was read without it (T9, T10).
 //! - A transaction that has ended on a key does not lock the key again, and no lock replaces the lock of another transaction.
-//! - A put has its long value. A sweep removes only what no read at or after the GC safe point can see (T20).
+//! - A put has its long value. A GC pass removes only what no read at or after the GC safe point can see (T20).
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ struct Change {
     lock: Option<Option<Lock>>,
     records: Vec<(Timestamp, Record)>,
     rollbacks: Vec<Timestamp>,
-    swept: Vec<Timestamp>,
+    collected: Vec<Timestamp>,
     long_values: Vec<(Timestamp, Option<Bytes>)>,
 }
 
@@ -62,7 +62,7 @@ impl Change {
                 ((_, start_ts, true), Some(_)) => self.rollbacks.push(start_ts),
                 ((_, _, true), None) => {}
                 ((_, commit_ts, false), Some(value)) => self.records.push((commit_ts, Record::decode(value).ok()?)),
-                ((_, commit_ts, false), None) => self.swept.push(commit_ts),
+                ((_, commit_ts, false), None) => self.collected.push(commit_ts),
             },
         }
         Some(())
@@ -88,8 +88,8 @@ fn change_row(history: &mut History, key: &Bytes, change: Change, is_prewrite: b
         commit(history, key, &mut row, commit_ts, record)?;
     }
     for start_ts in change.rollbacks {
-        // Once the record is swept, a late request cannot know of the commit.
-        if let Some(commit_ts) = row.commits.get(&start_ts).filter(|commit_ts| !row.versions[*commit_ts].is_swept) {
+        // Once the record is collected, a late request cannot know of the commit.
+        if let Some(commit_ts) = row.commits.get(&start_ts).filter(|commit_ts| !row.versions[*commit_ts].is_collected) {
             return Err(format!("transaction {start_ts} is rolled back, and has a record at {commit_ts}"));
         }
         row.rollbacks.insert(start_ts);
@@ -97,11 +97,11 @@ fn change_row(history: &mut History, key: &Bytes, change: Change, is_prewrite: b
     if let Some(lock) = change.lock {
         set_lock(history, key, &mut row, lock)?;
     }
-    sweep(&mut row, &change.swept, history.safe_points.gc)?;
+    gc(&mut row, &change.collected, history.safe_points.gc)?;
     for (start_ts, _) in change.long_values.iter().filter(|(_, value)| value.is_none()) {
         let version = row.commits.get(start_ts).map(|commit_ts| &row.versions[commit_ts]);
         let is_locked = row.held.as_ref().is_some_and(|held| held.lock.start_ts == *start_ts);
-        if is_locked || version.is_some_and(|version| !version.is_swept) {
+        if is_locked || version.is_some_and(|version| !version.is_collected) {
             return Err(format!("the long value of transaction {start_ts} is removed, and its lock or record stays"));
         }
     }
@@ -134,7 +134,7 @@ fn commit(
     }
     let value = value_of(row, kind, start_ts, value)?;
     row.commits.insert(start_ts, commit_ts);
-    row.versions.insert(commit_ts, Version { kind, start_ts, value, since: history.now, is_swept: false });
+    row.versions.insert(commit_ts, Version { kind, start_ts, value, since: history.now, is_collected: false });
     Ok(())
 }
 
@@ -168,18 +168,18 @@ fn value_of(row: &Row, kind: Kind, start_ts: Timestamp, short: Option<Bytes>) ->
     value.map(Some).ok_or_else(|| format!("the put of transaction {start_ts} has no value"))
 }
 
-fn sweep(row: &mut Row, swept: &[Timestamp], safe_point: Timestamp) -> Result<(), String> {
-    let Some(newest) = swept.iter().max() else { return Ok(()) };
+fn gc(row: &mut Row, collected: &[Timestamp], safe_point: Timestamp) -> Result<(), String> {
+    let Some(newest) = collected.iter().max() else { return Ok(()) };
     if *newest > safe_point {
-        return Err(format!("the record at {newest} is swept, above the GC safe point {safe_point}"));
+        return Err(format!("the record at {newest} is collected, above the GC safe point {safe_point}"));
     }
-    for commit_ts in swept {
-        row.versions.entry(*commit_ts).and_modify(|version| version.is_swept = true);
+    for commit_ts in collected {
+        row.versions.entry(*commit_ts).and_modify(|version| version.is_collected = true);
     }
     let is_data = |(_, version): &(&Timestamp, &Version)| version.kind.is_data();
     let mut data = row.versions.range(..=safe_point).rev().filter(is_data);
     let visible = data.clone().next();
-    let left = data.find(|(_, version)| !version.is_swept);
+    let left = data.find(|(_, version)| !version.is_collected);
     let put_of =
         |found: Option<(&Timestamp, &Version)>| found.filter(|(_, version)| version.value.is_some()).map(|(at, _)| *at);
     if put_of(visible) == put_of(left) {
@@ -187,6 +187,6 @@ fn sweep(row: &mut Row, swept: &[Timestamp], safe_point: Timestamp) -> Result<()
     }
     let (before, after) = (put_of(visible), put_of(left));
     Err(format!(
-        "a sweep changes the put that is visible at the GC safe point {safe_point} from {before:?} to {after:?}"
+        "a GC pass changes the put that is visible at the GC safe point {safe_point} from {before:?} to {after:?}"
     ))
 }

@@ -106,7 +106,7 @@ impl Mix {
         for (place, workload) in WORKLOADS.iter().enumerate() {
             jobs.extend(workload.iter().cycle().take(if frequent.contains(&place) { 30 } else { 3 }));
         }
-        // These two profiles have many regions and many minutes, and each walk visits every region.
+        // These two profiles have many regions and many minutes, and each resolve-locks pass visits every region.
         let is_large = matches!(profile, Profile::Idle | Profile::Balance);
         let life_time = if is_large { dice.millis(20_000, 40_000) } else { dice.millis(1000, 4000) };
         let has_jumps = profile.mixture().iter().any(|(fault, _)| *fault == FaultKind::Jump);

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::channel::oneshot;
 use layer::{Call, Host, Wire};
-use mvcc::{Answer, Chores, Mvcc};
+use mvcc::{Answer, Mvcc, TaskQueue};
 use node::agent::{Kinds, Purpose, Verdict};
 use node::serve::request::{RegionRequest, RegionResponse, execute};
 use observe::{Registry, TxnMetrics};
@@ -32,7 +32,7 @@ const SERVED: Kind = Kind { name: "layer answer", numbers: "call served" };
 /// A store's layer, before the store is open.
 pub(crate) struct Unattached {
     pub(super) spy: Spy,
-    chores: Chores,
+    queue: TaskQueue,
     shared: Arc<TxnRun>,
     dice: Dice,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Server {
     runner: Runner,
     entrance: Arc<Entrance>,
     /// What the tasks need. Taken when the store knows its kind.
-    waiting: Option<(Mvcc, Chores)>,
+    waiting: Option<(Mvcc, TaskQueue)>,
     /// The planned run for a timer, by the process's own clock.
     pub(crate) wakes_at: Option<Instant>,
 }
@@ -60,9 +60,9 @@ struct Entrance {
 
 impl Unattached {
     pub(crate) fn new(shared: &Arc<TxnRun>, life: &Life, mut dice: Dice) -> Self {
-        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), life.cell.store));
+        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), life.cell.store));
         let spy = Spy::new(mvcc, life.clone(), Arc::clone(shared), Dice::fork(dice.number(), "spy", 0));
-        Self { spy, chores, shared: Arc::clone(shared), dice }
+        Self { spy, queue, shared: Arc::clone(shared), dice }
     }
 
     /// For a static member's configuration.
@@ -73,10 +73,10 @@ impl Unattached {
 
     /// The store is open. `kinds` is that of its agent; a store without one has the layer already.
     pub(crate) fn serve(self, store: &StoreHandle, life: &Life, kinds: Option<Kinds>) -> Server {
-        let Self { spy, chores, shared, mut dice } = self;
+        let Self { spy, queue, shared, mut dice } = self;
         let runner = Runner::new(life.cell.clock.clone(), Dice::fork(dice.number(), "tasks", 0));
         let port = Port::new(shared, runner.executor.clone(), Some((life.clone(), store.downgrade())), dice);
-        let waiting = Some((spy.mvcc.clone(), chores));
+        let waiting = Some((spy.mvcc.clone(), queue));
         let layer = kinds.is_some().then(|| store.attach_layer(spy));
         let entrance =
             Entrance { life: life.clone(), store: store.downgrade(), port, layer, kinds, tasks: OnceLock::new() };
@@ -100,10 +100,10 @@ impl Server {
             return;
         };
         port.shared.state.lock().see_kind(kind, || format!("store {} has the kind {kind}", life.cell.store));
-        if let Some((mvcc, chores)) = self.waiting.take().filter(|_| kind == ClusterKind::TXN) {
+        if let Some((mvcc, queue)) = self.waiting.take().filter(|_| kind == ClusterKind::TXN) {
             let client = txn::Client::new(Host::new(Arc::clone(&port.executor), port.clone()), port.clone());
             let (config, logger) = (port.shared.mix.gc.clone(), observe::discard_logger());
-            tasks.get_or_init(|| txn::start(&client, life.cell.store, mvcc, chores, config, &logger));
+            tasks.get_or_init(|| txn::start(&client, life.cell.store, mvcc, queue, config, &logger));
         }
     }
 

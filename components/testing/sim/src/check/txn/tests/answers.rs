@@ -32,7 +32,7 @@ fn a_read_equals_the_history() {
 #[test]
 fn the_history_forgets_no_version() {
     let mut script = one_version();
-    script.put("a", 20, 25).and(script.safe_point(30)).and(script.sweep("a", 15)).fine();
+    script.put("a", 20, 25).and(script.safe_point(30)).and(script.gc("a", 15)).fine();
     script.serve(get(16), got(None)).violates("versions", "committed at 15");
 }
 

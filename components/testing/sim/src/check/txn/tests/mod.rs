@@ -139,7 +139,7 @@ impl Script {
         self.prewrite(&[record(key, Kind::Put, start_ts, commit_ts)])
     }
 
-    fn sweep(&mut self, key: &str, commit_ts: u64) -> Checked {
+    fn gc(&mut self, key: &str, commit_ts: u64) -> Checked {
         self.write(&[Mutation::Delete(ColumnFamily::Write, key::commit(&row(key), Timestamp(commit_ts)))])
     }
 

@@ -57,17 +57,17 @@ fn a_put_keeps_its_long_value() {
 }
 
 #[test]
-fn a_sweep_removes_only_what_the_safe_point_hides() {
+fn gc_removes_only_what_the_safe_point_hides() {
     let deleted = |safe_point| {
         let mut script = one_version();
         script.prewrite(&[record("a", Kind::Delete, 20, 25)]).and(script.safe_point(safe_point)).fine();
         script
     };
     let mut script = deleted(25);
-    script.sweep("a", 15).and(script.sweep("a", 25)).fine();
-    deleted(14).sweep("a", 15).violates("versions", "above the GC safe point 14");
-    deleted(24).sweep("a", 15).violates("versions", "from Some(15) to None");
-    deleted(25).sweep("a", 25).violates("versions", "from None to Some(15)");
+    script.gc("a", 15).and(script.gc("a", 25)).fine();
+    deleted(14).gc("a", 15).violates("versions", "above the GC safe point 14");
+    deleted(24).gc("a", 15).violates("versions", "from Some(15) to None");
+    deleted(25).gc("a", 25).violates("versions", "from None to Some(15)");
 }
 
 #[test]
@@ -86,6 +86,6 @@ fn a_batch_meets_the_rows_of_its_snapshot() {
     let mut script = one_version();
     script.evaluate(PrewriteRequest::default(), &late);
     script.prewrite(&[record("a", Kind::Delete, 16, 17)]).and(script.safe_point(20)).fine();
-    script.sweep("a", 15).and(script.sweep("a", 17)).fine();
+    script.gc("a", 15).and(script.gc("a", 17)).fine();
     script.apply(&late).violates("tenures", "key b\"a\" has changed");
 }

@@ -159,7 +159,7 @@ impl Foreign {
             let request =
                 CommitRequest { keys: keys.clone(), start_version, commit_version: commit_ts.0, ..Default::default() };
             let Some(error) = self.send_deciding(&keys, request, doubt).await?.error else { return Ok(commit_ts) };
-            // These two answers hold for an earlier copy too. An abort may mean that the record is swept (T18).
+            // These two answers hold for an earlier copy too. An abort may mean that the record is collected (T18).
             if error.commit_ts_expired.is_some() || error.txn_lock_not_found.is_some() {
                 doubt.store(false, Ordering::Relaxed);
             }

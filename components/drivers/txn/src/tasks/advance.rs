@@ -1,4 +1,4 @@
-//! Starts a walk when the GC safe point has become old (T19).
+//! Starts a resolve-locks pass when the GC safe point has become old (T19).
 
 use std::sync::Arc;
 
@@ -8,27 +8,27 @@ use types::planted;
 
 use super::config::GcConfig;
 use super::status::{Reports, Task};
-use crate::cluster::Cluster;
+use crate::cluster::ClusterSession;
 use crate::error::Error;
-use crate::walk::walk;
+use crate::resolve_locks::resolve_locks;
 
-/// The pauses of a walk over 100,000 regions add up to a sixth of a life time.
+/// The pauses of a resolve-locks pass over 100,000 regions add up to a sixth of a life time.
 const PAUSES_PER_LIFE: u32 = 10_000;
 
-pub async fn run(cluster: Cluster, config: GcConfig, reports: Arc<Reports>) {
+pub async fn run(cluster: ClusterSession, config: GcConfig, reports: Arc<Reports>) {
     let host = cluster.host();
     loop {
         host.sleep(config.look_period()).await;
         let leads = host.led(&[], 1).first().is_some_and(|led| led.region.range.start.is_empty());
         // The safe point's age is the timer. A timer in the leader would begin again with each election.
         let result = if leads { look(&cluster, &config, &reports).await } else { Ok(None) };
-        let stopped = |error| Some(format!("the walk that advances the safe point has stopped: {error}"));
-        reports.report(Task::Walk, result.unwrap_or_else(stopped));
+        let stopped = |error| Some(format!("the resolve-locks pass that advances the safe point has stopped: {error}"));
+        reports.report(Task::ResolveLocks, result.unwrap_or_else(stopped));
     }
 }
 
-/// Walks if a walk is due. Says what holds the safe point back, if it is far behind.
-async fn look(cluster: &Cluster, config: &GcConfig, reports: &Reports) -> Result<Option<String>, Error> {
+/// Resolves the old locks if a pass is due. Says what holds the safe point back, if it is far behind.
+async fn look(cluster: &ClusterSession, config: &GcConfig, reports: &Reports) -> Result<Option<String>, Error> {
     if planted!("walk-never-due") {
         return Ok(None);
     }
@@ -36,10 +36,10 @@ async fn look(cluster: &Cluster, config: &GcConfig, reports: &Reports) -> Result
     if now.since(before.gc) < config.lives(2) {
         return Ok(None);
     }
-    let after = walk(cluster, now.minus(config.lives(1)), config.lives(1) / PAUSES_PER_LIFE).await?;
+    let after = resolve_locks(cluster, now.minus(config.lives(1)), config.lives(1) / PAUSES_PER_LIFE).await?;
     if after.gc > before.gc {
         *reports.last_walk.lock() = Some(cluster.host().now());
-        debug!(reports.logger, "a walk has advanced the safe point"; "safe_point" => after.gc.get());
+        debug!(reports.logger, "a resolve-locks pass has advanced the safe point"; "safe_point" => after.gc.get());
     }
     Ok((now.since(after.gc) > config.lives(3)).then(|| {
         let point = after.txn;

@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use layer::Led;
 use mvcc::Mvcc;
-use proto::txn::SweepRequest;
+use proto::txn::RegionGcRequest;
 use types::{KeyRange, Timestamp, successor};
 
 use super::config::GcConfig;
 use super::ledger::Ledger;
 use super::status::{Reports, Task};
-use crate::cluster::{Cluster, Doubt};
+use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 
 /// The regions are listed in pages, with a pause between them.
 const PAGE_REGIONS: usize = 1024;
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
-/// How fast a sweep reads, in bytes per second, while it expects or finds much garbage.
+/// How fast a GC pass reads, in bytes per second, while it expects or finds much garbage.
 const FAST_RATE: f64 = (64 << 20) as f64;
 /// Otherwise it reads at this rate, or faster if the life time is shorter than the default.
 const SLOW_RATE: f64 = (4 << 20) as f64;
-/// Garbage is much when a sweep deletes a key for so many bytes that it reads.
+/// Garbage is much when a GC pass deletes a key for so many bytes that it reads.
 const BYTES_PER_DELETE: u64 = 4 << 10;
 
-pub async fn run(cluster: Cluster, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
+pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
     let (host, mut ledger) = (cluster.host(), Ledger::new(config.lives(1)));
     let haste = GcConfig::default().lives(1).div_duration_f64(config.lives(1));
     let slow_rate = (SLOW_RATE * haste).clamp(SLOW_RATE, FAST_RATE);
@@ -40,18 +40,18 @@ pub async fn run(cluster: Cluster, mvcc: Mvcc, config: GcConfig, reports: Arc<Re
         for due in ledger.due(now, safe_point, |region| host.space(region)) {
             let rate = if due.is_urgent { FAST_RATE } else { slow_rate };
             let mut deleted_keys = 0;
-            let result = sweep(&cluster, &due.region.range, safe_point, rate, &mut deleted_keys).await;
-            ledger.note_sweep(due.region.id, deleted_keys, result);
-            // A long list of slow sweeps must not keep an urgent one waiting.
+            let result = gc(&cluster, &due.region.range, safe_point, rate, &mut deleted_keys).await;
+            ledger.note_gc(due.region.id, deleted_keys, result);
+            // A long list of slow GC passes must not keep an urgent one waiting.
             if host.now() >= next_round {
                 break;
             }
         }
-        reports.report(Task::Sweep, ledger.trouble(now));
+        reports.report(Task::Gc, ledger.last_error(now));
     }
 }
 
-async fn led(cluster: &Cluster) -> Vec<Led> {
+async fn led(cluster: &ClusterSession) -> Vec<Led> {
     let mut regions: Vec<Led> = Vec::new();
     loop {
         let from = regions.last().map(|last| successor(&last.region.range.start)).unwrap_or_default();
@@ -65,23 +65,24 @@ async fn led(cluster: &Cluster) -> Vec<Led> {
     }
 }
 
-/// Sweeps a range of stored keys at full speed, by the newest safe point that each leader knows.
-pub async fn sweep_now(cluster: &Cluster, range: &KeyRange) -> Result<(), Error> {
-    sweep(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
+/// Runs GC on a range of stored keys at full speed, by the newest safe point that each leader knows.
+pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Error> {
+    gc(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
 }
 
-/// Sweeps a range of stored keys, also across a split or a change of leader. False if a leader knows only an older safe point.
-async fn sweep(
-    cluster: &Cluster,
+/// Runs GC on a range of stored keys, also across a split or a change of leader. False if a leader knows only an older safe point.
+async fn gc(
+    cluster: &ClusterSession,
     range: &KeyRange,
     safe_point: Timestamp,
     rate: f64,
     deleted_keys: &mut u64,
 ) -> Result<bool, Error> {
-    let doubt = Doubt::default();
+    let undetermined = UndeterminedFlag::default();
     let mut row = range.start.clone();
     loop {
-        let (region, response) = cluster.call_stored(row.clone(), &doubt, SweepRequest { start_row: row }).await?;
+        let (region, response) =
+            cluster.call_stored(row.clone(), &undetermined, RegionGcRequest { start_row: row }).await?;
         *deleted_keys += response.deleted_keys;
         if response.safe_point < safe_point.get() {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! What all tenures of a store share: the safe points, the queue of chores, and the metrics.
+//! The state that all tenures of a store share: the safe points, the queue of tasks, and the metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,44 +8,44 @@ use observe::TxnMetrics;
 use parking_lot::{Mutex, MutexGuard};
 use types::{SafePoints, Timestamp};
 
-use crate::chores::{Chore, Chores};
 use crate::range_deletes::RangeDeletes;
+use crate::tasks::{LayerTask, TaskQueue};
 
-/// Most chores that wait. A further one fails, and its request asks again.
-const MAX_CHORES: usize = 16 << 10;
+/// Most tasks that wait. A further one fails, and its request asks again.
+const MAX_TASKS: usize = 16 << 10;
 
 /// The transactional layer of one store. Cheap to clone; clones are the same layer.
 #[derive(Clone)]
-pub struct Mvcc(Arc<Shared>);
+pub struct Mvcc(Arc<LayerState>);
 
-struct Shared {
+struct LayerState {
     gc_safe_point: AtomicU64,
     txn_safe_point: AtomicU64,
     oldest_used: AtomicU64,
-    chores: Mutex<mpsc::Sender<Chore>>,
+    queue: Mutex<mpsc::Sender<LayerTask>>,
     range_deletes: Mutex<RangeDeletes>,
     metrics: TxnMetrics,
 }
 
 impl Mvcc {
-    /// A layer that knows no safe point yet. Most requests wait until a task does the layer's chores.
-    pub fn new(metrics: TxnMetrics) -> (Self, Chores) {
-        let (sender, chores) = mpsc::channel(MAX_CHORES);
+    /// A layer that knows no safe point yet. Most requests wait until the store serves the layer's queue.
+    pub fn new(metrics: TxnMetrics) -> (Self, TaskQueue) {
+        let (sender, queue) = mpsc::channel(MAX_TASKS);
         let (gc_safe_point, txn_safe_point) = Default::default();
-        let shared = Shared {
+        let state = LayerState {
             gc_safe_point,
             txn_safe_point,
             oldest_used: u64::MAX.into(),
-            chores: Mutex::new(sender),
+            queue: Mutex::new(sender),
             range_deletes: Mutex::default(),
             metrics,
         };
-        (Self(Arc::new(shared)), chores)
+        (Self(Arc::new(state)), queue)
     }
 
     /// Takes safe points from the oracle. Older ones change nothing.
     pub fn learn(&self, safe_points: SafePoints) {
-        // First: no sweep may delete a version that a read of this store can still ask for (T18).
+        // First: no GC pass may delete a version that a read of this store can still ask for (T18).
         self.0.txn_safe_point.fetch_max(safe_points.txn.max(safe_points.gc).0, Ordering::SeqCst);
         self.0.gc_safe_point.fetch_max(safe_points.gc.0, Ordering::SeqCst);
     }
@@ -77,10 +77,10 @@ impl Mvcc {
         self.0.range_deletes.lock()
     }
 
-    /// Queues a chore. A chore that finds no place is dropped, which tells its responder.
-    pub(crate) fn queue(&self, chore: Chore) {
-        let refused = self.0.chores.lock().try_send(chore);
-        // After the lock: the responder may queue another chore.
+    /// Queues a task. A task that finds no place is dropped, which tells its responder.
+    pub(crate) fn queue(&self, task: LayerTask) {
+        let refused = self.0.queue.lock().try_send(task);
+        // After the lock: the responder may queue another task.
         drop(refused);
     }
 }

@@ -9,16 +9,16 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::oneshot;
 use futures::future::try_join;
-use mvcc::{Chore, Chores, Goal, Outcome, Resolve};
+use mvcc::{Goal, LayerTask, Outcome, Resolve, TaskQueue};
 use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
 use proto::txn::DetectRequest;
 use types::{Responder, SafePoints, Timestamp};
 
-use crate::cluster::{Cluster, Doubt};
-use crate::resolver::Resolver;
+use crate::cluster::{ClusterSession, UndeterminedFlag};
+use crate::resolver::TxnResolver;
 
-/// The most running chores of one kind, so that no kind stops another. A further chore is dropped, and the layer asks again.
+/// The most running tasks of one kind, so that no kind stops another. A further task is dropped, and the layer asks again.
 const MAX_RUNNING: usize = 4096;
 /// The most requests that wait for the end of one transaction.
 const MAX_RESPONDERS: usize = 1024;
@@ -28,7 +28,7 @@ const DETECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The transactions that the resolver works on, each with the requests that wait for it.
 type Resolving = Arc<Mutex<BTreeMap<(Timestamp, Bytes), Vec<Responder<Option<Outcome>>>>>>;
 
-/// Counts the running chores of one kind: each holds a clone.
+/// Counts the running tasks of one kind: each holds a clone.
 #[derive(Clone, Default)]
 struct Slots(Arc<()>);
 
@@ -38,23 +38,23 @@ impl Slots {
     }
 }
 
-pub async fn run(cluster: Cluster, mut chores: Chores) {
+pub async fn run(cluster: ClusterSession, mut queue: TaskQueue) {
     let (syncs, detects, resolving) = (Slots::default(), Slots::default(), Resolving::default());
     let host = cluster.host();
-    while let Some(chore) = chores.next().await {
-        match chore {
-            Chore::Sync(responder) => {
+    while let Some(task) = queue.next().await {
+        match task {
+            LayerTask::Sync(responder) => {
                 if let Some(slot) = syncs.take() {
                     host.spawn(sync(cluster.clone(), responder, slot));
                 }
             }
-            Chore::Resolve(wish, responder) => {
+            LayerTask::Resolve(wish, responder) => {
                 let is_first = enqueue(&resolving, &wish, responder);
                 if is_first {
                     host.spawn(resolve(cluster.clone(), wish, Arc::clone(&resolving)));
                 }
             }
-            Chore::Detect { edge, responder, ended } => {
+            LayerTask::Detect { edge, responder, ended } => {
                 if let Some(slot) = detects.take() {
                     host.spawn(detect(cluster.with_timeout(DETECT_TIMEOUT), edge, responder, ended, slot));
                 }
@@ -63,7 +63,7 @@ pub async fn run(cluster: Cluster, mut chores: Chores) {
     }
 }
 
-async fn sync(cluster: Cluster, responder: Responder<Option<(Timestamp, SafePoints)>>, _slot: Slots) {
+async fn sync(cluster: ClusterSession, responder: Responder<Option<(Timestamp, SafePoints)>>, _slot: Slots) {
     responder.respond(try_join(cluster.timestamp(), cluster.safe_points()).await.ok());
 }
 
@@ -82,8 +82,8 @@ fn enqueue(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Ou
     false
 }
 
-async fn resolve(cluster: Cluster, wish: Resolve, resolving: Resolving) {
-    let resolver = Resolver { cluster: &cluster, primary: &wish.primary, start_ts: wish.start_ts };
+async fn resolve(cluster: ClusterSession, wish: Resolve, resolving: Resolving) {
+    let resolver = TxnResolver { cluster: &cluster, primary: &wish.primary, start_ts: wish.start_ts };
     let outcome = match wish.goal {
         Goal::RollBack => resolver.roll_back().await.ok(),
         Goal::Decide => resolver.decide().await.ok(),
@@ -93,7 +93,7 @@ async fn resolve(cluster: Cluster, wish: Resolve, resolving: Resolving) {
 }
 
 async fn detect(
-    cluster: Cluster,
+    cluster: ClusterSession,
     edge: WaitForEntry,
     responder: Responder<Option<Vec<WaitForEntry>>>,
     mut ended: oneshot::Receiver<()>,
@@ -102,14 +102,14 @@ async fn detect(
     if ended.try_recv().is_err() {
         return;
     }
-    let (request, doubt) = (DetectRequest { edge: Some(edge), withdraw: false }, Doubt::default());
-    let answer = cluster.call_stored(Bytes::new(), &doubt, request.clone()).await;
+    let (request, undetermined) = (DetectRequest { edge: Some(edge), withdraw: false }, UndeterminedFlag::default());
+    let answer = cluster.call_stored(Bytes::new(), &undetermined, request.clone()).await;
     let cycle = answer.ok().map(|(_, response)| response.cycle);
     // The graph does not keep an edge that closes a cycle.
     let may_be_kept = cycle.as_ref().is_none_or(Vec::is_empty);
     responder.respond(cycle);
     if may_be_kept {
         let _ = ended.await;
-        let _ = cluster.call_stored(Bytes::new(), &doubt, DetectRequest { withdraw: true, ..request }).await;
+        let _ = cluster.call_stored(Bytes::new(), &undetermined, DetectRequest { withdraw: true, ..request }).await;
     }
 }

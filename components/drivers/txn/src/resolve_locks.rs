@@ -1,22 +1,22 @@
-//! A walk advances the safe points, and resolves the old locks of all regions in between (T19).
+//! A resolve-locks pass advances the safe points, and resolves the old locks of all regions in between (T19).
 
 use std::time::Duration;
 
 use proto::kvrpcpb::{LockInfo, ScanLockRequest};
 use types::{KeyRange, SafePoints, Timestamp, successor};
 
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
 use crate::page::{PageSize, lock_bytes};
 use crate::resolver::resolve_at;
 
 /// The lock of an async commit may list 256 KiB of keys.
 const FIRST_PAGE_LOCKS: usize = 32;
-/// A walk pauses after so many requests.
+/// A resolve-locks pass pauses after so many requests.
 const REQUESTS_PER_PAUSE: u64 = 64;
 
 /// Advances both safe points to `target`, or as far as the barriers allow. Returns the present safe points.
-pub async fn walk(cluster: &Cluster, target: Timestamp, pause: Duration) -> Result<SafePoints, Error> {
+pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: Duration) -> Result<SafePoints, Error> {
     let cluster = &cluster.in_background();
     let points = cluster.oracle().advance(SafePoints { txn: target, gc: Timestamp::ZERO }, cluster.deadline()).await?;
     // The answer counts, and not the target: a barrier may hold the point back, and a recovery may have moved it ahead.
@@ -33,20 +33,20 @@ pub async fn walk(cluster: &Cluster, target: Timestamp, pause: Duration) -> Resu
             cluster.host().sleep(pause).await;
         }
     }
-    // Only now may sweeps delete the records of primary keys: no old lock is left that needs them.
+    // Only now may GC delete the records of primary keys: no old lock is left that needs them.
     Ok(cluster.oracle().advance(SafePoints { txn: Timestamp::ZERO, gc: points.txn }, cluster.deadline()).await?)
 }
 
 /// The locks of a range whose transactions began at or before a timestamp, page by page.
 pub struct OldLocks<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a ClusterSession,
     at: Timestamp,
     rest: Option<KeyRange>,
     page: PageSize,
 }
 
 impl<'a> OldLocks<'a> {
-    pub fn new(cluster: &'a Cluster, range: KeyRange, at: Timestamp) -> Self {
+    pub fn new(cluster: &'a ClusterSession, range: KeyRange, at: Timestamp) -> Self {
         Self { cluster, at, rest: Some(range), page: PageSize::new(FIRST_PAGE_LOCKS) }
     }
 

@@ -16,21 +16,21 @@ use super::options::{Isolation, TxnOptions};
 use super::owner::Owner;
 use super::state::{Locks, Open, Phase, State};
 use super::validate::validate;
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
 use crate::snapshot::{Pairs, Snapshot};
 
 /// The transaction behind its handles.
-pub struct Shared {
-    pub cluster: Cluster,
+pub struct TxnCore {
+    pub cluster: ClusterSession,
     options: TxnOptions,
     pub state: Mutex<State>,
     /// Locks are taken one at a time, so the primary key is locked before another lock names it.
     locking: futures::lock::Mutex<()>,
 }
 
-impl Shared {
-    pub fn new(cluster: Cluster, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
+impl TxnCore {
+    pub fn new(cluster: ClusterSession, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
         let state = Mutex::new(State { start_ts, moved_to: None, phase: Phase::Open(Open::default()) });
         Self { cluster, options, state, locking: futures::lock::Mutex::new(()) }
     }
@@ -243,7 +243,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for TxnCore {
     fn drop(&mut self) {
         self.fail(Error::aborted(String::new()));
     }

@@ -1,17 +1,17 @@
-//! Work that needs the oracle or another region. A request queues a chore and waits; the store's tasks do the chore.
+//! Work that needs the oracle or another region. A request queues a task and waits; the store runs the task.
 
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
 use proto::deadlock::WaitForEntry;
 use types::{Responder, SafePoints, Timestamp};
 
-/// The stream of a layer's chores. A dropped responder tells the layer that its chore has failed, and the layer asks again.
-pub type Chores = mpsc::Receiver<Chore>;
+/// The stream of a layer's tasks. A dropped responder tells the layer that its task has failed, and the layer asks again.
+pub type TaskQueue = mpsc::Receiver<LayerTask>;
 
-/// Work for the store's tasks.
+/// Work that the store does for the layer.
 #[derive(Debug)]
-pub enum Chore {
-    /// Ask the oracle for a timestamp and the safe points. Both questions must leave after this chore was taken (T10, T17).
+pub enum LayerTask {
+    /// Ask the oracle for a timestamp and the safe points. Both questions must leave after this task was taken (T10, T17).
     Sync(Responder<Option<(Timestamp, SafePoints)>>),
     /// End a transaction at its primary key, and tell its outcome (T14).
     Resolve(Resolve, Responder<Option<Outcome>>),

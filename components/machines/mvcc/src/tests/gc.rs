@@ -1,28 +1,28 @@
-//! What a sweep reports.
+//! What a GC pass reports.
 
 use futures::channel::oneshot;
 use layer::{Access, Layer, ReadError, Sandbox, Step, Turn};
-use proto::txn::SweepRequest;
+use proto::txn::RegionGcRequest;
 use types::{RegionDescriptor, RequestError, Responder, Term};
 
 use super::{Region, put};
 use crate::{Answer, Mvcc, Request};
 
 #[test]
-fn a_sweep_counts_no_key_before_its_batch_is_applied() {
+fn gc_counts_no_key_before_its_batch_is_applied() {
     let mut region = Region::new();
     region.write(put("a", "1"), 10, 11);
     region.write(put("a", "2"), 20, 21);
     region.learn(30);
     let swept_keys = region.sandbox.layer().metrics().swept_keys.clone();
-    // The store takes only rows that the sweep has declared, so it refuses each batch of this layer.
+    // The store takes only rows that the GC pass has declared, so it refuses each batch of this layer.
     let refusing =
         Sandbox::on(Unlatched(region.sandbox.layer().clone()), Default::default(), region.sandbox.state().clone());
     let (sender, mut answer) = oneshot::channel();
-    refusing.call(SweepRequest::default().into(), true, Responder::new(|answer| drop(sender.send(answer))));
+    refusing.call(RegionGcRequest::default().into(), true, Responder::new(|answer| drop(sender.send(answer))));
     assert!(matches!(answer.try_recv(), Ok(Some(Err(RequestError::Invalid { .. })))));
     assert_eq!(swept_keys.get(), 0);
-    assert_eq!((region.call(SweepRequest::default()).deleted_keys, swept_keys.get()), (1, 1));
+    assert_eq!((region.call(RegionGcRequest::default()).deleted_keys, swept_keys.get()), (1, 1));
 }
 
 /// The layer without latches.

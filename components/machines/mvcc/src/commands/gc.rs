@@ -1,11 +1,11 @@
 //! Deletes the versions that no read at or above the GC safe point can see (T20).
 //!
 //! Of a row's keys at or below the safe point only the newest put stays. A newest delete goes last, after all versions that it hides.
-//! These keys never change, because the walk has resolved all older locks. So a batch needs no second look under its latches.
+//! These keys never change, because the resolve-locks pass has resolved all older locks. So a batch needs no second look under its latches.
 
 use bytes::Bytes;
 use layer::{Step, WriteBatch};
-use proto::txn::{SweepRequest, SweepResponse};
+use proto::txn::{RegionGcRequest, RegionGcResponse};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
 use crate::context::{Context, Evaluated};
@@ -24,8 +24,8 @@ const REQUEST_BATCHES: usize = 128;
 
 /// One request's way through its rows.
 #[derive(Default)]
-pub(super) struct Sweep {
-    response: SweepResponse,
+pub(super) struct GcPass {
+    response: RegionGcResponse,
     /// The next stored key to look at; `None` before the first slice.
     position: Option<Bytes>,
     row: Option<Row>,
@@ -68,13 +68,13 @@ impl Garbage {
     }
 }
 
-impl Sweep {
-    /// The rows to latch for the next evaluation; none while the sweep searches.
+impl GcPass {
+    /// The rows to latch for the next evaluation; none while the GC pass searches.
     pub(super) fn rows(&self) -> &[Bytes] {
         if self.is_full { &self.garbage.rows } else { &[] }
     }
 
-    pub(super) fn evaluate(&mut self, context: Context<'_>, request: &SweepRequest) -> Evaluated<SweepResponse> {
+    pub(super) fn evaluate(&mut self, context: Context<'_>, request: &RegionGcRequest) -> Evaluated<RegionGcResponse> {
         // The store evaluates again only after it has applied the batch.
         let deleted_keys = std::mem::take(&mut self.unconfirmed_keys);
         self.response.deleted_keys += deleted_keys;
@@ -161,7 +161,7 @@ impl Sweep {
         }
     }
 
-    fn delete(&mut self) -> Step<SweepResponse> {
+    fn delete(&mut self) -> Step<RegionGcResponse> {
         let batch = std::mem::take(&mut self.garbage).batch;
         self.is_full = false;
         self.batches += 1;
