@@ -1,6 +1,6 @@
 //! `raftyard ctl config`.
 
-use client::admin::{Cluster, Watch};
+use client::admin::{AdminClient, Watch};
 use client::http::Method;
 use overview::problem::Kind;
 use serde_json::{Map, Value};
@@ -19,7 +19,7 @@ const LIST: &str = "`raftyard ctl config` lists them";
 /// Shows or sets how regions are placed.
 pub async fn run(
     args: &CtlArgs,
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     command: Option<&ConfigCommand>,
 ) -> Result<(), CtlError> {
@@ -59,7 +59,7 @@ pub async fn run(
 }
 
 /// Says what health finds about the locations of replicas.
-async fn warn_of_isolation(cluster: &Cluster) {
+async fn warn_of_isolation(cluster: &AdminClient) {
     let overview = Watch::new(cluster, Vec::new).overview().await;
     for problem in overview.problems.iter().filter(|problem| problem.kind == Kind::NotIsolated) {
         eprintln!("warning: {}", printable(&problem.text));

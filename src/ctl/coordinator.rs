@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::admin::{AskError, Cluster, Founding, Watch};
+use client::admin::{AdminClient, AskError, Founding, Watch};
 use client::http::Method;
 use overview::hosting::{Hosting, Mode};
 use serde_json::json;
@@ -16,7 +16,12 @@ use super::output::{Output, left, list, printable, right, table};
 use crate::waiting::{Waiting, poll};
 
 /// Founds a cluster, and waits until it serves. The seeds may still be starting. Each of the two waits ends after `timeout`.
-pub async fn init(cluster: &Cluster, output: Output, replicas: Option<u32>, timeout: Duration) -> Result<(), CtlError> {
+pub async fn init(
+    cluster: &AdminClient,
+    output: Output,
+    replicas: Option<u32>,
+    timeout: Duration,
+) -> Result<(), CtlError> {
     let found = async || match cluster.init(replicas).await {
         Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Err(CtlError::NotHosted),
         answer => Ok(answer?),
@@ -51,7 +56,7 @@ pub async fn init(cluster: &Cluster, output: Output, replicas: Option<u32>, time
 /// Shows the coordinator, or gives it a command and waits for the end, at most for the timeout of the flags.
 pub async fn run(
     args: &CtlArgs,
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     command: Option<&CoordinatorCommand>,
 ) -> Result<(), CtlError> {
@@ -79,7 +84,7 @@ pub async fn run(
     }
 }
 
-async fn transfer(cluster: &Cluster, output: Output, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
+async fn transfer(cluster: &AdminClient, output: Output, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     cluster.transfer_coordinator(store).await?;
     let leads = |hosting: &Hosting| hosting.serving.is_some() && hosting.leader == Some(store.0);
     let what = format!("store {store} to lead the coordinator");
@@ -91,7 +96,7 @@ async fn transfer(cluster: &Cluster, output: Output, store: StoreId, timeout: Du
     output.show(&json!(hosting), || format!("store {store} leads the coordinator"))
 }
 
-async fn move_in(cluster: &Cluster, output: Output, timeout: Duration) -> Result<(), CtlError> {
+async fn move_in(cluster: &AdminClient, output: Output, timeout: Duration) -> Result<(), CtlError> {
     let what = "a store to lead the coordinator";
     let goes_on = |error: &AskError| matches!(error, AskError::Refused { status: 503, .. });
     let progress =

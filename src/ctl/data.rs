@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Subcommand;
-use client::admin::{Borders, Cluster};
+use client::admin::{AdminClient, Borders};
 use client::{ClientConfig, PdClient, PdConfig};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -148,7 +148,7 @@ impl KeyRequest {
 }
 
 /// Reads or writes keys. All of it ends by the timeout of the flags.
-pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, command: &DataCommand) -> Result<(), CtlError> {
+pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command: &DataCommand) -> Result<(), CtlError> {
     let request = request(args, output.keys, command)?;
     let (key, is_write) = match &request {
         KeyRequest::Get { key, .. } => (key, false),
@@ -210,7 +210,7 @@ fn request(args: &CtlArgs, keys: Notation, command: &DataCommand) -> Result<KeyR
 /// The client of the coordinator that the flags name.
 pub async fn connect(args: &CtlArgs, timeout: Duration) -> Result<PdClient, CtlError> {
     let security = args.security.open()?;
-    let cluster = Cluster::new(args.pd.clone(), timeout).secured(security.clone());
+    let cluster = AdminClient::new(args.pd.clone(), timeout).secured(security.clone());
     let config = PdConfig { request_timeout: timeout, security, ..PdConfig::new(&args.pd) };
     tokio::select! {
         pd = PdClient::connect(config, observe::discard_logger()) => Ok(pd?),

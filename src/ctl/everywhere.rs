@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::admin::{Cluster, Gathered, signed};
+use client::admin::{AdminClient, Gathered, signed};
 use client::http::Method;
 use serde_json::{Value, json};
 use types::range::HexKey;
@@ -18,7 +18,7 @@ use super::store::chosen;
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Shows the snapshots in progress.
-pub async fn snapshots(cluster: &Cluster, output: Output, stores: &[u64]) -> Result<(), CtlError> {
+pub async fn snapshots(cluster: &AdminClient, output: Output, stores: &[u64]) -> Result<(), CtlError> {
     let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, Method::Get, "/snapshots").await;
     let answer = gathered.joined(|answer| answer);
     output.show_as(&answer, |snapshots: Vec<Snapshot>| in_flight(&snapshots))?;
@@ -26,7 +26,7 @@ pub async fn snapshots(cluster: &Cluster, output: Output, stores: &[u64]) -> Res
 }
 
 /// Shows the replicas that were found to differ from their leaders'.
-pub async fn differing(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
+pub async fn differing(cluster: &AdminClient, output: Output) -> Result<(), CtlError> {
     let gathered = Gathered::ask(cluster, cluster.stores().await?, Method::Get, "/status").await;
     let answer = output.borders.plain_json(gathered.joined(|answer| &answer["differing_regions"]));
     output.show_as(&answer, |found: Vec<Differing>| differ(&found, output.keys))?;
@@ -34,7 +34,7 @@ pub async fn differing(cluster: &Cluster, output: Output) -> Result<(), CtlError
 }
 
 /// Compacts a range on stores, or all.
-pub async fn compact(cluster: &Cluster, output: Output, stores: &[u64], range: &RangeArgs) -> Result<(), CtlError> {
+pub async fn compact(cluster: &AdminClient, output: Output, stores: &[u64], range: &RangeArgs) -> Result<(), CtlError> {
     let range = range.parse(output.keys)?;
     let [start, end] = [range.start, range.end].map(|key| output.borders.stored(key));
     let path = format!("/compact?start_key={}&end_key={}", HexKey(&start), HexKey(&end));
@@ -52,7 +52,12 @@ pub async fn compact(cluster: &Cluster, output: Output, stores: &[u64], range: &
 }
 
 /// Shows the levels of the stores' logs, after it has set them to `level` if there is one.
-pub async fn log_level(cluster: &Cluster, output: Output, stores: &[u64], level: Option<&str>) -> Result<(), CtlError> {
+pub async fn log_level(
+    cluster: &AdminClient,
+    output: Output,
+    stores: &[u64],
+    level: Option<&str>,
+) -> Result<(), CtlError> {
     let (method, query) = level.map_or((Method::Get, String::new()), |level| (Method::Post, format!("?level={level}")));
     let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, method, &format!("/log-level{query}")).await;
     let levels: Vec<Value> = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone())).collect();

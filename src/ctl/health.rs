@@ -1,6 +1,6 @@
 //! `raftyard ctl health`: the problems of the cluster now.
 
-use client::admin::{Cluster, Watch};
+use client::admin::{AdminClient, Watch};
 use overview::{Overview, Problem, RegionCondition};
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use super::error::CtlError;
 use super::output::Output;
 
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
-pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
+pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
     let Overview { kind, safe_points, problems, notices, region_count, unhealthy_regions, .. } = &*overview;
     let answer = json!({

@@ -46,7 +46,7 @@ pub use self::backup::{exports_to_standard_output, mark_failed_export};
 use answers::Region;
 pub use args::CtlArgs;
 use args::{CtlCommand, DEFAULT_PD};
-pub use client::admin::Cluster;
+pub use client::admin::AdminClient;
 pub use error::CtlError;
 use error::Whom;
 use keys::Notation;
@@ -78,12 +78,12 @@ pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
     let security = args.security.open()?;
     // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the second.
     if args.pd == DEFAULT_PD {
-        let first = Cluster::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone()).hosting().await;
+        let first = AdminClient::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone()).hosting().await;
         if !matches!(first, Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. })) {
             args.pd.truncate(1);
         }
     }
-    let cluster = Cluster::new(args.pd.clone(), args.timeout()).secured(security);
+    let cluster = AdminClient::new(args.pd.clone(), args.timeout()).secured(security);
     let outcome = tokio::select! {
         outcome = execute(&args, &cluster) => outcome,
         never = outage::tell(&args, &cluster) => match never {},
@@ -95,7 +95,7 @@ pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
 }
 
 /// Where no process answers as a coordinator, the state of the servers says more than the failure of the protocol.
-async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlError {
+async fn explained(args: &CtlArgs, cluster: &AdminClient, error: CtlError) -> CtlError {
     let is_silent = match &error {
         // `init` is for a server without a cluster, and its refusals have other causes.
         _ if matches!(args.command, CtlCommand::Init { .. }) => return error,
@@ -134,7 +134,7 @@ async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlErr
 }
 
 /// The id of the cluster that is about to get a command; `None` when the coordinator does not tell.
-async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
+async fn cluster_id(cluster: &AdminClient) -> Result<Option<u64>, CtlError> {
     match cluster.pd(Method::Get, "/cluster", None).await {
         Ok(answer) => Ok(answer["id"].as_u64()),
         Err(AskError::Refused { .. } | AskError::Stranger { .. }) => Ok(None),
@@ -142,7 +142,7 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
     }
 }
 
-async fn execute(args: &CtlArgs, cluster: &Cluster) -> Result<(), CtlError> {
+async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> {
     // These two would take a refused certificate for a server that is away.
     if matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_))
         && let Err(error @ AskError::Tls { .. }) = cluster.check_reach().await
@@ -184,13 +184,13 @@ async fn execute(args: &CtlArgs, cluster: &Cluster) -> Result<(), CtlError> {
 }
 
 /// Has a region led by its peer on a store.
-pub async fn transfer(cluster: &Cluster, output: Output, region: RegionId, store: StoreId) -> Result<(), CtlError> {
+pub async fn transfer(cluster: &AdminClient, output: Output, region: RegionId, store: StoreId) -> Result<(), CtlError> {
     let answer = cluster.command(region, &format!("transfer?to_store={store}"), None).await?;
     output.show(&answer, || format!("region {region} is led by store {store}"))
 }
 
 /// Cuts the regions of a cluster of this kind at plain keys, and shows the parts.
-pub async fn split(cluster: &Cluster, kind: ClusterKind, output: Output, keys: Vec<Bytes>) -> Result<(), CtlError> {
+pub async fn split(cluster: &AdminClient, kind: ClusterKind, output: Output, keys: Vec<Bytes>) -> Result<(), CtlError> {
     let borders = Borders::of(kind);
     let keys: Vec<Bytes> = keys.into_iter().map(|key| borders.stored(key)).collect();
     let answer = borders.plain_json(Value::Array(cluster.split(&keys).await?));
@@ -210,7 +210,7 @@ fn parts(regions: &[Region], keys: Notation) -> String {
     table(regions.iter().map(row), "there was nothing to split")
 }
 
-async fn check(cluster: &Cluster, output: Output, regions: &[u64]) -> Result<(), CtlError> {
+async fn check(cluster: &AdminClient, output: Output, regions: &[u64]) -> Result<(), CtlError> {
     let mut answers = Vec::with_capacity(regions.len());
     for region in regions {
         answers.push(cluster.command(RegionId(*region), "consistency-check", None).await?);

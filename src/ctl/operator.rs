@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::admin::Cluster;
+use client::admin::AdminClient;
 use client::http::Method;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use super::output::{Output, card, duration, left, right, table};
 /// Shows operators, adds one or cancels one.
 pub async fn run(
     args: &CtlArgs,
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     command: Option<&OperatorCommand>,
 ) -> Result<(), CtlError> {

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use client::admin::{AskError, Cluster, STATUS_TIMEOUT, mark_regions};
+use client::admin::{AdminClient, AskError, STATUS_TIMEOUT, mark_regions};
 use client::http::HttpError;
 use tokio::time::{Instant, sleep};
 
@@ -26,14 +26,14 @@ const PAUSE: Duration = Duration::from_millis(300);
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// Checks that a server answers, and that the coordinator can have a leader.
-pub async fn check(args: &CtlArgs, cluster: &Cluster) -> Result<(), AskError> {
+pub async fn check(args: &CtlArgs, cluster: &AdminClient) -> Result<(), AskError> {
     cluster.check_reach().await?;
     // A recovery is for a cluster without a quorum.
     if matches!(args.command, CtlCommand::Recover(_)) { Ok(()) } else { cluster.check_quorum().await }
 }
 
 /// Ends when the command should no longer wait for the coordinator.
-pub async fn of_coordinator(args: &CtlArgs, cluster: &Cluster) -> CtlError {
+pub async fn of_coordinator(args: &CtlArgs, cluster: &AdminClient) -> CtlError {
     let begin = Instant::now();
     loop {
         sleep(PAUSE).await;
@@ -46,7 +46,7 @@ pub async fn of_coordinator(args: &CtlArgs, cluster: &Cluster) -> CtlError {
 }
 
 /// Ends when the command should no longer wait for the region with this border.
-pub async fn of_region(args: &CtlArgs, cluster: &Cluster, border: &[u8], is_write: bool) -> CtlError {
+pub async fn of_region(args: &CtlArgs, cluster: &AdminClient, border: &[u8], is_write: bool) -> CtlError {
     let cluster = cluster.with_timeout(STATUS_TIMEOUT);
     let cause = loop {
         sleep(GRACE).await;
@@ -62,7 +62,7 @@ pub async fn of_region(args: &CtlArgs, cluster: &Cluster, border: &[u8], is_writ
     error
 }
 
-async fn why_unserved(args: &CtlArgs, cluster: &Cluster, border: &[u8]) -> Option<String> {
+async fn why_unserved(args: &CtlArgs, cluster: &AdminClient, border: &[u8]) -> Option<String> {
     let Ok(region) = cluster.region_at_json(border).await else {
         // The coordinator has gone down with the region, after it has given the route.
         return check(args, cluster).await.err().filter(is_down).map(|error| error.to_string());
@@ -74,7 +74,7 @@ async fn why_unserved(args: &CtlArgs, cluster: &Cluster, border: &[u8]) -> Optio
 }
 
 /// Says once why the command waits for the coordinator, unless that reason ends the command.
-pub async fn tell(args: &CtlArgs, cluster: &Cluster) -> Infallible {
+pub async fn tell(args: &CtlArgs, cluster: &AdminClient) -> Infallible {
     let names_problems = matches!(args.command, CtlCommand::Health | CtlCommand::Top);
     let is_local = matches!(args.command, CtlCommand::Bulk(BulkCommand::Backup(BackupCommand::Verify { .. })));
     if !names_problems && !is_local {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{AskError, Cluster, Watch, annotate, mark_regions, read};
+use client::admin::{AdminClient, AskError, Watch, annotate, mark_regions, read};
 use overview::RegionCondition;
 use serde_json::{Value, json};
 use types::{RegionId, StoreId};
@@ -17,7 +17,7 @@ use super::keys::Notation;
 use super::output::{Output, bytes, card, duration, left, list, right, table};
 
 /// Shows regions.
-pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result<(), CtlError> {
+pub async fn run(cluster: &AdminClient, output: Output, args: &RegionArgs) -> Result<(), CtlError> {
     match (&args.by, args.region) {
         (Some(RegionBy::Key { key }), _) => {
             let key = output.keys.parse(key)?;
@@ -51,7 +51,7 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
 
 /// Lists the regions that `raftyard ctl health` counts.
 async fn unhealthy(
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     from: Bytes,
     condition: RegionCondition,
@@ -68,13 +68,13 @@ async fn unhealthy(
     show_many(output, regions, limit)
 }
 
-async fn marked(cluster: &Cluster, mut region: Value) -> Value {
+async fn marked(cluster: &AdminClient, mut region: Value) -> Value {
     mark_regions(cluster, std::slice::from_mut(&mut region)).await;
     region
 }
 
 /// No other region may have these keys: they are the neighbour's if the neighbour did take them over.
-async fn thaw(cluster: &Cluster, output: Output, region: RegionId) -> Result<(), CtlError> {
+async fn thaw(cluster: &AdminClient, output: Output, region: RegionId) -> Result<(), CtlError> {
     let known = cluster.region(region).await?;
     let holder = cluster.region_at(&known.start_key.0).await?;
     if holder.id() != region {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use client::admin::{Cluster, read};
+use client::admin::{AdminClient, read};
 use client::http::Method;
 use overview::answers::HexBytes;
 use overview::balance::Rule;
@@ -20,7 +20,7 @@ use crate::stdout;
 /// Shows, sets or removes rules.
 pub async fn run(
     args: &CtlArgs,
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     command: Option<&RuleCommand>,
 ) -> Result<(), CtlError> {
@@ -40,13 +40,13 @@ pub async fn run(
 }
 
 /// All rules, with plain keys.
-async fn rules(cluster: &Cluster, output: Output) -> Result<Vec<Rule>, CtlError> {
+async fn rules(cluster: &AdminClient, output: Output) -> Result<Vec<Rule>, CtlError> {
     let mut rules = cluster.rules().await?;
     rules.iter_mut().for_each(|rule| output.borders.make_plain([&mut rule.start_key, &mut rule.end_key]));
     Ok(rules)
 }
 
-async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Result<(), CtlError> {
+async fn set(cluster: &AdminClient, output: Output, file: &Path, yes: bool) -> Result<(), CtlError> {
     let new = rule_file::load(file, output.keys)?;
     let replace = |rules: &mut Vec<Rule>| {
         rules.retain(|old| new.iter().all(|new| new.id != old.id));
@@ -67,7 +67,7 @@ async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Resul
 
 /// Asks before a change of the rules that deletes replicas.
 async fn confirm_change(
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     yes: bool,
     change: impl FnOnce(&mut Vec<Rule>),

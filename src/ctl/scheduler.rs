@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::admin::{AskError, Cluster, mark_stores, read};
+use client::admin::{AdminClient, AskError, mark_stores, read};
 use client::http::Method;
 use overview::balance::{Balance, SchedulerNow, StoreBalance};
 use serde_json::json;
@@ -20,7 +20,7 @@ const AGAIN: Duration = Duration::from_millis(200);
 
 /// Shows the schedulers, or gives them a command. An eviction may stand still for `timeout`.
 pub async fn run(
-    cluster: &Cluster,
+    cluster: &AdminClient,
     output: Output,
     command: Option<&SchedulerCommand>,
     timeout: Duration,
@@ -64,7 +64,7 @@ fn subject(name: &str) -> String {
 }
 
 /// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become fewer.
-async fn until_it_may_stop(cluster: &Cluster, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
+async fn until_it_may_stop(cluster: &AdminClient, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     let _waiting = Waiting::begin(&Handle::current(), format!("the leaders to leave store {store}"));
     let (mut fewest, mut since) = (u64::MAX, Instant::now());
     loop {
@@ -92,7 +92,7 @@ async fn until_it_may_stop(cluster: &Cluster, store: StoreId, timeout: Duration)
 }
 
 /// How many regions a store leads by its own answer; by the reports, if it gives none.
-async fn own_leaders(cluster: &Cluster, store: StoreId) -> Result<u64, AskError> {
+async fn own_leaders(cluster: &AdminClient, store: StoreId) -> Result<u64, AskError> {
     let mut answer = cluster.pd(Method::Get, &format!("/store/{store}"), None).await?;
     mark_stores(cluster, std::slice::from_mut(&mut answer)).await;
     read(Whom::Pd, answer["status"]["leader_count"].take())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::admin::{Cluster, mark_stores, read};
+use client::admin::{AdminClient, mark_stores, read};
 use client::http::Method;
 use runtime::clock::{SystemWallClock, WallClock};
 use types::StoreId;
@@ -15,7 +15,7 @@ use super::output::{Output, bytes, card, duration, left, list, right, table};
 use super::scheduler;
 
 /// Shows stores, or lets one leave or stay.
-pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &StoreArgs) -> Result<(), CtlError> {
+pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: &StoreArgs) -> Result<(), CtlError> {
     let now_ms = SystemWallClock.unix_ms();
     match (&wanted.command, wanted.store) {
         (Some(StoreCommand::Remove { store, lost: true }), _) => {
@@ -60,7 +60,7 @@ pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &Sto
 
 /// Where a store has its data, on its machine: ids are given by arrival, so a directory's name may say another number. `None` when
 /// the store does not tell at once.
-async fn data_directory(cluster: &Cluster, store: &Store) -> Option<String> {
+async fn data_directory(cluster: &AdminClient, store: &Store) -> Option<String> {
     let config =
         cluster.with_timeout(Duration::from_secs(1)).at_store(store, Method::Get, "/config", None).await.ok()?;
     // TiKV's stores have it elsewhere.
@@ -69,7 +69,7 @@ async fn data_directory(cluster: &Cluster, store: &Store) -> Option<String> {
 }
 
 /// Those of the cluster's stores that are meant: all of them when none is named.
-pub async fn chosen(cluster: &Cluster, ids: &[u64]) -> Result<Vec<Store>, CtlError> {
+pub async fn chosen(cluster: &AdminClient, ids: &[u64]) -> Result<Vec<Store>, CtlError> {
     if ids.is_empty() {
         return Ok(cluster.stores().await?);
     }

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::Duration;
 
-use client::admin::{Cluster, Watch};
+use client::admin::{AdminClient, Watch};
 use overview::{Overview, RegionRow, StoreRow};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
@@ -33,7 +33,7 @@ const END_OF_LINE: &str = "\x1b[K\n";
 const END: &str = "\x1b[J";
 
 /// Shows the cluster until `q` or a signal; once where standard output is no terminal.
-pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
+pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> {
     let watch = Watch::new(cluster, Vec::new);
     if output.json || !io::stdout().is_terminal() {
         let overview = watch.overview().await;

@@ -39,16 +39,16 @@ const TOMBSTONE: &str = "Tombstone";
 
 impl LocalCluster {
     /// A client of the coordinator's present leader.
-    pub fn ctl(&self) -> admin::Cluster {
+    pub fn ctl(&self) -> admin::AdminClient {
         let address = self.coordinator_leader().map_or(self.coordinator_addresses().0, StoreNode::address);
-        admin::Cluster::new(vec![address.to_owned()], TIMEOUT)
+        admin::AdminClient::new(vec![address.to_owned()], TIMEOUT)
     }
 
     /// Asks the coordinator for something that may be repeated, and again while it has no leader.
     ///
     /// # Errors
     /// Those of the last attempt.
-    pub fn retry<T>(&self, ask: impl AsyncFn(admin::Cluster) -> Result<T, AskError>) -> Result<T, PlaygroundError> {
+    pub fn retry<T>(&self, ask: impl AsyncFn(admin::AdminClient) -> Result<T, AskError>) -> Result<T, PlaygroundError> {
         let is_final = |answer: &Result<T, AskError>| !answer.as_ref().is_err_and(AskError::may_pass);
         Ok(self.env.wait(poll(ELECTION_TIMEOUT, async || ask(self.ctl()).await, is_final))??)
     }
@@ -153,7 +153,7 @@ impl LocalCluster {
 }
 
 /// Has a store emptied, and waits; gives how many regions it still holds, none when it has left the cluster.
-async fn empty(ctl: &admin::Cluster, store: StoreId, mut left: impl FnMut(u64)) -> Result<u64, AskError> {
+async fn empty(ctl: &admin::AdminClient, store: StoreId, mut left: impl FnMut(u64)) -> Result<u64, AskError> {
     let asked = ctl.pd(Method::Delete, &format!("/store/{store}"), None).await;
     let mut told = None;
     let deadline = Instant::now() + MOVE_TIMEOUT;

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 
 use backup::{BackupError, Record, Records, TextOptions};
-use client::admin::{Cluster, Gathered, STATUS_TIMEOUT};
+use client::admin::{AdminClient, Gathered, STATUS_TIMEOUT};
 use client::http::Method;
 use types::ClusterKind;
 use types::limits::MAX_ENTRY_BYTES;
@@ -28,7 +28,7 @@ impl<'a> Input<'a> {
     pub async fn open(
         args: &ImportArgs,
         options: &'a TextOptions,
-        admin: &Cluster,
+        admin: &AdminClient,
         kind: ClusterKind,
     ) -> Result<Self, BackupError> {
         let records = |input: Box<dyn Read + Send>| {
@@ -96,7 +96,7 @@ impl Sizes {
     }
 
     /// A long key and a large value may each be allowed, and not fit one entry. The size of entries is a setting of the stores.
-    async fn check_largest(&self, admin: &Cluster) -> Result<(), BackupError> {
+    async fn check_largest(&self, admin: &AdminClient) -> Result<(), BackupError> {
         let needed = self.largest + ENTRY_OVERHEAD_BYTES;
         if needed <= MAX_ENTRY_BYTES as u64 {
             return Ok(());
@@ -111,7 +111,7 @@ impl Sizes {
 }
 
 /// The largest entry that all stores take, as far as they tell.
-async fn entry_limit(admin: &Cluster) -> Option<u64> {
+async fn entry_limit(admin: &AdminClient) -> Option<u64> {
     let quick = admin.with_timeout(STATUS_TIMEOUT);
     let gathered = Gathered::ask(&quick, quick.stores().await.ok()?, Method::Get, "/config").await;
     gathered.answers.iter().filter_map(|(_, config)| config["raftstore"]["max-entry-bytes"].as_u64()).min()

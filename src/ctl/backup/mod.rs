@@ -39,7 +39,7 @@ const STANDARD_STREAM: &str = "-";
 /// One of these commands, with the flags of all commands.
 struct Bulk<'a> {
     args: &'a CtlArgs,
-    admin: &'a client::admin::Cluster,
+    admin: &'a client::admin::AdminClient,
     output: Output,
     began: Instant,
 }
@@ -54,7 +54,7 @@ struct Connected {
 
 pub async fn run(
     args: &CtlArgs,
-    admin: &client::admin::Cluster,
+    admin: &client::admin::AdminClient,
     output: Output,
     command: &BulkCommand,
 ) -> Result<(), CtlError> {

@@ -12,7 +12,7 @@ use proto::metapb;
 use tokio::sync::OnceCell;
 use types::{KeyRange, RegionDescriptor, StoreId};
 
-use crate::ctl::{Cluster, CtlArgs, data};
+use crate::ctl::{AdminClient, CtlArgs, data};
 
 const PAGE_REGIONS: u32 = 1024;
 /// The longest wait for one call. The driver repeats each call, and a coordinator that is lost too must be reported soon.
@@ -21,12 +21,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Connects at the first call. Stores that host their coordinator need none.
 pub(super) struct Outside {
     args: CtlArgs,
-    cluster: Cluster,
+    cluster: AdminClient,
     pd: OnceCell<PdClient>,
 }
 
 impl Outside {
-    pub(super) fn new(args: &CtlArgs, cluster: &Cluster) -> Self {
+    pub(super) fn new(args: &CtlArgs, cluster: &AdminClient) -> Self {
         Self { args: args.clone(), cluster: cluster.with_timeout(TIMEOUT), pd: OnceCell::new() }
     }
 

@@ -20,7 +20,7 @@ use types::{KeyRange, KeySet, StoreId};
 use self::directory::Outside;
 use super::keys::Notation;
 use super::output::{Output, duration, left, list, table};
-use super::{Cluster, CtlArgs, CtlError};
+use super::{AdminClient, CtlArgs, CtlError};
 
 /// Most ranges in a table. JSON has all.
 const SHOWN_RANGES: usize = 50;
@@ -44,7 +44,7 @@ fn loss(name: &str) -> Loss {
         .expect("clap has checked the name")
 }
 
-pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &RecoverArgs) -> Result<(), CtlError> {
+pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: &RecoverArgs) -> Result<(), CtlError> {
     let last_step = Mutex::new(String::new());
     let around = RecoveryEnv {
         executor: Arc::new(TokioExecutor::new(Handle::current(), Arc::new(MonotonicClock::new()))),

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::admin::{Cluster, STATUS_TIMEOUT};
+use client::admin::{AdminClient, STATUS_TIMEOUT};
 use client::{PdClient, PdConfig, PdError};
 use coordinator::discovery::{Hosted, HostedError};
 use node::agent::{Answer, Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
@@ -137,7 +137,7 @@ impl Joiner<'_> {
 /// False if the coordinator is known to be a process of its own.
 async fn may_be_hosted(pd: &PdClient) -> bool {
     let Ok(members) = pd.get_members().await else { return true };
-    let leader = Cluster::new(members.leader.unwrap_or_default().client_urls, STATUS_TIMEOUT);
+    let leader = AdminClient::new(members.leader.unwrap_or_default().client_urls, STATUS_TIMEOUT);
     !leader.secured(pd.security().clone()).hosting().await.is_ok_and(|hosting| hosting.mode == Mode::Single)
 }
 

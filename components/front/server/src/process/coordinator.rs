@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
+use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
 use client::layer::TokioExecutor;
 use coordinator::{Coordinator, Leadership, StoreJournal, home_region};
 use engine::StoreIdent;
@@ -106,7 +106,7 @@ async fn start(
     let settings = &config.coordinator;
     let Opening { ports, listener, security, guard, starting, shown, started, logger } =
         Opening::new(NodeRole::Coordinator, config, registry, logger, runtime).await?;
-    let own = Cluster::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
+    let own = AdminClient::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
     let page = page::routes(&own, Arc::clone(&cluster_watch));
     ports.status.show(starting.clone(), page.clone());

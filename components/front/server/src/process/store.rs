@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::PdConfig;
-use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
+use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
 use coordinator::discovery::Hosted;
 use net::{Bounds, Port, grpc};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
@@ -139,7 +139,7 @@ async fn start(
     let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
     let own = vec![ports.address.clone()];
     let endpoints = if server.single { own.clone() } else { server.endpoints() };
-    let cluster = Cluster::new([own, endpoints.clone()].concat(), STATUS_TIMEOUT).secured(security.clone());
+    let cluster = AdminClient::new([own, endpoints.clone()].concat(), STATUS_TIMEOUT).secured(security.clone());
     let watch = Arc::new(Watch::new(&cluster, {
         let addresses = Arc::clone(&addresses);
         move || addresses.to_ask()

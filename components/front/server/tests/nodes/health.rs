@@ -17,7 +17,7 @@ use super::cluster::{Cluster, http_get, http_post, logger};
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn watch(cluster: &Cluster) -> Watch {
-    Watch::new(&admin::Cluster::new(vec![cluster.coordinator_address.clone()], TIMEOUT), Vec::new)
+    Watch::new(&admin::AdminClient::new(vec![cluster.coordinator_address.clone()], TIMEOUT), Vec::new)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use client::admin::{AskError, Cluster, Watch};
+use client::admin::{AdminClient, AskError, Watch};
 use client::http::{Method, request};
 use client::{ClientConfig, PdClient, PdConfig, RawClient};
 use futures::stream;
@@ -167,7 +167,7 @@ fn a_mistake_with_certificates_is_named_and_leaves_no_doubt_about_a_command() {
         for (security, words) in
             [(Security::plain(), "needs TLS; give the certificates"), (stranger, "not allowed there")]
         {
-            let cluster = Cluster::new(vec![free_address(), node.address().to_owned()], TIMEOUT).secured(security);
+            let cluster = AdminClient::new(vec![free_address(), node.address().to_owned()], TIMEOUT).secured(security);
             for error in [cluster.init(None).await.unwrap_err(), cluster.check_reach().await.unwrap_err()] {
                 assert!(matches!(error, AskError::Tls { .. }) && error.to_string().contains(words), "{error}");
             }
@@ -180,7 +180,7 @@ fn health_tries_a_client_and_decides_no_kind() {
     let (Certificates { reader, data: _data, .. }, node) = Certificates::start();
     Runtime::new().unwrap().block_on(async {
         let watch =
-            Watch::new(&Cluster::new(vec![node.address().to_owned()], TIMEOUT).secured(reader.clone()), Vec::new);
+            Watch::new(&AdminClient::new(vec![node.address().to_owned()], TIMEOUT).secured(reader.clone()), Vec::new);
         let is_served = async || {
             let overview = watch.overview().await;
             // The disk is the machine's.

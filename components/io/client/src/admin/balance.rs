@@ -6,14 +6,14 @@ use overview::balance::{Balance, Rule};
 use serde_json::{Value, json};
 use types::StoreId;
 
-use super::cluster::{Cluster, read};
+use super::cluster::{AdminClient, read};
 use super::error::{AskError, Whom};
 use crate::http::Method;
 
 /// The answer of TiKV's `pd-server` for an unknown path.
 const PD_SERVER_NO_PATH: &str = "404 page not found";
 
-impl Cluster {
+impl AdminClient {
     /// What the schedulers do, the stores' scores, and the rules.
     ///
     /// # Errors

@@ -38,14 +38,14 @@ const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// A running cluster, over HTTP; cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct AdminClient {
     /// The coordinator's addresses; the first that answers is asked.
     pub(super) pd: Vec<String>,
     timeout: Duration,
     pub(super) security: Security,
 }
 
-impl Cluster {
+impl AdminClient {
     /// The cluster of the coordinator at one of these addresses. Each request has this timeout.
     pub fn new(pd: Vec<String>, timeout: Duration) -> Self {
         Self { pd, timeout, security: Security::plain() }
@@ -426,7 +426,7 @@ mod tests {
         };
         for answer in [tikv, older] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let cluster = Cluster::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
+            let cluster = AdminClient::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
             let server = tokio::spawn(serve(listener, answer));
             let regions = cluster.regions_json(b"a", 2).await.unwrap();
             assert_eq!(regions.iter().map(|region| region["id"].as_u64()).collect::<Vec<_>>(), [Some(7), Some(8)]);
@@ -443,7 +443,7 @@ mod tests {
             "/pd/api/v1/stores" => (200, json!({ "stores": [{ "store": { "id": 1, "status_address": address } }] })),
             _ => answer(path),
         }));
-        let watch = crate::admin::Watch::new(&Cluster::new(vec![own], Duration::ZERO), Vec::new);
+        let watch = crate::admin::Watch::new(&AdminClient::new(vec![own], Duration::ZERO), Vec::new);
         let overview = overview::Overview::new(&watch.poll(&mut Vec::new()).await, 0);
         server.abort();
         overview.problems.iter().map(|problem| problem.kind.name()).collect()
@@ -474,7 +474,7 @@ mod tests {
     async fn other_coordinators_serve_no_schedulers() {
         for (refusal, is_served) in [(NO_PATH, false), ("404 page not found", false), ("there is no store 4", true)] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let cluster = Cluster::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
+            let cluster = AdminClient::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
             let server = tokio::spawn(serve(listener, move |_| (404, json!(refusal))));
             let error = cluster.evict(StoreId(4)).await.unwrap_err();
             assert_eq!(matches!(error, AskError::NotServed), !is_served, "{error}");
@@ -494,7 +494,7 @@ mod tests {
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();
-            let cluster = Cluster::new(vec![address.clone()], Duration::from_secs(30));
+            let cluster = AdminClient::new(vec![address.clone()], Duration::from_secs(30));
             let stores =
                 json!({ "stores": [{ "store": { "id": 2 } }, { "store": { "id": 1, "status_address": address } }] });
             let server = tokio::spawn(serve(listener, move |path| match path {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use types::StoreId;
 
-use super::cluster::Cluster;
+use super::cluster::AdminClient;
 use super::error::AskError;
 use crate::http::Method;
 
@@ -25,7 +25,7 @@ pub struct Gathered {
 
 impl Gathered {
     /// Asks each of the stores the same, side by side.
-    pub async fn ask(cluster: &Cluster, stores: Vec<Store>, method: Method, path: &str) -> Self {
+    pub async fn ask(cluster: &AdminClient, stores: Vec<Store>, method: Method, path: &str) -> Self {
         let mut gathered = Self { answers: Vec::new(), failed: Vec::new() };
         let at_once = if method == Method::Get { ASKED_AT_ONCE } else { COMMANDED_AT_ONCE };
         let (mut waiting, mut asked) = (stores.into_iter(), JoinSet::new());

@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use types::StoreId;
 
-use super::cluster::{Cluster, read};
+use super::cluster::{AdminClient, read};
 use super::error::{AskError, Whom};
 use crate::http::Method;
 
 const COORDINATOR: &str = "/raftyard/coordinator";
 
-/// The answer to [`Cluster::init`].
+/// The answer to [`AdminClient::init`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct Founding {
     /// The cluster of the server.
@@ -20,7 +20,7 @@ pub struct Founding {
     pub founded: bool,
 }
 
-/// The answer to [`Cluster::move_in`].
+/// The answer to [`AdminClient::move_in`].
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct MoveIn {
     /// The stores with the first voters of the system region.
@@ -29,7 +29,7 @@ pub struct MoveIn {
     pub addresses: Vec<String>,
 }
 
-impl Cluster {
+impl AdminClient {
     /// Where the coordinator runs: the view of its leader, or else the view of a server that has joined the cluster.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use futures::stream::FuturesUnordered;
 use overview::collection::GcState;
 use types::ClusterKind;
 
-use super::cluster::{Cluster, read};
+use super::cluster::{AdminClient, read};
 use super::error::{AskError, Whom};
 use super::probe::STATUS_TIMEOUT;
 use crate::http::Method;
@@ -13,7 +13,7 @@ use crate::http::Method;
 /// Most stores that are asked for the kind. One answer is enough.
 const ASKED_STORES: usize = 8;
 
-impl Cluster {
+impl AdminClient {
     /// What the cluster stores. Under TiKV's `pd-server` and under a coordinator of an earlier release the stores tell it. A
     /// cluster whose processes name no kind is raw.
     ///

@@ -1,6 +1,6 @@
 //! Asks a running cluster over HTTP, for `raftyard ctl`, the playground and the status page.
 //!
-//! [`Cluster`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many stores. [`Watch`] polls
+//! [`AdminClient`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many stores. [`Watch`] polls
 //! all processes, makes a new client's first calls over gRPC, lets the crate `overview` judge their answers, and caches the verdict for a moment. While the coordinator is down,
 //! the verdict rests on the stores' answers alone. Requests and answers have borders as they are stored, and [`Borders`] converts them; the
 //! verdict has plain keys.
@@ -20,7 +20,7 @@ mod trial;
 mod watch;
 
 pub use borders::Borders;
-pub use cluster::{Cluster, NOT_HOSTED, read};
+pub use cluster::{AdminClient, NOT_HOSTED, read};
 pub use error::{AskError, Whom};
 pub use gathered::{Gathered, signed};
 pub use hosting::{Founding, MoveIn};

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use types::StoreId;
 
-use super::cluster::{Cluster, read};
+use super::cluster::{AdminClient, read};
 use super::error::Whom;
 use super::gathered::Gathered;
 use crate::http::Method;
@@ -20,7 +20,7 @@ use crate::http::Method;
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks the stores that were not asked yet. Which stores are silent is for [`Probes::judge`] to say.
-pub(super) async fn probe(probes: &mut Probes, cluster: &Cluster, stores: &[Store]) {
+pub(super) async fn probe(probes: &mut Probes, cluster: &AdminClient, stores: &[Store]) {
     let is_new =
         |store: &&Store| !probes.answers.contains_key(&store.id()) && !probes.unanswered.contains_key(&store.id());
     let stores = stores.iter().filter(is_new).cloned().collect();
@@ -39,7 +39,7 @@ pub(super) async fn probe(probes: &mut Probes, cluster: &Cluster, stores: &[Stor
 }
 
 /// Asks these stores, of which the coordinator has just told.
-async fn probe_anew(cluster: &Cluster, stores: &[Store]) -> Probes {
+async fn probe_anew(cluster: &AdminClient, stores: &[Store]) -> Probes {
     let mut probes = Probes::default();
     probe(&mut probes, &cluster.with_timeout(STATUS_TIMEOUT), stores).await;
     probes.judge(stores, true);
@@ -48,7 +48,7 @@ async fn probe_anew(cluster: &Cluster, stores: &[Store]) -> Probes {
 
 /// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. Adds nothing when the
 /// coordinator does not name the stores.
-pub async fn mark_regions(cluster: &Cluster, answers: &mut [Value]) {
+pub async fn mark_regions(cluster: &AdminClient, answers: &mut [Value]) {
     let (stores, settings, balance) = tokio::join!(cluster.stores(), cluster.settings(), cluster.balance_if_served());
     let Ok(stores) = stores else { return };
     // Without the rules, the setting does not tell the number of a region's replicas.
@@ -76,7 +76,7 @@ pub fn annotate(answers: &mut [Value], overview: &Overview) {
 }
 
 /// Corrects stores, as the coordinator tells them: it remembers the last leader of a region until another one reports.
-pub async fn mark_stores(cluster: &Cluster, answers: &mut [Value]) {
+pub async fn mark_stores(cluster: &AdminClient, answers: &mut [Value]) {
     let stores: Vec<Store> = answers.iter().filter_map(|answer| Store::deserialize(answer).ok()).collect();
     let probes = probe_anew(cluster, &stores).await;
     for answer in answers.iter_mut().filter(|answer| answer["status"].is_object()) {

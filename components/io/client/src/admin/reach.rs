@@ -5,11 +5,11 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use overview::hosting::Mode;
 
-use super::cluster::Cluster;
+use super::cluster::AdminClient;
 use super::error::AskError;
 use super::probe::STATUS_TIMEOUT;
 
-impl Cluster {
+impl AdminClient {
     /// Checks that a program answers at one of the addresses. Asks all of them at once, for a few seconds at most.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use overview::answers::Store;
 use overview::hosting::{Address, Mode};
 use overview::trial::Trial;
 
-use super::cluster::Cluster;
+use super::cluster::AdminClient;
 use super::probe::STATUS_TIMEOUT;
 use crate::pd::{PdClient, PdConfig, PdError, members_at};
 
@@ -15,7 +15,7 @@ use crate::pd::{PdClient, PdConfig, PdError, members_at};
 const SERVERS_AT_ONCE: usize = 128;
 
 /// Tries each store that serves, and then the coordinator. What the poll has found silent is not tried: it is a problem already.
-pub(super) async fn run(cluster: &Cluster, poll: &Poll) -> Trial {
+pub(super) async fn run(cluster: &AdminClient, poll: &Poll) -> Trial {
     let mut trial = Trial::default();
     if poll.pd_error.is_some() {
         return trial;
@@ -50,7 +50,7 @@ pub(super) async fn run(cluster: &Cluster, poll: &Poll) -> Trial {
 
 /// Why `GetMembers` fails at a store, and the store's membership list.
 async fn visit(
-    cluster: &Cluster,
+    cluster: &AdminClient,
     config: &PdConfig,
     poll: &Poll,
     store: &Store,

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use types::{ClusterKind, Instant, StoreId};
 
 use super::borders::Borders;
-use super::cluster::{Cluster, read};
+use super::cluster::{AdminClient, read};
 use super::error::{AskError, Whom};
 use super::gathered::Gathered;
 use super::probe::{STATUS_TIMEOUT, probe};
@@ -42,7 +42,7 @@ type AddressCache = Box<dyn Fn() -> Vec<Store> + Send + Sync>;
 
 /// Polls a cluster again and again. An overview is made once a second at most, for however many pages.
 pub struct Watch {
-    cluster: Cluster,
+    cluster: AdminClient,
     address_cache: AddressCache,
     clock: MonotonicClock,
     last: Mutex<Last>,
@@ -57,7 +57,7 @@ struct Last {
 
 impl Watch {
     /// Watches a cluster. `address_cache` are stores that are known without the coordinator.
-    pub fn new(cluster: &Cluster, address_cache: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
+    pub fn new(cluster: &AdminClient, address_cache: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
         let (cluster, address_cache) = (cluster.with_timeout(STATUS_TIMEOUT), Box::new(address_cache));
         Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
     }

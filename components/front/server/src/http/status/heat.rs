@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use client::admin::{AskError, Cluster, Whom, read};
+use client::admin::{AdminClient, AskError, Whom, read};
 use client::http::Method;
 use overview::heat::{Column, HeatMap, Measure};
 use parking_lot::Mutex;
@@ -22,14 +22,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The columns that the coordinator has given to this process.
 pub(super) struct Heat {
-    cluster: Cluster,
+    cluster: AdminClient,
     columns: History<Arc<Column>>,
     /// Why the last column is missing.
     last_error: Mutex<Option<String>>,
 }
 
 impl Heat {
-    pub(super) fn new(cluster: &Cluster) -> Self {
+    pub(super) fn new(cluster: &AdminClient) -> Self {
         Self { cluster: cluster.with_timeout(TIMEOUT), columns: History::new(), last_error: Mutex::default() }
     }
 

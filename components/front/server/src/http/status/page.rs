@@ -17,7 +17,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use client::admin::{Cluster, Watch};
+use client::admin::{AdminClient, Watch};
 use observe::ServerMetrics;
 use overview::heat::Measure;
 use overview::{RegionCondition, Selection};
@@ -40,7 +40,7 @@ const REGIONS: usize = 100;
 const MAX_REGIONS: usize = 1000;
 
 /// The paths of a cluster's page. The current runtime records the heat map from now on.
-pub(crate) fn routes(cluster: &Cluster, watch: Arc<Watch>) -> Router {
+pub(crate) fn routes(cluster: &AdminClient, watch: Arc<Watch>) -> Router {
     let heat = Arc::new(Heat::new(cluster));
     tokio::spawn(Arc::clone(&heat).record());
     Router::new()
