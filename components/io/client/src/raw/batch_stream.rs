@@ -103,7 +103,8 @@ impl Task {
             tokio::task::yield_now().await;
             self.is_gathering.store(false, Ordering::Relaxed);
             let frame = self.gather(next).await;
-            if !frame.requests.is_empty() && frames.send(frame).await.is_err() {
+            let sent = if frame.requests.is_empty() { Ok(()) } else { frames.send(frame).await };
+            if sent.is_err() {
                 return SendError::broken("the stream was closed");
             }
             next = match self.submissions.recv().await {

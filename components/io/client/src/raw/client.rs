@@ -12,7 +12,7 @@ use crate::pd::{PdClient, PdConfig};
 use crate::raw::call::Call;
 use crate::raw::config::ClientConfig;
 use crate::raw::error::ClientError;
-use crate::raw::retry::Retry;
+use crate::raw::retry::Attempts;
 use crate::raw::router::Router;
 
 /// How a compare-and-swap ended.
@@ -128,7 +128,7 @@ impl RawClient {
         seek: Seek<'_>,
         request: impl Fn(&Route) -> C,
     ) -> Result<(Route, C::Answer), ClientError> {
-        let mut retry = Retry::new(C::KIND, &self.config);
+        let mut retry = Attempts::new(C::KIND, &self.config);
         loop {
             let failure = match self.router.route(seek, retry.deadline()).await {
                 Ok(route) => match self.router.attempt(&route, request(&route), retry.deadline()).await {

@@ -10,7 +10,7 @@ use routes::{Route, Seek};
 use crate::raw::call::Call;
 use crate::raw::client::RawClient;
 use crate::raw::error::ClientError;
-use crate::raw::retry::{Failure, Retry};
+use crate::raw::retry::{Attempts, Failure};
 
 /// Something with a key, and its size in bytes.
 pub(crate) trait Keyed: Clone + Send {
@@ -81,7 +81,7 @@ impl RawClient {
         mut items: Vec<T>,
         request: impl Fn(Vec<T>) -> C,
     ) -> Result<Vec<C::Answer>, ClientError> {
-        let mut retry = Retry::new(C::KIND, &self.config);
+        let mut retry = Attempts::new(C::KIND, &self.config);
         let mut answers = Vec::new();
         while !items.is_empty() {
             let mut first_failure = None;
@@ -117,7 +117,7 @@ impl RawClient {
 
     /// Takes the items and groups them into requests, each for one region and within the bounds. Leaves them where they
     /// are when a region cannot be found.
-    async fn group<T: Keyed>(&self, items: &mut Vec<T>, retry: &Retry) -> Result<Vec<(Route, Vec<T>)>, Failure> {
+    async fn group<T: Keyed>(&self, items: &mut Vec<T>, retry: &Attempts) -> Result<Vec<(Route, Vec<T>)>, Failure> {
         let mut by_region = BTreeMap::new();
         let mut last: Option<Route> = None;
         items.sort_by(|a, b| a.key().cmp(b.key()));

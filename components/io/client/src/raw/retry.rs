@@ -25,7 +25,7 @@ pub(crate) enum Failure {
 }
 
 /// One call's attempts.
-pub(crate) struct Retry {
+pub(crate) struct Attempts {
     kind: Kind,
     repeat_unknown_writes: bool,
     deadline: Instant,
@@ -39,7 +39,7 @@ pub(crate) struct Retry {
     unknown: Option<String>,
 }
 
-impl Retry {
+impl Attempts {
     pub(crate) fn new(kind: Kind, config: &ClientConfig) -> Self {
         let deadline = Instant::now() + config.request_timeout;
         Self {
@@ -107,9 +107,9 @@ mod tests {
 
     use super::*;
 
-    fn retry(kind: Kind, repeat_unknown_writes: bool) -> Retry {
+    fn retry(kind: Kind, repeat_unknown_writes: bool) -> Attempts {
         let backoff_min = Duration::from_micros(1);
-        Retry::new(kind, &ClientConfig { repeat_unknown_writes, backoff_min, ..Default::default() })
+        Attempts::new(kind, &ClientConfig { repeat_unknown_writes, backoff_min, ..Default::default() })
     }
 
     fn unknown() -> Failure {
@@ -157,7 +157,7 @@ mod tests {
     async fn no_attempt_begins_just_before_the_deadline() {
         let (request_timeout, pause) = (Duration::from_secs(3600), Duration::from_millis(1));
         let config = ClientConfig { request_timeout, backoff_min: pause, backoff_max: pause, ..Default::default() };
-        let mut write = Retry::new(Kind::Write, &config);
+        let mut write = Attempts::new(Kind::Write, &config);
         let passed = request_timeout - Duration::from_secs(60);
         (write.deadline, write.last_attempt) = (write.deadline - passed, write.last_attempt - passed);
         let ended = write.after(Failure::DiskFull("of store 1".to_owned())).await;

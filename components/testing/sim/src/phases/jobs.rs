@@ -63,7 +63,7 @@ fn await_jobs(simulation: &mut Simulation, what: &str) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Gives the stores' walks and sweeps their time.
+/// Gives the stores' resolve-locks and GC passes their time.
 fn await_collection(simulation: &mut Simulation) -> Result<(), Wrong> {
     let Some(transactions) = &simulation.world.transactions else { return Ok(()) };
     let life_time = transactions.shared.mix.gc.life_time;
