@@ -26,4 +26,4 @@ pub mod recovery;
 
 pub use driver::journal::{ConfirmDone, Journal, LoadDone, ReplicatedJournal, StoreJournal, SystemJournal, WriteDone};
 pub use driver::leadership::{Leadership, home_region};
-pub use driver::{CommandSink, Coordinator, CoordinatorEnv, HandOver, Hosting, ROUTE_PATIENCE, WeakCoordinator};
+pub use driver::{CommandSink, Coordinator, CoordinatorEnv, HandOver, Hosting, ROUTE_TIMEOUT, WeakCoordinator};

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use coordinator::{
-    ConfirmDone, Coordinator, CoordinatorEnv, HandOver, Hosting, Journal, LoadDone, ROUTE_PATIENCE, ReplicatedJournal,
+    ConfirmDone, Coordinator, CoordinatorEnv, HandOver, Hosting, Journal, LoadDone, ROUTE_TIMEOUT, ReplicatedJournal,
     WriteDone,
 };
 use layer::{BoxFuture, Executor};
@@ -288,7 +288,7 @@ fn a_look_up_waits_for_its_route_but_not_for_ever() {
         let found = Arc::new(Mutex::new(None));
         let seen = Arc::clone(&found);
         bench.coordinator.query_when(
-            ROUTE_PATIENCE,
+            ROUTE_TIMEOUT,
             move |view| view.route_at(key).is_some(),
             move |view| *seen.lock().unwrap() = Some(view.unwrap().route_at(key).is_some()),
         );
@@ -302,6 +302,6 @@ fn a_look_up_waits_for_its_route_but_not_for_ever() {
     bench.coordinator.request(Request::RegionHeartbeat { report, reply: Reply::new(drop) });
     bench.pass(TICK);
     assert_eq!((reported(), silent()), (Some(true), None));
-    bench.pass(ROUTE_PATIENCE);
+    bench.pass(ROUTE_TIMEOUT);
     assert_eq!(silent(), Some(false));
 }

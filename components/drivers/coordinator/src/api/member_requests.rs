@@ -18,7 +18,7 @@ use types::{KeyRange, NewRegionIds, RegionDescriptor, SafePoints, Timestamp};
 
 use super::convert;
 use super::errors::header_type;
-use crate::{Coordinator, ROUTE_PATIENCE};
+use crate::{Coordinator, ROUTE_TIMEOUT};
 
 /// Most region reports in one request (C6).
 pub(crate) const MAX_REPORTS: usize = 256;
@@ -180,7 +180,7 @@ fn route(coordinator: &Coordinator, key: Bytes, find: FindRoute) -> Pending {
     let (sender, outcome) = pending();
     let wanted = key.clone();
     coordinator.query_when(
-        ROUTE_PATIENCE,
+        ROUTE_TIMEOUT,
         move |view| find(view, &wanted).is_some(),
         move |view| drop(sender.send(view.map(|view| regions(find(view, &key))))),
     );

@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::channel::oneshot;
 use futures::future::join3;
 use futures::stream::FuturesUnordered;
+use layer::{strict_timeout, unless};
 use metadata::{CoordinatorError, View};
 use slog::{info, warn};
 use types::{PeerRole, Responder, StoreId, Term};
@@ -17,7 +18,7 @@ use super::clock::{self, ClusterClock};
 use super::gossip::{gossip_with, in_turn};
 use super::membership::{Entry, MembershipList};
 use super::state::Discovery;
-use super::wire::{Destination, unless, within};
+use super::wire::Destination;
 use crate::Coordinator;
 
 /// The time between two rounds of the leader's gossip.
@@ -75,10 +76,10 @@ async fn announce(discovery: &Discovery, coordinator: &Coordinator) {
             }
             pending::<()>().await;
         };
-        within(discovery.executor(), INTERVAL, hear_all).await;
+        strict_timeout(discovery.executor(), INTERVAL, hear_all).await;
 
         if let Some(Ok(Some(newer))) =
-            within(discovery.executor(), INTERVAL, read_records(discovery, coordinator)).await
+            strict_timeout(discovery.executor(), INTERVAL, read_records(discovery, coordinator)).await
         {
             recorded = newer;
             let membership = MembershipList { stores: recorded.entries.clone(), ..MembershipList::clone(&membership) };
@@ -133,7 +134,7 @@ async fn give_way(discovery: &Discovery) {
 pub(super) async fn hand_over(discovery: &Discovery) {
     let Some(term) = discovery.read(|state| state.known.leads()) else { return };
     let transfers = unless(deposed(discovery, term), transfer(discovery));
-    if within(discovery.executor(), HAND_OVER_TIMEOUTS.0, transfers).await.is_none() {
+    if strict_timeout(discovery.executor(), HAND_OVER_TIMEOUTS.0, transfers).await.is_none() {
         warn!(discovery.logger(), "no other voter has taken the coordinator over");
     }
 }

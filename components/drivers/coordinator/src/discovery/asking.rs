@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
+use layer::{Pauses, Retry, strict_timeout, unless};
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Question, answer};
 use types::RequestError;
-use types::backoff::Backoff;
 
 use super::local_view::Leader;
 use super::state::Discovery;
-use super::wire::{Wire, unless, within};
+use super::wire::Wire;
 
 /// How long a question waits for a leader that serves (C9).
 const HOLD: Duration = Duration::from_millis(1500);
 /// The longest wait for the answer of a leader on another store.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The first and the longest pause between two tries.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const PAUSES: Pauses = Pauses::growing_ms(5, 100);
 
 /// Repeats the question only after a certain refusal. `wire` also reaches this store itself.
 pub(super) async fn ask_leader(
@@ -25,7 +24,7 @@ pub(super) async fn ask_leader(
     mut question: Question,
 ) -> Result<Answer, RequestError> {
     let executor = discovery.executor();
-    let (deadline, mut pauses) = (executor.now() + HOLD, None);
+    let mut retry = Retry::until(executor, PAUSES, executor.now() + HOLD);
     loop {
         let (leader, id, cluster) =
             discovery.read(|state| (state.known.leader(), state.known.id(), state.known.cluster()));
@@ -37,11 +36,12 @@ pub(super) async fn ask_leader(
             if !is_elsewhere(&answer) {
                 return answer;
             }
-            let pauses = pauses.get_or_insert_with(|| Backoff::new(PAUSES.0, PAUSES.1, executor.seed()));
-            discovery.sleep(pauses.pause()).await;
+            retry.pause().await;
         }
-        let left = deadline.since(executor.now());
-        if left.is_zero() || within(executor, left, discovery.until(&|state| state.known.leader())).await.is_none() {
+        let left = retry.left();
+        if left.is_zero()
+            || strict_timeout(executor, left, discovery.until(&|state| state.known.leader())).await.is_none()
+        {
             return Err(RequestError::ServerIsBusy { reason: "the coordinator has no leader that serves" });
         }
     }
@@ -55,7 +55,7 @@ async fn await_other(
 ) -> Result<Answer, RequestError> {
     let term = leader.term;
     let succeeded = async { discovery.until(&|state| (state.known.newest_term() > term).then_some(())).await };
-    let answer = within(discovery.executor(), TIMEOUT, unless(succeeded, reply)).await.flatten();
+    let answer = strict_timeout(discovery.executor(), TIMEOUT, unless(succeeded, reply)).await.flatten();
     let answer = answer.unwrap_or(Err(RequestError::Undetermined { reason: "the coordinator has not answered" }));
     let is_unreached = matches!(answer, Err(RequestError::Undetermined { .. } | RequestError::ServerIsBusy { .. }));
     if is_unreached || refusal_code(&answer) == Some(Code::OtherCluster) {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use layer::{Pauses, Retry};
 use placement::Members;
 use runtime::clock::{Clock, WallClock};
 use slog::warn;
-use types::backoff::Backoff;
 use types::{Instant, Peer, RegionDescriptor, StoreId, Term};
 
 use super::gossip::gossip_with;
@@ -24,7 +24,7 @@ pub(super) const MAX_OFFSET_MS: u64 = 5000;
 /// The time between two readings of the voters' clocks.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest pause while no quorum answers.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 
 /// The wall clock of a hosted coordinator: the store's own clock while that is near the voters' median, and else the median. The
 /// median runs on by the monotonic clock, so a jump of the store's clock between two readings is not believed either.
@@ -79,12 +79,12 @@ pub(super) async fn keep(discovery: &Discovery, coordinator: &Coordinator, clock
         clock.set(median, at);
         coordinator.elected(term);
     };
-    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, discovery.executor().seed());
+    let mut retry = Retry::endless(discovery.executor(), PAUSES);
     loop {
         let (id, membership) =
             discovery.until(&|state| state.known.id().zip(state.known.membership_list().cloned())).await;
         let has_read = read(discovery, id, &membership, &set).await;
-        discovery.sleep(if has_read { INTERVAL } else { pauses.pause() }).await;
+        if has_read { discovery.sleep(INTERVAL).await } else { retry.pause().await }
     }
 }
 

@@ -6,13 +6,12 @@ use engine::meta::{self, ApplyState};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use layer::Executor;
+use layer::{Executor, Pauses, Retry, unless};
 use metadata::{CoordinatorError, FirstRecords};
 use proto::cluster::refusal::Code;
 use proto::cluster::{self, Answer, Gossip, Question, answer, question};
 use slog::{Logger, warn};
 use store::StoreHandle;
-use types::backoff::Backoff;
 use types::{Records, RegionDescriptor, RegionEpoch, StoreId, Term};
 
 use super::error::HostedError;
@@ -20,12 +19,12 @@ use super::gossip::tell;
 use super::local_view::Leader;
 use super::membership::{Entry, MembershipList};
 use super::state::{Discovery, State};
-use super::wire::{Destination, Wire, ask_for_gossip, refusal, unless};
+use super::wire::{Destination, Wire, ask_for_gossip, refusal};
 
 /// The longest wait for a voter, which flushes its state engine.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the longest pause between two deliveries to a voter.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+const PAUSES: Pauses = Pauses::growing_ms(50, 500);
 /// How long a voter waits for a leader before it passes its decision on, and between two tries.
 const PASS_PAUSE: Duration = Duration::from_secs(1);
 
@@ -100,7 +99,8 @@ async fn deliver_to(
     logger: &Logger,
 ) -> (Leader, MembershipList) {
     let (to, cluster) = (Destination::in_membership_list(&decision.membership, voter), decision.membership.cluster);
-    let (mut pauses, mut last_cause) = (Backoff::new(PAUSES.0, PAUSES.1, executor.seed()), String::new());
+    let mut retry = Retry::endless(executor, PAUSES);
+    let mut last_cause = String::new();
     loop {
         match ask_for_gossip(wire.ask(&to, decision.question()), executor, TIMEOUT).await {
             Ok(Gossip { leader: Some(leader), membership: Some(membership), .. }) if !leader.is_doubted => {
@@ -118,7 +118,7 @@ async fn deliver_to(
             }
             _ => {}
         }
-        executor.sleep_until(executor.now() + pauses.pause()).await;
+        retry.pause().await;
     }
 }
 

@@ -7,25 +7,24 @@
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use layer::BoxFuture;
+use layer::{BoxFuture, Pauses, Retry, unless};
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Gossip, Question, answer, question};
 use slog::{debug, info};
-use types::backoff::Backoff;
 use types::{Instant, StoreId};
 
 use super::error::HostedError;
 use super::local_view::JoinState;
 use super::membership::MembershipList;
 use super::state::{Discovery, State};
-use super::wire::{Destination, ask_for_gossip, refusal, unless};
+use super::wire::{Destination, ask_for_gossip, refusal};
 
 /// The longest wait for one call of a gossip exchange.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two gossip rounds with the seeds and the leader.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest pause of a search for the leader.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 /// How many stores each round of a search calls, beside the voters and the seeds.
 const OTHERS_PER_ROUND: usize = 4;
 
@@ -165,7 +164,7 @@ async fn gossip_regularly(discovery: &Discovery) {
 
 /// Runs until it is dropped.
 async fn search(discovery: &Discovery) {
-    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, discovery.executor().seed());
+    let mut retry = Retry::endless(discovery.executor(), PAUSES);
     // The voters and the seeds come first. Any other store may know where they have gone.
     let (mut others, mut cursor) = (0, StoreId(0));
     loop {
@@ -175,7 +174,7 @@ async fn search(discovery: &Discovery) {
             let live = membership.live().map(|(store, _)| store).filter(|store| !stores.contains(store)).collect();
             stores.extend(in_turn(live, &mut cursor, others));
         }
-        join(gossip_with_all(discovery, stores.into_iter()), discovery.sleep(pauses.pause())).await;
+        join(gossip_with_all(discovery, stores.into_iter()), retry.pause()).await;
         others = OTHERS_PER_ROUND;
     }
 }

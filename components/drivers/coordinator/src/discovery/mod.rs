@@ -38,7 +38,7 @@ use std::sync::Arc;
 use engine::StoreIdent;
 use futures::FutureExt;
 use futures::channel::oneshot;
-use layer::{BoxFuture, Reply};
+use layer::{BoxFuture, Reply, unless};
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Question, answer, question};
 use proto::recovery;
@@ -54,7 +54,7 @@ pub use self::membership::{Entry, MembershipList};
 use self::state::{Discovery, State};
 pub use self::state::{DiscoveryEnv, Jobs};
 pub(crate) use self::wire::answer_recovery;
-pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal, within};
+pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal};
 use crate::Coordinator;
 use crate::api::member_requests;
 
@@ -227,7 +227,7 @@ impl Hosted {
                 let (_, membership) = deliver(&hosted, discovery.executor(), &decision, discovery.logger()).await;
                 discovery.change(|state| state.known.is_in(&membership).then(|| state.known.merge(&membership)));
             };
-            wire::unless(hosted.next_leader(None), delivered).await;
+            unless(hosted.next_leader(None), delivered).await;
         })
     }
 

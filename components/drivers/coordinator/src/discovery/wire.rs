@@ -1,11 +1,9 @@
 //! How a question travels to another store.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::{Either, select};
-use layer::{Executor, Reply};
+use layer::{Executor, Reply, strict_timeout};
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Gossip, Question, Refusal, answer};
 use proto::recovery;
@@ -80,23 +78,10 @@ pub(super) async fn ask_for_gossip(
     executor: &dyn Executor,
     limit: Duration,
 ) -> Result<Gossip, String> {
-    let answer = within(executor, limit, reply).await.ok_or_else(|| format!("no answer within {limit:?}"))?;
+    let answer = strict_timeout(executor, limit, reply).await.ok_or_else(|| format!("no answer within {limit:?}"))?;
     match answer.map_err(|error| error.to_string())?.kind {
         Some(answer::Kind::Gossip(gossip)) => Ok(gossip),
         Some(answer::Kind::Refusal(refusal)) => Err(refusal.reason),
         _ => Err("the answer is of another kind".to_owned()),
-    }
-}
-
-/// The result of a future; `None` if the time passes first.
-pub async fn within<T>(executor: &dyn Executor, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    unless(executor.sleep_until(executor.now() + limit), future).await
-}
-
-/// The result of a future; `None` if `end` comes first, or if both have come while the process was paused.
-pub(super) async fn unless<T>(end: impl Future, future: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(end), pin!(future)).await {
-        Either::Left(_) => None,
-        Either::Right((result, _)) => Some(result),
     }
 }

@@ -38,7 +38,7 @@ use self::mailbox::{Letter, Mailbox, Query, Question};
 use self::turn::{DriverState, HostedParts};
 
 /// How long a hosted coordinator holds the look-up of a key without a route (C9).
-pub const ROUTE_PATIENCE: Duration = Duration::from_millis(1500);
+pub const ROUTE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The time between two attempts of a held query.
 const QUERY_PAUSE: Duration = Duration::from_millis(20);
@@ -173,15 +173,15 @@ impl Coordinator {
         self.ask(Question::Query(Box::new(look)));
     }
 
-    /// A [`query`](Self::query) that a hosted coordinator holds until `is_found`, but no longer than `patience`. A new leader
+    /// A [`query`](Self::query) that a hosted coordinator holds until `is_found`, but no longer than `timeout`. A new leader
     /// has no routes until the regions report (C9). The single coordinator does not wait.
     pub fn query_when(
         &self,
-        patience: Duration,
+        timeout: Duration,
         is_found: impl Fn(View<'_>) -> bool + Send + 'static,
         look: impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static,
     ) {
-        self.query_until(self.0.env.clock.now() + patience, Box::new(is_found), Box::new(look));
+        self.query_until(self.0.env.clock.now() + timeout, Box::new(is_found), Box::new(look));
     }
 
     fn query_until(&self, deadline: Instant, is_found: Condition, look: Query) {

@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt, StreamExt};
+use layer::{Pauses, Retry};
 use node::agent::{Agent, Answer, Call, CallError, CallErrorKind, Input, Outcome, Output};
 use placement::RegionCommand;
 use proto::remote::request::Kind as Request;
 use proto::remote::response::Kind as Response;
 use proto::{pdpb, remote};
-use types::backoff::Backoff;
 
 use super::link::{Link, regions, unexpected_response};
 use super::mailbox::Mailbox;
@@ -27,7 +27,7 @@ use crate::discovery::Jobs;
 const MAX_WAITING_REPORTS: usize = 16 << 10;
 
 /// The first and the longest pause while the coordinator does not serve.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+const PAUSES: Pauses = Pauses::growing_ms(20, 500);
 
 /// The time between two updates of the coordinator's gauges.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
@@ -62,7 +62,7 @@ pub(super) async fn drive(mut agent: Agent, link: Arc<Link>, jobs: Jobs) {
 /// Takes the place of a server's stream of region heartbeats. One request is under way at a time, so reports keep their order.
 async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRequest>) {
     let send = |reports| link.call(Request::Reports(remote::Reports { reports }));
-    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, link.executor.seed());
+    let mut retry = Retry::endless(&*link.executor, PAUSES);
     let mut batches = waiting.ready_chunks(MAX_REPORTS);
     loop {
         let leader = link.hosted.next_leader(None).await;
@@ -74,10 +74,10 @@ async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRe
             while let Either::Right((Some(reports), _)) = select(&mut successor, batches.next()).await {
                 let Ok(Response::Orders(orders)) = send(reports).await else { break };
                 link.take_orders(leader.store, orders.orders);
-                pauses.reset();
+                retry.reset();
             }
         }
-        link.sleep(pauses.pause()).await;
+        retry.pause().await;
     }
 }
 

@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::{ClosedCounter, IdCounter};
+use layer::{Pauses, Retry};
 use metadata::CoordinatorConfig;
 use metadata::records::first_records;
 use node::members::{IdAllocator, Member};
 use node::route::Writer;
 use slog::info;
-use types::backoff::Backoff;
 use types::{InstanceId, StoreId};
 
 use super::link::Link;
 use crate::discovery::Decision;
 
-/// The first and the longest pause between two tries.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(3));
+const PAUSES: Pauses = Pauses::growing_ms(50, 3000);
+/// How long a member with a roster waits for a leader before its first try.
+const ELECTION_WAIT: Duration = Duration::from_secs(3);
 
 /// A value that the counter never has. A swap that expects it only reads.
 const NO_COUNTER: Bytes = Bytes::from_static(&[0]);
@@ -39,9 +40,9 @@ impl Closing<'_> {
         let link = self.link;
         if link.hosted.membership_list().is_some() {
             // At most starts a leader is found sooner.
-            link.sleep(PAUSES.1).await;
+            link.sleep(ELECTION_WAIT).await;
         }
-        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, link.executor.seed());
+        let mut retry = Retry::endless(&*link.executor, PAUSES);
         while !self.member.is_refused() {
             match self.decide().await {
                 Ok(decision) => {
@@ -50,7 +51,7 @@ impl Closing<'_> {
                 }
                 Err(reason) => link.waits(reason),
             }
-            link.sleep(pauses.pause()).await;
+            retry.pause().await;
         }
     }
 

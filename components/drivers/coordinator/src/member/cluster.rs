@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, select};
+use layer::{Pauses, Retry, timeout_at};
 use node::Error;
 use node::agent::{CallError, CallErrorKind};
 use node::route::Operation;
@@ -77,7 +77,7 @@ impl ClusterHandle {
     pub fn stores(&self) -> Operation<Vec<MemberInfo>> {
         let cluster = self.clone();
         Operation::new(async move {
-            match cluster.insist(Request::Stores(remote::Nothing {})).await? {
+            match cluster.retry(Request::Stores(remote::Nothing {})).await? {
                 Response::Stores(remote::Stores { stores }) => Ok(stores.into_iter().map(member).collect()),
                 _ => Err(refused(unexpected_response())),
             }
@@ -90,7 +90,7 @@ impl ClusterHandle {
         Operation::new(async move {
             let (mut routes, mut next) = (Vec::<RouteInfo>::new(), Bytes::new());
             loop {
-                let page = regions(cluster.insist(Request::RoutesFrom(next)).await?).map_err(refused)?;
+                let page = regions(cluster.retry(Request::RoutesFrom(next)).await?).map_err(refused)?;
                 next = page.last().ok_or_else(unexpected_response).map_err(refused)?.0.range.end.clone();
                 let route = |(region, leader): (_, Option<types::Peer>)| RouteInfo {
                     region,
@@ -110,7 +110,7 @@ impl ClusterHandle {
     /// `Refused` for an unknown name or a wrong value, with the valid ones.
     pub fn set(&self, name: impl Into<String>, value: impl std::fmt::Display) -> Operation<()> {
         let (cluster, setting) = (self.clone(), remote::Setting { name: name.into(), value: value.to_string() });
-        Operation::new(async move { cluster.insist(Request::Set(setting)).await.map(drop) })
+        Operation::new(async move { cluster.retry(Request::Set(setting)).await.map(drop) })
     }
 
     /// Moves all regions away from a member, and removes the member for good. It may be this member, or one whose disk is lost. Close
@@ -127,7 +127,7 @@ impl ClusterHandle {
             let (mut held, mut deadline) = (None, None);
             loop {
                 // Each time, because this request also removes a leaving member that has become empty.
-                cluster.insist(Request::RemoveStore(store.0)).await?;
+                cluster.retry(Request::RemoveStore(store.0)).await?;
                 let leaving = cluster.stores().await.map_err(in_doubt)?.into_iter().find(|member| member.id == store);
                 let Some(MemberInfo { regions, .. }) = leaving.filter(|member| member.state != MemberState::Removed)
                 else {
@@ -175,21 +175,22 @@ impl ClusterHandle {
     }
 
     /// Asks until the coordinator answers, or the timeout is over.
-    async fn insist(&self, request: Request) -> Result<Response, Error> {
+    async fn retry(&self, request: Request) -> Result<Response, Error> {
         let is_removal = matches!(request, Request::RemoveStore(_));
         let is_change = is_removal || matches!(request, Request::Set(_));
-        let deadline = self.link()?.executor.now() + self.timeout;
+        // The link is not held during a wait, so that the operation ends with its store.
+        let executor = Arc::clone(&self.link()?.executor);
+        let deadline = executor.now() + self.timeout;
+        let mut retry = Retry::until(&*executor, Pauses::Fixed(PAUSE), deadline);
         loop {
-            // The link is not held during a wait, so that the operation ends with its store.
-            let call =
-                self.link().map(|link| select(link.call(request.clone()), link.executor.sleep_until(deadline)))?;
-            let error = match call.await {
-                Either::Left((Ok(response), _)) if has_gap(&request, &response) => {
+            let call = self.link()?.call(request.clone());
+            let error = match timeout_at(&*executor, deadline, call).await {
+                Some(Ok(response)) if has_gap(&request, &response) => {
                     CallError::new(CallErrorKind::Unreachable, "some regions have not reported to the coordinator")
                 }
-                Either::Left((Ok(response), _)) => return Ok(response),
-                Either::Left((Err(error), _)) => error,
-                Either::Right(_) => CallError::new(CallErrorKind::Unreachable, "the coordinator has not answered"),
+                Some(Ok(response)) => return Ok(response),
+                Some(Err(error)) => error,
+                None => CallError::new(CallErrorKind::Unreachable, "the coordinator has not answered"),
             };
             match error.kind {
                 CallErrorKind::Refused(ErrorType::StoreTombstone) if is_removal => {
@@ -198,17 +199,14 @@ impl ClusterHandle {
                 CallErrorKind::Unreachable => {}
                 _ => return Err(refused(error)),
             }
-            let pause = {
+            // A closed store gets no pause.
+            self.link()?;
+            if let Err(error) = retry.pause_or(error).await {
                 let link = self.link()?;
-                if link.executor.now() + PAUSE >= deadline {
-                    let last =
-                        link.wait.lock().as_ref().map_or_else(|| error.to_string(), |(reason, _)| reason.clone());
-                    let may_have_arrived = is_change && link.hosted.membership_list().is_some();
-                    return Err(if may_have_arrived { Error::Undetermined(last) } else { Error::TimedOut { last } });
-                }
-                link.sleep(PAUSE)
-            };
-            pause.await;
+                let last = link.wait.lock().as_ref().map_or_else(|| error.to_string(), |(reason, _)| reason.clone());
+                let may_have_arrived = is_change && link.hosted.membership_list().is_some();
+                return Err(if may_have_arrived { Error::Undetermined(last) } else { Error::TimedOut { last } });
+            }
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The life of a member with replicas: it finds its coordinator, registers, and runs its agent.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use engine::StoreIdent;
 use futures::channel::oneshot;
 use futures::future::select;
+use layer::{Pauses, Retry};
 use metadata::CoordinatorConfig;
 use node::agent::{self, Agent, AgentConfig, CallErrorKind};
 use node::members::{IdAllocator, Member};
@@ -14,7 +14,6 @@ use proto::metapb;
 use proto::pdpb::ErrorType;
 use proto::remote::request::Kind as Request;
 use slog::info;
-use types::backoff::Backoff;
 use types::{ClusterKind, StoreId, planted};
 
 use super::closing::Closing;
@@ -22,7 +21,7 @@ use super::link::Link;
 use crate::discovery::Jobs;
 
 /// The first and the longest pause between two tries to register.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+const PAUSES: Pauses = Pauses::growing_ms(20, 1000);
 
 /// What the first task of a member works with.
 pub(super) struct Life {
@@ -70,7 +69,7 @@ impl Life {
     /// Tells the coordinator of this start. False if the member is refused.
     async fn register(&self, is_guest: bool) -> bool {
         let link = &self.link;
-        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, link.executor.seed());
+        let mut retry = Retry::endless(&*link.executor, PAUSES);
         loop {
             if is_guest {
                 self.check_seeds().await;
@@ -80,7 +79,7 @@ impl Life {
             }
             if !is_guest && !self.belongs() {
                 link.waits("the cluster does not know this member: a new member needs Config::joins".to_owned());
-                link.sleep(pauses.pause()).await;
+                retry.pause().await;
                 continue;
             }
             let state = if is_guest { metapb::NodeState::Preparing } else { metapb::NodeState::Serving };
@@ -93,7 +92,7 @@ impl Life {
                 // A member that holds regions serves them all the same.
                 _ => link.waits(format!("store {id} is not registered: {error}")),
             }
-            link.sleep(pauses.pause()).await;
+            retry.pause().await;
         }
     }
 

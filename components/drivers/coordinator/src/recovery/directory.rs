@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use layer::{BoxFuture, Executor};
+use layer::{BoxFuture, Executor, strict_timeout};
 use proto::cluster::{Answer, Question, answer, question};
 use proto::remote::request::Kind as Request;
 use proto::remote::response::Kind as Response;
 use proto::{metapb, remote};
 use types::{RegionDescriptor, StoreId};
 
-use crate::discovery::{Destination, Wire, within};
+use crate::discovery::{Destination, Wire};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,7 +58,7 @@ impl HostedDirectory {
         };
         Box::pin(async move {
             for store in &self.survivors {
-                let answer = within(&*self.executor, TIMEOUT, self.wire.ask(store, question.clone())).await;
+                let answer = strict_timeout(&*self.executor, TIMEOUT, self.wire.ask(store, question.clone())).await;
                 let Some(Ok(Answer { kind: Some(answer::Kind::Response(response)) })) = answer else { continue };
                 return match response.kind {
                     Some(Response::Failure(failure)) => Err(failure.reason),

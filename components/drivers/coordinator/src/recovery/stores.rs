@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use layer::Executor;
+use layer::{Executor, strict_timeout};
 use proto::cluster::{Question, answer, question, refusal};
 use proto::recovery::request::Kind;
 use proto::recovery::{Report, Request, Response, Survey};
@@ -13,7 +13,7 @@ use types::{KeySet, RequestError, StoreId};
 
 use super::directory::{Directory, HostedDirectory, Listed};
 use super::error::RecoverError;
-use crate::discovery::{Destination, MembershipList, Wire, within};
+use crate::discovery::{Destination, MembershipList, Wire};
 
 /// What the driver of a recovery needs from outside.
 #[derive(Clone)]
@@ -38,14 +38,14 @@ pub struct Timing {
     /// How long a failed store must have been silent.
     pub silence: Duration,
     /// How long a region with enough surviving voters may take to serve, and a store to answer.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The time between two tries.
     pub pause: Duration,
 }
 
 impl Default for Timing {
     fn default() -> Self {
-        Self { silence: Duration::from_secs(10), patience: Duration::from_secs(60), pause: Duration::from_millis(250) }
+        Self { silence: Duration::from_secs(10), timeout: Duration::from_secs(60), pause: Duration::from_millis(250) }
     }
 }
 
@@ -228,7 +228,7 @@ impl Stores {
     }
 
     async fn report(&self, store: StoreId, keys: &KeySet) -> Result<Report, RecoverError> {
-        let (to, limit) = (self.destination(store), self.env.timing.patience);
+        let (to, limit) = (self.destination(store), self.env.timing.timeout);
         let survey = Survey { keys: keys.ranges().map(Into::into).collect(), ..Survey::default() };
         let mut report = self.page(&to, survey.clone(), limit).await?;
         while let Some(from) = report.next.take() {
@@ -249,7 +249,7 @@ impl Stores {
 
     /// One try of a request.
     pub(super) async fn ask(&self, store: StoreId, kind: Kind) -> Result<Response, RecoverError> {
-        self.call(&self.destination(store), kind, self.env.timing.patience).await
+        self.call(&self.destination(store), kind, self.env.timing.timeout).await
     }
 
     /// One try of a request at each survivor.
@@ -262,7 +262,9 @@ impl Stores {
         let (store, cluster_id) = (to.store.unwrap_or_default(), self.cluster_id);
         let request = Request { cluster_id, store_id: store.0, kind: Some(kind) };
         let reply = self.env.wire.ask(to, Question { cluster_id, kind: Some(question::Kind::Recovery(request)) });
-        let cause = match within(&*self.env.executor, limit, reply).await.map(|answer| answer.map(|answer| answer.kind))
+        let cause = match strict_timeout(&*self.env.executor, limit, reply)
+            .await
+            .map(|answer| answer.map(|answer| answer.kind))
         {
             Some(Ok(Some(answer::Kind::Recovery(response)))) => return Ok(response),
             Some(Ok(Some(answer::Kind::Refusal(refusal)))) if refusal.code() == refusal::Code::Busy => {
@@ -279,21 +281,21 @@ impl Stores {
         Err(RecoverError::Survivor { store, cause })
     }
 
-    /// Repeats a harmless call while its error may pass, for as many pauses as the patience has.
-    pub(super) async fn insist<T, F: Future<Output = Result<T, String>>>(
+    /// Repeats a harmless call while its error may pass, for as many pauses as fit into the timeout.
+    pub(super) async fn retry<T, F: Future<Output = Result<T, String>>>(
         &self,
         what: &str,
         call: impl Fn() -> F,
     ) -> Result<T, RecoverError> {
-        let Timing { patience, pause, .. } = self.env.timing;
-        let (deadline, mut paused) = (self.env.executor.now() + patience, Duration::ZERO);
+        let Timing { timeout, pause, .. } = self.env.timing;
+        let (deadline, mut paused) = (self.env.executor.now() + timeout, Duration::ZERO);
         loop {
             let cause = match call().await {
                 Ok(result) => return Ok(result),
                 Err(cause) => cause,
             };
             paused += pause;
-            if paused > patience || self.env.executor.now() > deadline {
+            if paused > timeout || self.env.executor.now() > deadline {
                 return Err(RecoverError::Unfinished(format!("the wait for {what} is over ({cause})")));
             }
             self.tell(&format!("waiting for {what}"));

@@ -77,8 +77,8 @@ pub(super) async fn start_successors(
                 .map_err(|error| error.to_string())
         };
         let taken = match &directory {
-            Some(directory) => stores.insist("the coordinator", || directory.allocate_ids(count)).await?,
-            None => stores.insist("the first region", from_counter).await?,
+            Some(directory) => stores.retry("the coordinator", || directory.allocate_ids(count)).await?,
+            None => stores.retry("the first region", from_counter).await?,
         };
         if taken.len() != count as usize {
             return Err(unexpected_response(counter));
@@ -163,7 +163,7 @@ pub(super) fn removal(replica: &Replica) -> (StoreId, Order) {
 pub(super) async fn give_up_stores(stores: &Stores) -> Result<(), RecoverError> {
     let Some(directory) = stores.directory() else { return Ok(()) };
     for store in &stores.failed {
-        stores.insist("the coordinator", || directory.ban(*store)).await?;
+        stores.retry("the coordinator", || directory.ban(*store)).await?;
     }
     Ok(())
 }

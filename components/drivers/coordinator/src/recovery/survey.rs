@@ -15,7 +15,7 @@ use super::plan::{Part, Replica, plan};
 use super::stores::{Stores, unexpected_response};
 use crate::discovery::MAX_MESSAGE_BYTES;
 
-/// A store that replays its logs has so many times the patience.
+/// A store that replays its logs has so many times the timeout.
 const REPLAY_FACTOR: u32 = 30;
 /// The bound of all recovery fences and lost ranges. Each report has all recovery fences, beside a page of regions.
 const MAX_RANGE_BYTES: usize = MAX_MESSAGE_BYTES / 2;
@@ -53,7 +53,7 @@ impl Survey {
             }
             let is_replaying = survey.reports.values().any(|report| report.is_replaying);
             let is_late =
-                executor.now().since(progress_at) > timing.patience * if is_replaying { REPLAY_FACTOR } else { 1 };
+                executor.now().since(progress_at) > timing.timeout * if is_replaying { REPLAY_FACTOR } else { 1 };
             match survey.reports.values().find(|report| report.unsettled > 0) {
                 Some(Report { store_id, unsettled, .. }) if is_late => {
                     return Err(RecoverError::Unfinished(format!(
@@ -127,7 +127,7 @@ impl Survey {
     async fn ask_coordinator(&mut self, stores: &mut Stores) -> Result<bool, RecoverError> {
         self.routes = stores.membership.iter().map(|membership| membership.system.clone()).collect();
         if let Some(directory) = stores.directory().filter(|_| !self.lost.overlaps(&KeyRange::system())) {
-            let listed = stores.insist("the coordinator", || directory.stores()).await?;
+            let listed = stores.retry("the coordinator", || directory.stores()).await?;
             stores.list(listed);
             self.routes.extend(routes_of(stores, &*directory, self.lost.clone()).await?);
         }
@@ -223,7 +223,7 @@ async fn routes_of(
     let mut routes = Vec::new();
     loop {
         let Some(range) = keys.ranges().next() else { return Ok(routes) };
-        let page = stores.insist("the coordinator", || directory.routes_from(range.start.clone())).await?;
+        let page = stores.retry("the coordinator", || directory.routes_from(range.start.clone())).await?;
         let done = page.last().map(|last| KeyRange::new(range.start.clone(), last.range.end.clone()));
         keys.remove(&done.filter(|done| !done.is_empty()).unwrap_or(range));
         routes.extend(page);

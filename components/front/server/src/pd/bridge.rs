@@ -6,7 +6,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use coordinator::{Coordinator, CoordinatorEnv, ROUTE_PATIENCE};
+use coordinator::{Coordinator, CoordinatorEnv, ROUTE_TIMEOUT};
 use metadata::{CoordinatorError, Reply, Request, View};
 use observe::CoordinatorMetrics;
 use observe::metrics::coordinator::CoordinatorRequest;
@@ -158,7 +158,7 @@ impl Bridge {
             return Ok(());
         }
         let (tell, told) = oneshot::channel();
-        self.coordinator()?.query_when(ROUTE_PATIENCE, is_known, move |view| drop(tell.send(view.map(drop))));
+        self.coordinator()?.query_when(ROUTE_TIMEOUT, is_known, move |view| drop(tell.send(view.map(drop))));
         told.await.unwrap_or(Err(CoordinatorError::NotLeader))
     }
 

@@ -17,7 +17,7 @@ use crate::contract::error::CoordinatorError;
 use crate::contract::request::Moment;
 
 /// Most timestamps in one batch: a batch shares its physical part, and the logical part zero is never given away.
-pub const MAX_TIMESTAMPS: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
+pub const MAX_TIMESTAMPS: u32 = Timestamp::MAX_LOGICAL;
 
 /// How far ahead of the clock the durable bound is set, in milliseconds.
 pub const BOUND_AHEAD_MS: u64 = 3000;

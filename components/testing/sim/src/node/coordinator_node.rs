@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use coordinator::api::convert;
-use coordinator::{CommandSink, Coordinator, Journal, LoadDone, ROUTE_PATIENCE, StoreJournal, WriteDone};
+use coordinator::{CommandSink, Coordinator, Journal, LoadDone, ROUTE_TIMEOUT, StoreJournal, WriteDone};
 use metadata::{Change, CoordinatorError, IdBatch, Record, RecordWrite, Reply, Request, View};
 use node::agent;
 use node::agent::{Answer, Outcome};
@@ -233,7 +233,7 @@ pub(crate) fn call(coordinator: &Coordinator, life: &Life, id: CallId, call: Cal
         Call::Route { key } => {
             let sought = key.clone();
             coordinator.query_when(
-                ROUTE_PATIENCE,
+                ROUTE_TIMEOUT,
                 move |view| route(view, &sought).is_some(),
                 move |view| {
                     give(view.map(|view| call::Reply::Route(route(view, &key))));

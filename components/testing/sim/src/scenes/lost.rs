@@ -19,7 +19,7 @@ pub(super) const STORES: usize = 5;
 const FIRST_ID: u64 = 500_000;
 
 const TIMING: Timing =
-    Timing { silence: Duration::from_secs(1), patience: Duration::from_secs(6), pause: Duration::from_millis(50) };
+    Timing { silence: Duration::from_secs(1), timeout: Duration::from_secs(6), pause: Duration::from_millis(50) };
 
 pub(super) fn store(node: usize) -> StoreId {
     StoreId(node as u64 + 1)

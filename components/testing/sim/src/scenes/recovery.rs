@@ -214,7 +214,7 @@ pub(super) fn a_target_outlives_its_source(stage: &mut StagedCluster<'_>) -> Pla
 pub(super) fn each_look_finds_a_gap(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.lose(&[4]);
-    stage.simulation.disaster.person.timing.patience = Duration::from_secs(60);
+    stage.simulation.disaster.person.timing.timeout = Duration::from_secs(60);
     let post = stage.simulation.disaster.person.post.clone();
     for key in ["a", "x"].repeat(4) {
         post.lock().holds = Some(|kind| matches!(kind, Kind::Survey(survey) if !survey.keys.is_empty()));

@@ -80,8 +80,8 @@ impl Survey {
         if open < self.fewest.0 {
             self.fewest = (open, now);
         }
-        let patience: Duration = config.tick * config.region.election_ticks * IDLE_TIMEOUTS;
-        if open > 0 && now.since(self.fewest.1) < patience {
+        let timeout: Duration = config.tick * config.region.election_ticks * IDLE_TIMEOUTS;
+        if open > 0 && now.since(self.fewest.1) < timeout {
             return Ok(Step::Blocked);
         }
         let report = Some(Report { unsettled: unsettled as u64, ..self.report(lifecycle)? });

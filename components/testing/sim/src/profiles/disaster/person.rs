@@ -63,9 +63,9 @@ impl Drop for Run {
 
 impl Person {
     pub(super) fn new(mut dice: Dice) -> Self {
-        // With little patience, the driver often takes a healthy region for lost.
-        let patience = if dice.one_in(2) { dice.millis(3500, 5000) } else { dice.millis(5000, 20_000) };
-        let timing = Timing { silence: dice.millis(1000, 3000), patience, pause: dice.millis(20, 250) };
+        // With a short timeout, the driver often takes a healthy region for lost.
+        let timeout = if dice.one_in(2) { dice.millis(3500, 5000) } else { dice.millis(5000, 20_000) };
+        let timing = Timing { silence: dice.millis(1000, 3000), timeout, pause: dice.millis(20, 250) };
         let clock = NodeClock::default();
         Self {
             timing,

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::Coordinator;
-use coordinator::discovery::{Destination, Wire, within};
+use coordinator::discovery::{Destination, Wire};
 use coordinator::recovery::{Directory, Listed};
 use futures::channel::oneshot;
-use layer::{BoxFuture, Executor};
+use layer::{BoxFuture, Executor, strict_timeout};
 use metadata::{Change, IdBatch, Reply};
 use parking_lot::Mutex;
 use proto::cluster::{Answer, Question, answer, question};
@@ -117,7 +117,7 @@ impl Carrier {
             );
         })));
         Box::pin(async move {
-            let answer = within(&*self.executor, TIMEOUT, answer).await;
+            let answer = strict_timeout(&*self.executor, TIMEOUT, answer).await;
             answer.and_then(|answer| answer.ok()?).ok_or_else(|| "no answer".to_owned())
         })
     }
