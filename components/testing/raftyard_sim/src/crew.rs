@@ -14,7 +14,7 @@ use sim::{Failure, Report, run};
 use crate::arguments::Arguments;
 use crate::failure;
 use crate::seeds::Seeds;
-use crate::summary::Summary;
+use crate::summary::{NEW_CHECKERS, Summary};
 
 /// How often a long run says how it goes.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
@@ -63,9 +63,9 @@ pub(crate) fn run_all(crew: &Crew) -> io::Result<Summary> {
         match ended.recv_timeout(PROGRESS_INTERVAL) {
             Ok(Ok(report)) => summary.add(&report),
             Ok(Err(failed)) => {
-                summary.failures += 1;
-                println!("{}", failure::report(&failed, crew.traces.as_deref()));
-                is_over.fetch_or(crew.until_failure, Ordering::Relaxed);
+                let severity = summary.add_failure(&failed, NEW_CHECKERS);
+                println!("{}", failure::report(&failed, severity, crew.traces.as_deref()));
+                is_over.fetch_or(crew.until_failure && summary.has_failed(), Ordering::Relaxed);
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,

@@ -38,7 +38,8 @@ pub(crate) fn choose_seeds(file: &Path, jobs: u64) -> io::Result<bool> {
         match outcome {
             Ok(seed) => {
                 found += 1;
-                if seeds[place].replace(seed) != Some(seed) {
+                if seeds[place] != Some(seed) {
+                    seeds[place] = Some(seed);
                     changed += 1;
                     println!("{} is found by seed {seed}", HUNTS[place].bug);
                 }

@@ -6,11 +6,12 @@
 //! The program is the example `raftyard-sim`: `cargo install --git` then finds one program in this repository, the store's, and needs
 //! no name of a package.
 //!
-//! Reading order: `arguments`, `seeds`, `crew`, `summary`, `failure`, `hunts`.
+//! Reading order: `arguments`, `seeds`, `crew`, `summary`, `failure`, `groups`, `hunts`.
 
 mod arguments;
 mod crew;
 mod failure;
+mod groups;
 mod hunts;
 mod seeds;
 mod summary;
@@ -36,8 +37,8 @@ pub fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     match run_all(&Crew::new(&arguments)) {
         Ok(summary) => {
-            println!("{summary}");
-            if summary.failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            println!("{}", summary.with_groups());
+            if summary.has_failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
         }
         Err(error) => {
             eprintln!("a thread could not be started: {error}; lower --jobs or raise the limit of processes");
