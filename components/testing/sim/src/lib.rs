@@ -29,6 +29,9 @@
 //! Reading order: [`run()`], `phases`, `simulation`, `world`; then the part that you need.
 
 pub mod call;
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod calm;
 pub mod chance;
 pub mod check;
 pub mod clients;

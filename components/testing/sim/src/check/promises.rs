@@ -292,4 +292,17 @@ mod tests {
         message.from.id = PeerId(999);
         script.sent(message).violates(NAME, "its disk knows no such peer");
     }
+
+    #[test]
+    fn only_a_first_peer_has_its_origin_without_entries() {
+        let acknowledge = |birth, index| {
+            let mut script = Script::with(vec![Box::new(Promises::default())]);
+            let lifecycle = engine::Lifecycle { peer: Some(peer(LOW, 2).id), next_peer: PeerId(103), birth };
+            script.write_log(2, vec![LogOp::PutLifecycle { region: LOW, lifecycle }], Durability::Synced).fine();
+            script.sent(answer(MessageType::MsgAppendResponse, 5, index))
+        };
+        acknowledge(Birth::Bootstrap, 5).fine();
+        acknowledge(Birth::Bootstrap, 6).violates(NAME, "entry 6 is not on its disk");
+        acknowledge(Birth::Message, 5).violates(NAME, "entry 5 is not on its disk");
+    }
 }

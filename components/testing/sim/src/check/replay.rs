@@ -212,4 +212,18 @@ mod tests {
         script.apply(3, apply_state(7, 6), &[("a", "1")]).fine();
         script.watch().finish().fine();
     }
+
+    #[test]
+    fn a_snapshot_may_be_cut_in_the_keys_of_a_region_that_it_absorbs() {
+        let open = |absorbed| {
+            let mut script = Script::with(vec![Box::new(Replayed::default())]).led();
+            let marker = engine::SnapshotMarker { absorbed, ..marker(3, 6) };
+            script.write_log(3, vec![LogOp::PutMarker(Box::new(marker))], engine::Durability::Synced).fine();
+            script.ingest(3, &[("x", "1")]).fine();
+            script.crash(3, CrashPoint::OLDEST);
+            script.open(3)
+        };
+        open(vec![(HIGH, peer(HIGH, 3).id)]).fine();
+        open(Vec::new()).violates(NAME, "region 200: store 3 does not hold");
+    }
 }

@@ -178,3 +178,58 @@ impl Checker for Salvage {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use engine::{Durability, Family, LogOp, StateBatch, meta};
+    use types::recovery_fence::RECOVERY_FENCE_STEP;
+    use types::{PeerId, RecoveryFences, RegionEpoch};
+
+    use super::*;
+    use crate::check::testing::*;
+
+    const FENCE: u64 = 2 * RECOVERY_FENCE_STEP;
+
+    /// Store 1 is lost. Store 3 has reported a write that store 2 lacks.
+    fn reported() -> Script {
+        let mut script = Script::with(vec![Box::new(Salvage::default())]).led();
+        script.append(3, vec![empty(6, 6)], hard_state(6, 0, 5)).fine();
+        for store in [1, 3] {
+            script.append(store, vec![entry(7, 6, put("a", "1"))], hard_state(6, 101, 5)).fine();
+            script.apply(store, apply_state(7, 6), &[("a", "1")]).fine();
+        }
+        script.see(1, Event::Recovery(RecoveryEvent::GivenUp)).fine();
+        let mut fences = RecoveryFences::default();
+        fences.add(FENCE, &KeySet::from_iter([descriptor(LOW).range]));
+        let mut batch = StateBatch::default();
+        batch.put(Family::Meta, meta::recovery_fences_key(), meta::encode_recovery_fences(&fences));
+        script.write_state(3, batch).and(script.flush(3)).fine();
+        script.see(3, Event::Recovery(RecoveryEvent::Reported { recovery_fence: FENCE })).fine();
+        script
+    }
+
+    /// Store 3 clears its replica, and the replica of store 2 becomes the successor.
+    fn recover(mut script: Script) -> Result<(), Violation> {
+        let removal = LogOp::Remove { region: LOW, next_peer: PeerId(104) };
+        script.forget(3).and(script.write_log(3, vec![removal], Durability::Synced)).fine();
+        let epoch = RegionEpoch { version: FENCE, ..RegionEpoch::INITIAL };
+        let descriptor = RegionDescriptor { id: CHILD, epoch, peers: vec![peer(CHILD, 2)], ..descriptor(LOW) };
+        let mut batch = StateBatch::default();
+        batch.delete(Family::Meta, meta::descriptor_key(LOW));
+        batch.delete(Family::Meta, meta::apply_state_key(LOW));
+        meta::put_region(&mut batch, &meta::RegionState { descriptor, apply_state: apply_state(5, 5) });
+        script.write_state(2, batch)
+    }
+
+    #[test]
+    fn a_lost_store_that_reports_excuses_only_the_plan_of_that_report() {
+        let come_back = |recovery_fence| {
+            let mut script = reported();
+            script.see(1, Event::Recovery(RecoveryEvent::Reported { recovery_fence })).fine();
+            script
+        };
+        recover(come_back(FENCE)).fine();
+        recover(come_back(FENCE - RECOVERY_FENCE_STEP)).violates(NAME, "lacks the writes of");
+        recover(reported()).violates(NAME, "lacks the writes of");
+    }
+}

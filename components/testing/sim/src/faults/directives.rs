@@ -281,7 +281,10 @@ impl Kept {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
+    use crate::calm;
 
     #[test]
     fn a_directive_that_is_lost_or_comes_back_is_seen() {
@@ -309,5 +312,24 @@ mod tests {
         ] {
             assert!(directives.difference(&wrong).is_some_and(|difference| difference.starts_with(words)), "{words}");
         }
+    }
+
+    #[test]
+    fn only_a_coordinator_of_an_earlier_term_may_lack_a_directive() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = calm::settled(calm::shape(1), crate::WayIn::Init);
+        let running = simulation.world.nodes[simulation.world.coordinator_node()].running().unwrap();
+        let mut views = running.stepper.handle().all_regions().into_iter();
+        let mut system = views.find(|view| view.descriptor.is_system()).unwrap();
+        simulation.directives.acknowledge(Directive::Evict(StoreId(1)), &Ok(()));
+        calm::assert_fails(
+            simulation.directives.follow(&mut simulation.world),
+            "directives: the coordinator has the evictions",
+        );
+
+        // The same store leads again, and its coordinator has not noticed that yet.
+        system.term.0 += 1;
+        simulation.world.hosting.region_changed(&system);
+        assert_eq!(simulation.directives.follow(&mut simulation.world), Ok(()));
     }
 }

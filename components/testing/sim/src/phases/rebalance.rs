@@ -163,11 +163,47 @@ fn check_copies(copies: u64, moved: u64) -> Result<(), Wrong> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
+    use crate::calm;
 
     #[test]
     fn too_many_copies_in_vain_are_seen() {
         assert_eq!(check_copies(60, 40), Ok(()));
         assert!(check_copies(80, 40).is_err_and(|wrong| wrong.starts_with("swings: 80 replicas")));
+    }
+
+    /// A balanced cluster, whose first store has lost its leaders and is back.
+    fn returned() -> Simulation {
+        let mut shape = calm::shape(18);
+        shape.store_interval = Duration::from_secs(1);
+        shape.placement.leader_rest_time = Duration::from_secs(1);
+        let mut simulation = calm::settled(shape, crate::WayIn::Single);
+        await_balance(&mut simulation).unwrap();
+        simulation.world.nodes[0].is_away = true;
+        simulation.world.kill(0, true);
+        simulation.pass(2 * NEWS).unwrap();
+        simulation.world.nodes[0].is_away = false;
+        simulation.world.plan_start(Duration::ZERO, 0);
+        phases::start_again(&mut simulation).unwrap();
+        simulation
+    }
+
+    #[test]
+    fn a_returned_store_may_wait_for_its_leaders() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = returned();
+        let start = simulation.world.now;
+        await_balance(&mut simulation).unwrap();
+        assert!(simulation.world.now.since(start) + NEWS > placement::RETURN_DELAY, "the checker did not have to wait");
+    }
+
+    #[test]
+    fn a_returned_store_that_gets_no_leaders_is_seen() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = returned();
+        settle::configure(&mut simulation.world, &[("schedule.halt-scheduling", "true")]).unwrap();
+        calm::assert_fails(await_balance(&mut simulation), "rest: no operator has begun");
     }
 }

@@ -164,6 +164,7 @@ mod tests {
     use metadata::{Change, Reply};
 
     use super::*;
+    use crate::calm;
     use crate::chance::Dice;
     use crate::faults::Faults;
     use crate::node::guests::NoGuests;
@@ -214,5 +215,43 @@ mod tests {
             (rest::is_at_rest(&mut simulation.world, true), rest::is_at_rest(&mut simulation.world, false)),
             (Ok(false), Ok(true))
         );
+    }
+
+    #[test]
+    fn a_member_that_lacks_a_write_of_its_region_lags() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = asleep();
+        let (leader, view) = simulation.world.led().remove(0);
+        faults::carry_out(&mut simulation.world, Fault::Stall { node: (leader + 1) % 3, lasts: STALL }).unwrap();
+        simulation
+            .world
+            .run(leader, true, |running, _| running.stepper.handle().check_consistency(view.descriptor.id))
+            .unwrap();
+        simulation.pass(SHORT_SLEEP).unwrap();
+        assert_eq!(rest::is_at_rest(&mut simulation.world, false), Ok(false));
+    }
+
+    #[test]
+    fn balancers_may_use_each_store_between_its_heartbeats() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = asleep();
+        let end = simulation.world.now + simulation.world.shape.store_interval;
+        while simulation.world.now < end {
+            simulation.step().unwrap();
+            let has_lost_store = simulation.world.ask_coordinator(|view| {
+                let limit = view.placement().config().max_store_down_time;
+                view.placement().cluster().stores().any(|store| store.silence(view.now()) > limit)
+            });
+            assert_eq!(has_lost_store, Some(false));
+        }
+    }
+
+    #[test]
+    fn regions_that_never_become_still_are_seen() {
+        let _guard = runtime::clock::simulate();
+        let mut shape = calm::shape(1);
+        shape.store.region.sleep = false;
+        let mut simulation = calm::settled(shape, crate::WayIn::Single);
+        calm::assert_fails(stay_still(&mut simulation, SHORT_SLEEP), "sleep: regions still stir");
     }
 }

@@ -105,3 +105,65 @@ fn jitter(forecast: &mut Forecast) {
         forecast.cluster.regions = before;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::WayIn;
+    use crate::calm;
+    use crate::faults::directives::Directive;
+    use crate::oversight::scheduling::open_operator;
+    use crate::oversight::system::open_hosting;
+    use crate::phases::settle::{SETTLE_BOUND, settle};
+    use crate::simulation::Simulation;
+
+    /// The coordinator's store is evicted, and leads only the system region.
+    fn evicted() -> Simulation {
+        let mut simulation = calm::settled(calm::shape(1), WayIn::Init);
+        let node = simulation.world.coordinator_node();
+        simulation.directives.order(Directive::Evict(simulation.world.nodes[node].store));
+        let has_moved = |simulation: &mut Simulation| {
+            let is_quiet =
+                simulation.directives.open_directive(&simulation.world).or(open_operator(&simulation.world)).is_none();
+            let region = simulation.world.led_regions().pop();
+            let running = simulation.world.nodes[node].running().unwrap();
+            is_quiet && region.is_some_and(|region| !running.leads(region.id))
+        };
+        simulation.until(SETTLE_BOUND, "the store leads no keys", has_moved).unwrap();
+        assert_eq!(simulation.world.coordinator_node(), node);
+        simulation
+    }
+
+    #[test]
+    fn settling_waits_until_an_evicted_coordinator_has_handed_over() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = evicted();
+        let node = simulation.world.coordinator_node();
+        assert!(
+            open_hosting(&simulation.world, &simulation.directives, &simulation.scheduling)
+                .unwrap()
+                .ends_with("is evicted, and leads the system region")
+        );
+        settle(&mut simulation).unwrap();
+        assert_ne!(simulation.world.coordinator_node(), node);
+    }
+
+    #[test]
+    fn the_system_region_may_get_an_operator_only_before_the_rest() {
+        let _guard = runtime::clock::simulate();
+        let simulation = evicted();
+        assert_eq!(simulation.balance.check_rest(&simulation.world, &simulation.directives), Ok(()));
+
+        let (placement, now) = simulation.world.ask_coordinator(|view| (view.placement().clone(), view.now())).unwrap();
+        let mut forecast = Forecast::new(
+            placement,
+            simulation.balance.steady(&simulation.world, &simulation.directives).unwrap(),
+            now,
+            Default::default(),
+        );
+        let system = simulation.world.system_region().unwrap().id;
+        calm::assert_fails(stay_at_rest(&mut forecast), &format!("region {system} gets the operator"));
+    }
+}

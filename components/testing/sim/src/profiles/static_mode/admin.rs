@@ -155,3 +155,48 @@ fn split_by_hand(world: &mut World) -> Result<(), Wrong> {
     let keys: Vec<Bytes> = keys.into_iter().map(|key| border(world.shape.kind, key.into())).collect();
     members::at_any_member(world, None, |at| at.node.writer().split(keys)).map(drop)
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::calm;
+    use crate::chance::Dice;
+    use crate::faults::{self, Fault};
+    use crate::phases::founding;
+    use crate::phases::settle::{SETTLE_BOUND, settle};
+    use crate::profiles::static_mode::{found_static, make_static};
+    use crate::simulation::Simulation;
+    use crate::world::growth::Growth;
+
+    /// A settled cluster with `replicas`, and a fourth machine that runs and reaches no member for a while.
+    fn joining(cut_off: Duration) -> Simulation {
+        let mut shape = calm::shape(1);
+        shape.allow_growth(3, 1);
+        let mut simulation = calm::prepared(shape);
+        make_static(&mut simulation.world, Dice::fork(1, "static", 1), Some(Growth::by_hand(3)), None);
+        found_static(&mut simulation.world);
+        simulation.heal();
+        founding::await_coordinator(&mut simulation, SETTLE_BOUND).and_then(|()| settle(&mut simulation)).unwrap();
+        assert_eq!(growth::join_member(&mut simulation.world), Ok(StoreId(4)));
+        let fault = Fault::CutOff { node: 3, from_all: true, incoming: true, outgoing: true, lasts: cut_off };
+        faults::carry_out(&mut simulation.world, fault).unwrap();
+        simulation
+    }
+
+    #[test]
+    fn settling_waits_for_a_machine_that_joins() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = joining(Duration::from_secs(5));
+        assert_eq!(open_replacement(&simulation.world).as_deref(), Some("store 4 has not joined"));
+        settle(&mut simulation).unwrap();
+        assert!(simulation.world.cluster().begun.contains(&StoreId(4)));
+    }
+
+    #[test]
+    fn a_machine_that_never_joins_is_seen() {
+        let _guard = runtime::clock::simulate();
+        calm::assert_fails(settle(&mut joining(2 * SETTLE_BOUND)), "simulated seconds of peace store 4 has not joined");
+    }
+}
