@@ -10,17 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use layer::{BoxFuture, Host, Pauses, Retry, Target, in_parallel};
+use layer::{BoxFuture, Host, Retry, Target, in_parallel};
 use mvcc::{Answer, Command, Mvcc, Request, key};
 use types::range::HexKey;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
 
 use crate::error::Error;
-use crate::oracle::{Oracle, SharedOracle};
+use crate::oracle::{Oracle, PAUSES, SharedOracle};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Most locks go within a few milliseconds.
-pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
 /// One try gets a third of the timeout, so that a lost message leaves time for a repeat; but at least this time.
 const MIN_TRY: Duration = Duration::from_secs(2);
 /// No try begins with less time: it would end without an answer, and turn a certain refusal into an unknown outcome.

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use layer::{Host, Reply, Retry};
+use layer::{Host, Pauses, Reply, Retry};
 use mvcc::Mvcc;
 use parking_lot::Mutex;
 use types::{Instant, RequestError, SafePoints, Timestamp};
 
-use crate::cluster::PAUSES;
-
+/// The pauses between the tries of a command or a question. Most locks go within a few milliseconds.
+pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
 /// The most callers that share one question.
 const MAX_SHARERS: usize = 1024;
 /// The longest wait for one answer. All later callers wait behind this question.
