@@ -67,7 +67,7 @@ impl Hosting {
         let settings = config.hosted_coordinator(new_cluster_id());
         let (kind, replicas) = (settings.kind, settings.replicas);
         let seeds = if server.single { Vec::new() } else { server.endpoints() };
-        let around = DiscoveryEnv {
+        let env = DiscoveryEnv {
             executor: Arc::new(TokioExecutor::new(runtime.clone(), Arc::clone(clock))),
             wire: Arc::new(GrpcWire::new(security.clone())),
             jobs: Arc::new(move |job| drop(runtime.spawn_blocking(job))),
@@ -81,7 +81,7 @@ impl Hosting {
             commands: None,
         };
         let intent = intent::read(&server.data_dir)?;
-        let hosted = Hosted::new(around, engines, intent)?;
+        let hosted = Hosted::new(env, engines, intent)?;
         hosted.check_original().await?;
         let store = store_description(description.clone());
         let founder = Founder { hosted: hosted.clone(), engines: engines.clone(), store, kind, replicas };

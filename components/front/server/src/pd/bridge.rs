@@ -37,15 +37,15 @@ struct BridgeState {
     /// A store gets its coordinator with its membership list.
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
-    around: CoordinatorEnv,
+    env: CoordinatorEnv,
     /// When a client may last have chosen this process as the leader.
     named_at: Mutex<Option<Instant>>,
 }
 
 impl Bridge {
-    pub(crate) fn new(home: Home, around: CoordinatorEnv) -> Self {
+    pub(crate) fn new(home: Home, env: CoordinatorEnv) -> Self {
         let (coordinator, commands, named_at) = Default::default();
-        let bridge = Self(Arc::new(BridgeState { home, coordinator, commands, around, named_at }));
+        let bridge = Self(Arc::new(BridgeState { home, coordinator, commands, env, named_at }));
         // The single coordinator gives commands before the first call.
         drop(bridge.coordinator());
         bridge
@@ -92,20 +92,20 @@ impl Bridge {
     }
 
     fn metrics(&self) -> &CoordinatorMetrics {
-        &self.0.around.metrics
+        &self.0.env.metrics
     }
 
     pub(crate) fn logger(&self) -> &Logger {
-        &self.0.around.logger
+        &self.0.env.logger
     }
 
     fn now(&self) -> Instant {
-        self.0.around.clock.now()
+        self.0.env.clock.now()
     }
 
     /// The time of day, in milliseconds since the Unix epoch.
     pub(crate) fn unix_ms(&self) -> u64 {
-        self.0.around.wall_clock.unix_ms()
+        self.0.env.wall_clock.unix_ms()
     }
 
     /// Asks the coordinator for something and waits for its answer.

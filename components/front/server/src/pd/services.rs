@@ -47,18 +47,18 @@ impl PdServices {
     ///
     /// # Panics
     /// When there are services over it already.
-    pub fn new(coordinator: Coordinator, member: Member, around: CoordinatorEnv) -> Self {
-        Self::at(Home::Single(coordinator, member), around)
+    pub fn new(coordinator: Coordinator, member: Member, env: CoordinatorEnv) -> Self {
+        Self::at(Home::Single(coordinator, member), env)
     }
 
     /// The services for the port of a store, which has its own health service. They forward requests to the leader of the hosted
     /// coordinator (C9). `seeds` are the addresses of `--join`.
-    pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, around: CoordinatorEnv) -> Self {
-        Self::at(Home::Store(Relay::new(hosted, seeds, security)), around)
+    pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, env: CoordinatorEnv) -> Self {
+        Self::at(Home::Store(Relay::new(hosted, seeds, security)), env)
     }
 
-    fn at(home: Home, around: CoordinatorEnv) -> Self {
-        let bridge = Bridge::new(home, around);
+    fn at(home: Home, env: CoordinatorEnv) -> Self {
+        let bridge = Bridge::new(home, env);
         Self { bridge, keepalive_interval: KEEPALIVE_INTERVAL, successor: Arc::new(|| None) }
     }
 

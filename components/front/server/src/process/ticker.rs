@@ -51,13 +51,13 @@ mod tests {
     }
 
     fn coordinator(clock: Arc<dyn Clock>) -> Coordinator {
-        let around = CoordinatorEnv {
+        let env = CoordinatorEnv {
             clock,
             wall_clock: Arc::new(ManualWallClock::new(1)),
             metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),
             logger: observe::discard_logger(),
         };
-        Coordinator::new(CoordinatorConfig::new(ClusterId(7)), NoJournal, around).unwrap()
+        Coordinator::new(CoordinatorConfig::new(ClusterId(7)), NoJournal, env).unwrap()
     }
 
     #[tokio::test]

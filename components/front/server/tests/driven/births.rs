@@ -4,12 +4,12 @@ use proto::metapb;
 use proto::pdpb::ErrorType;
 use server::NodeError;
 
-use super::cluster::{CLUSTER, Cluster, on_news_only};
+use super::cluster::{CLUSTER, DrivenCluster, on_news_only};
 use super::pd::{ScriptedPd, epoch, voter};
 
 #[test]
 fn the_first_store_founds_the_cluster_and_others_join_it_empty() {
-    let mut cluster = Cluster::empty(on_news_only);
+    let mut cluster = DrivenCluster::empty(on_news_only);
     cluster.add();
     let calls = cluster.pd.with(|state| state.calls.clone());
     let expected = ["AllocID", "PutStore", "AllocID", "AllocID", "Bootstrap", "PutStore"];
@@ -39,7 +39,7 @@ fn the_first_store_founds_the_cluster_and_others_join_it_empty() {
 
 #[test]
 fn a_store_that_comes_back_is_who_it_was() {
-    let mut cluster = Cluster::with(1, on_news_only);
+    let mut cluster = DrivenCluster::with(1, on_news_only);
     let (region, id) = (cluster.first_region(), cluster.id(0));
     cluster.fill('k', 10);
     cluster.stores[0].take().unwrap().kill();
@@ -57,7 +57,7 @@ fn a_store_that_comes_back_is_who_it_was() {
 
 #[test]
 fn a_store_that_died_before_its_bootstrap_brings_the_same_region_again() {
-    let mut cluster = Cluster::empty(on_news_only);
+    let mut cluster = DrivenCluster::empty(on_news_only);
     cluster.pd.with(|state| state.breaks_at_bootstrap = true);
     assert!(matches!(cluster.open(0), Err(NodeError::Pd(_))));
     cluster.pd.with(|state| state.breaks_at_bootstrap = false);
@@ -71,7 +71,7 @@ fn a_store_that_died_before_its_bootstrap_brings_the_same_region_again() {
 /// The coordinator took the first region, and the store died before it knew.
 #[test]
 fn a_store_that_died_behind_its_bootstrap_finds_its_region_again() {
-    let mut cluster = Cluster::empty(on_news_only);
+    let mut cluster = DrivenCluster::empty(on_news_only);
     cluster.pd.with(|state| state.breaks_behind_bootstrap = true);
     assert!(matches!(cluster.open(0), Err(NodeError::Pd(_))));
     let (first, registered) = cluster.pd.with(|state| {
@@ -86,7 +86,7 @@ fn a_store_that_died_behind_its_bootstrap_finds_its_region_again() {
 
 #[test]
 fn a_store_that_was_not_the_first_drops_its_region() {
-    let mut cluster = Cluster::empty(on_news_only);
+    let mut cluster = DrivenCluster::empty(on_news_only);
     let winner = metapb::Region {
         id: 2,
         region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),
@@ -109,7 +109,7 @@ fn a_store_that_was_not_the_first_drops_its_region() {
 
 #[test]
 fn a_store_of_another_cluster_is_not_taken() {
-    let mut cluster = Cluster::with(1, on_news_only);
+    let mut cluster = DrivenCluster::with(1, on_news_only);
     cluster.first_region();
     cluster.stores[0].take().unwrap().kill();
     let other = ScriptedPd::start(CLUSTER + 1);

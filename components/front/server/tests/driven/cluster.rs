@@ -15,7 +15,7 @@ use super::pd::{ScriptedPd, change_peer, has_role, member, voter};
 
 pub const CLUSTER: u64 = 7_000_000_000_000_000_007;
 
-pub struct Cluster {
+pub struct DrivenCluster {
     pub pd: ScriptedPd,
     pub registry: Registry,
     pub stores: Vec<Option<StoreNode>>,
@@ -37,7 +37,7 @@ pub fn restless(config: &mut Config) {
     config.raftstore.max_peer_down_ms = 1000;
 }
 
-impl Cluster {
+impl DrivenCluster {
     pub fn empty(change: fn(&mut Config)) -> Self {
         Self {
             pd: ScriptedPd::start(CLUSTER),

@@ -1,11 +1,11 @@
 //! Leaders that go where they are sent.
 
-use super::cluster::{Cluster, on_news_only};
+use super::cluster::{DrivenCluster, on_news_only};
 use super::pd::{transfer, voter};
 
 #[test]
 fn leaders_go_to_a_peer_or_to_one_of_several() {
-    let cluster = Cluster::replicated(on_news_only);
+    let cluster = DrivenCluster::replicated(on_news_only);
     let region = cluster.first_region();
     let [a, b, c] = [0, 1, 2].map(|at| cluster.peer(region, cluster.id(at)));
     let before = cluster.pd.region(region);
@@ -29,7 +29,7 @@ fn leaders_go_to_a_peer_or_to_one_of_several() {
 
 #[test]
 fn under_our_coordinator_a_dead_target_costs_no_election() {
-    let mut cluster = Cluster::replicated(on_news_only);
+    let mut cluster = DrivenCluster::replicated(on_news_only);
     let region = cluster.first_region();
     let [b, c] = [1, 2].map(|at| cluster.peer(region, cluster.id(at)));
     let leader = cluster.id(0);

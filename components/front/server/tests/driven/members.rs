@@ -3,12 +3,12 @@
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::PeerRole::{DemotingVoter, IncomingVoter, Learner, Voter};
 
-use super::cluster::{Cluster, on_news_only};
+use super::cluster::{DrivenCluster, on_news_only};
 use super::pd::{change, change_peer, change_peers, epoch, has_role, learner, member, transfer, voter};
 
 #[test]
 fn members_learn_vote_and_go_in_both_forms_of_orders() {
-    let cluster = Cluster::with(3, on_news_only);
+    let cluster = DrivenCluster::with(3, on_news_only);
     let region = cluster.first_region();
     cluster.fill('k', 20);
     let [a, b, c] = [0, 1, 2].map(|at| cluster.id(at));
@@ -57,7 +57,7 @@ fn members_learn_vote_and_go_in_both_forms_of_orders() {
 
 #[test]
 fn a_leader_that_is_to_learn_leads_until_it_is_told_to_hand_over() {
-    let cluster = Cluster::with(2, on_news_only);
+    let cluster = DrivenCluster::with(2, on_news_only);
     let region = cluster.first_region();
     let [a, b] = [0, 1].map(|at| cluster.id(at));
     let (on_a, on_b) = (cluster.peer(region, a), cluster.pd.with(|state| state.next_id()));

@@ -2,13 +2,13 @@
 
 use proto::pdpb::{self, CheckPolicy, RegionHeartbeatResponse};
 
-use super::cluster::{Cluster, on_news_only};
+use super::cluster::{DrivenCluster, on_news_only};
 use super::pd::{epoch, split};
 use super::state::range;
 
 #[test]
 fn a_region_ends_in_its_neighbour_and_the_neighbour_reports_its_keys() {
-    let cluster = Cluster::replicated(on_news_only);
+    let cluster = DrivenCluster::replicated(on_news_only);
     let target = cluster.first_region();
     cluster.pd.order(target, split(CheckPolicy::Usekey, &["m"]));
     let (source, before) = cluster.pd.wait("two regions", |state| {

@@ -16,7 +16,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-use super::service::{Member, Shared};
+use super::service::{Member, PdState};
 use super::state::State;
 
 /// Longest that something may take; only a hang meets it.
@@ -26,7 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const ORDERED_AGAIN: Duration = Duration::from_millis(500);
 
 pub struct ScriptedPd {
-    shared: Arc<Shared>,
+    shared: Arc<PdState>,
     pub addresses: Vec<String>,
     runtime: Option<Runtime>,
 }
@@ -40,7 +40,7 @@ impl ScriptedPd {
         let addresses: Vec<String> =
             listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
         let urls = addresses.iter().map(|address| format!("http://{address}")).collect();
-        let shared = Arc::new(Shared { state: Mutex::new(State::new(cluster, urls)), changed: Condvar::new() });
+        let shared = Arc::new(PdState { state: Mutex::new(State::new(cluster, urls)), changed: Condvar::new() });
         for (at, listener) in listeners.into_iter().enumerate() {
             let member = Member { at, shared: Arc::clone(&shared) };
             runtime.spawn(async move {

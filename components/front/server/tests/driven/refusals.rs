@@ -4,12 +4,12 @@ use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::{self, PeerRole};
 use proto::pdpb::{self, CheckPolicy, RegionHeartbeatResponse};
 
-use super::cluster::{Cluster, on_news_only};
+use super::cluster::{DrivenCluster, on_news_only};
 use super::pd::{change, change_peer, change_peers, epoch, has_role, learner, split, transfer, voter};
 
 #[test]
 fn orders_that_cannot_be_obeyed_do_no_harm() {
-    let cluster = Cluster::with(2, on_news_only);
+    let cluster = DrivenCluster::with(2, on_news_only);
     let region = cluster.first_region();
     let before = cluster.pd.region(region);
     // Behind a write, the leader is able to do whatever it is told.
@@ -100,7 +100,7 @@ fn orders_that_cannot_be_obeyed_do_no_harm() {
 
 #[test]
 fn a_split_at_keys_outside_of_the_region_is_refused_whole() {
-    let cluster = Cluster::with(1, on_news_only);
+    let cluster = DrivenCluster::with(1, on_news_only);
     let region = cluster.first_region();
     let order = split(CheckPolicy::Usekey, &["m"]);
     let child = cluster.pd.order_until("two regions", region, &order, |state| {
@@ -123,7 +123,7 @@ fn a_merge_is_refused_so_that_nobody_waits_for_it() {
 }
 
 fn refuse_a_merge(is_ours: bool) {
-    let cluster = Cluster::with(1, on_news_only);
+    let cluster = DrivenCluster::with(1, on_news_only);
     cluster.pd.with(|state| state.bounds = is_ours.then(Default::default));
     let region = cluster.first_region();
     let target = cluster.pd.region(region).region;
@@ -138,7 +138,7 @@ fn refuse_a_merge(is_ours: bool) {
 
 #[test]
 fn a_recovery_by_force_is_refused_to_its_end() {
-    let cluster = Cluster::with(1, on_news_only);
+    let cluster = DrivenCluster::with(1, on_news_only);
     cluster.first_region();
     cluster.pd.with(|state| state.recovery = Some(1));
     let steps = cluster.pd.wait("answers to both rounds", |state| {

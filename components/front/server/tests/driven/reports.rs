@@ -6,12 +6,12 @@ use std::net::TcpStream;
 use proto::eraftpb::ConfChangeType;
 use serde_json::Value;
 
-use super::cluster::{Cluster, restless};
+use super::cluster::{DrivenCluster, restless};
 use super::pd::{change_peer, learner};
 
 #[test]
 fn regions_tell_of_their_size_and_of_what_passes_through_them() {
-    let cluster = Cluster::with(1, restless);
+    let cluster = DrivenCluster::with(1, restless);
     let region = cluster.first_region();
     cluster.fill('k', 300);
     let size = cluster.pd.wait_region("its keys", region, |seen| seen.approximate_keys >= 200);
@@ -46,7 +46,7 @@ fn regions_tell_of_their_size_and_of_what_passes_through_them() {
 
 #[test]
 fn members_that_are_lost_are_down_and_newcomers_that_never_come_are_pending() {
-    let mut cluster = Cluster::replicated(restless);
+    let mut cluster = DrivenCluster::replicated(restless);
     let region = cluster.first_region();
     let (lost, store) = (cluster.peer(region, cluster.id(2)), cluster.id(2));
     cluster.stores[2].take().unwrap().kill();
@@ -69,7 +69,7 @@ fn members_that_are_lost_are_down_and_newcomers_that_never_come_are_pending() {
 
 #[test]
 fn the_configuration_is_told_as_it_is_looked_for() {
-    let cluster = Cluster::with(1, restless);
+    let cluster = DrivenCluster::with(1, restless);
     let address = cluster.pd.with(|state| state.stores.values().next().unwrap().status_address.clone());
     let mut stream = TcpStream::connect(&address).unwrap();
     write!(stream, "GET /config HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();

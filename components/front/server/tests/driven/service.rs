@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::state::{Orders, State, Stream};
 
 /// What all members share.
-pub struct Shared {
+pub struct PdState {
     pub state: Mutex<State>,
     /// Told of every change.
     pub changed: Condvar,
@@ -24,7 +24,7 @@ pub struct Shared {
 #[derive(Clone)]
 pub struct Member {
     pub at: usize,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<PdState>,
 }
 
 impl Member {

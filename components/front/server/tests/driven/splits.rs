@@ -3,13 +3,13 @@
 use proto::pdpb::{CheckPolicy, SplitReason};
 use server::config::Config;
 
-use super::cluster::{Cluster, on_news_only};
+use super::cluster::{DrivenCluster, on_news_only};
 use super::pd::{epoch, split};
 use super::state::range;
 
 #[test]
 fn regions_are_cut_at_keys_and_every_part_reports_at_once() {
-    let cluster = Cluster::replicated(on_news_only);
+    let cluster = DrivenCluster::replicated(on_news_only);
     let region = cluster.first_region();
     let before = epoch(&cluster.pd.region(region));
     cluster.pd.order(region, split(CheckPolicy::Usekey, &["m", "d"]));
@@ -35,7 +35,7 @@ fn regions_are_cut_at_keys_and_every_part_reports_at_once() {
     ['a', 'f', 'x'].into_iter().for_each(|letter| cluster.fill(letter, 3));
 }
 
-fn wait_reason(cluster: &Cluster, reason: SplitReason) {
+fn wait_reason(cluster: &DrivenCluster, reason: SplitReason) {
     cluster.pd.wait(reason.as_str_name(), |state| {
         state.asked_splits.iter().any(|asked| asked.reason() == reason).then_some(())
     });
@@ -49,7 +49,7 @@ fn watchful(config: &mut Config) {
 
 #[test]
 fn the_reason_of_a_split_is_told() {
-    let cluster = Cluster::with(1, |config| {
+    let cluster = DrivenCluster::with(1, |config| {
         watchful(config);
         (config.raftstore.region_split_keys, config.raftstore.region_max_keys) = (400, 600);
     });
@@ -59,7 +59,7 @@ fn the_reason_of_a_split_is_told() {
     wait_reason(&cluster, SplitReason::Size);
     assert_eq!(cluster.pd.with(|state| state.asked_splits[0].reason()), SplitReason::Admin);
 
-    let busy = Cluster::with(1, |config| {
+    let busy = DrivenCluster::with(1, |config| {
         watchful(config);
         (config.raftstore.split_qps_threshold, config.raftstore.split_detect_times) = (1, 1);
     });
@@ -73,7 +73,7 @@ fn the_reason_of_a_split_is_told() {
 
 #[test]
 fn regions_are_cut_in_the_middle() {
-    let cluster = Cluster::with(1, on_news_only);
+    let cluster = DrivenCluster::with(1, on_news_only);
     let region = cluster.first_region();
     cluster.fill('k', 2000);
     for (policy, parts) in [(CheckPolicy::Scan, 2), (CheckPolicy::Approximate, 3)] {

@@ -4,12 +4,12 @@ use proto::eraftpb::ConfChangeType;
 use proto::metapb::PeerRole;
 use proto::pdpb::CheckPolicy;
 
-use super::cluster::{Cluster, on_news_only};
+use super::cluster::{DrivenCluster, on_news_only};
 use super::pd::{change_peer, has_role, learner, member, split};
 
 #[test]
 fn every_region_reports_again_on_every_stream() {
-    let cluster = Cluster::with(2, on_news_only);
+    let cluster = DrivenCluster::with(2, on_news_only);
     let region = cluster.first_region();
     let order = split(CheckPolicy::Usekey, &["d", "m"]);
     cluster.pd.order_until("three regions", region, &order, |state| (state.regions.len() == 3).then_some(()));
@@ -33,7 +33,7 @@ fn every_region_reports_again_on_every_stream() {
 
 #[test]
 fn stores_follow_the_leader_of_the_placement_driver() {
-    let cluster = Cluster::with(2, on_news_only);
+    let cluster = DrivenCluster::with(2, on_news_only);
     let region = cluster.first_region();
     let newcomer = cluster.id(1);
     for peer in [900, 901] {

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use testkit::ports::free_address;
 use tokio::runtime::Runtime;
 
-pub struct Cluster {
+pub struct NodeCluster {
     pub registry: Registry,
     pub coordinator: Option<CoordinatorNode>,
     pub coordinator_address: String,
@@ -47,7 +47,7 @@ pub fn store_config(dir: &Path, coordinator: &str, address: &str) -> Config {
     config
 }
 
-impl Cluster {
+impl NodeCluster {
     /// Three stores with default settings.
     pub fn start() -> Self {
         Self::with(|_| {})

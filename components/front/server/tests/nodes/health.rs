@@ -12,17 +12,17 @@ use server::StoreNode;
 use testkit::ports::free_address;
 use testkit::wait::{eventually_within, until};
 
-use super::cluster::{Cluster, http_get, http_post, logger};
+use super::cluster::{NodeCluster, http_get, http_post, logger};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn watch(cluster: &Cluster) -> Watch {
+fn watch(cluster: &NodeCluster) -> Watch {
     Watch::new(&admin::AdminClient::new(vec![cluster.coordinator_address.clone()], TIMEOUT), Vec::new)
 }
 
 #[test]
 fn a_store_that_only_clients_cannot_reach_is_a_problem() {
-    let cluster = Cluster::start();
+    let cluster = NodeCluster::start();
     let paused = http_post(&cluster.coordinator_address, "/pd/api/v1/balance/pauses/all", "{}");
     assert!(paused.starts_with("HTTP/1.1 200"), "{paused}");
     let mut config = cluster.config(3);
@@ -38,7 +38,7 @@ fn a_store_that_only_clients_cannot_reach_is_a_problem() {
 
 #[test]
 fn stores_of_one_zone_break_the_isolation_level() {
-    let cluster = Cluster::with(|config| _ = config.server.labels.insert("zone".to_owned(), "east".to_owned()));
+    let cluster = NodeCluster::with(|config| _ = config.server.labels.insert("zone".to_owned(), "east".to_owned()));
     let settings = r#"{"location-labels": "zone,host", "isolation-level": "zone"}"#;
     let answer = http_post(&cluster.coordinator_address, "/pd/api/v1/config", settings);
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
@@ -51,7 +51,7 @@ fn stores_of_one_zone_break_the_isolation_level() {
 
 #[test]
 fn a_coordinator_that_has_failed_is_not_ready() {
-    let cluster = Cluster::start();
+    let cluster = NodeCluster::start();
     let (address, status) = (&cluster.coordinator_address, cluster.coordinator.as_ref().unwrap().status_address());
     until("readiness", || http_get(status, "/readyz").starts_with("HTTP/1.1 200"));
     // The store knows of ids that this coordinator has never given, as after a start from an old copy.

@@ -12,7 +12,7 @@ use store::RegionView;
 use testkit::wait::until;
 use types::{PeerRole, RegionId, StoreId};
 
-use super::cluster::{Cluster, http_get, http_post};
+use super::cluster::{NodeCluster, http_get, http_post};
 
 /// Reports so often that tests need not wait, and takes a silent member for lost soon.
 fn hasty(config: &mut Config) {
@@ -28,7 +28,7 @@ struct Load {
 }
 
 impl Load {
-    fn start(cluster: &Cluster) -> Self {
+    fn start(cluster: &NodeCluster) -> Self {
         let (client, runtime) = (cluster.client(), cluster.runtime.handle().clone());
         let stop = Arc::<AtomicBool>::default();
         let stopped = Arc::clone(&stop);
@@ -58,7 +58,7 @@ impl Load {
     }
 
     /// Ends it, and reads everything that was acknowledged.
-    fn end(self, cluster: &Cluster) {
+    fn end(self, cluster: &NodeCluster) {
         self.stop.store(true, Ordering::Relaxed);
         let acknowledged = self.thread.join().unwrap();
         assert_eq!(acknowledged.len(), 40, "every key was written");
@@ -74,7 +74,7 @@ fn number(value: &[u8]) -> u64 {
     std::str::from_utf8(&value[..8]).unwrap().parse().unwrap()
 }
 
-impl Cluster {
+impl NodeCluster {
     /// Asks for an operator, as soon as the one before it has ended.
     fn order(&self, body: &str) {
         until("an operator's turn", || {
@@ -140,7 +140,7 @@ impl Cluster {
 
 #[test]
 fn regions_are_moved_split_and_led_elsewhere_under_load() {
-    let mut cluster = Cluster::with(hasty);
+    let mut cluster = NodeCluster::with(hasty);
     cluster.pause_schedulers();
     let client = cluster.client();
     // Whoever serves a write leads.
@@ -185,7 +185,7 @@ fn regions_are_moved_split_and_led_elsewhere_under_load() {
 
 #[test]
 fn the_regions_of_a_wiped_store_are_repaired() {
-    let mut cluster = Cluster::with(hasty);
+    let mut cluster = NodeCluster::with(hasty);
     let client = cluster.client();
     let keys = ["apple", "kiwi", "quince"];
     keys.iter().for_each(|key| cluster.put(&client, key, "kept"));

@@ -10,13 +10,13 @@ use server::{CoordinatorNode, NodeError, StoreNode};
 use store::StoreState;
 use testkit::wait::until;
 
-use super::cluster::{Cluster, coordinator_config, http_get, http_post, logger, store_config};
+use super::cluster::{NodeCluster, coordinator_config, http_get, http_post, logger, store_config};
 
 const KEYS: [&str; 4] = ["apple", "kiwi", "quince", "zucchini"];
 
 #[test]
 fn a_killed_store_comes_back_with_its_data() {
-    let mut cluster = Cluster::start();
+    let mut cluster = NodeCluster::start();
     let client = cluster.client();
     KEYS.iter().for_each(|key| cluster.put(&client, key, "first"));
     for at in 0..3 {
@@ -33,7 +33,7 @@ fn a_killed_store_comes_back_with_its_data() {
 
 #[test]
 fn all_killed_at_once_lose_nothing() {
-    let mut cluster = Cluster::start();
+    let mut cluster = NodeCluster::start();
     let client = cluster.client();
     for round in 0..50 {
         KEYS.iter().for_each(|key| cluster.put(&client, &format!("{key}{round}"), &round.to_string()));
@@ -53,7 +53,7 @@ fn all_killed_at_once_lose_nothing() {
 
 #[test]
 fn writes_go_on_without_the_coordinator() {
-    let mut cluster = Cluster::start();
+    let mut cluster = NodeCluster::start();
     let client = cluster.client();
     KEYS.iter().for_each(|key| cluster.put(&client, key, "before"));
     let id = cluster.coordinator.as_ref().unwrap().cluster_id();
@@ -92,7 +92,7 @@ fn a_start_tells_what_it_waits_for() {
 
 #[test]
 fn a_store_without_a_quorum_says_so() {
-    let mut cluster = Cluster::start();
+    let mut cluster = NodeCluster::start();
     let status = cluster.store(0).status_address().to_owned();
     until("leaders", || http_get(&status, "/readyz").ends_with("{\"ready\":true}"));
     cluster.stores[1].take().unwrap().kill();
@@ -113,7 +113,7 @@ fn a_store_without_a_quorum_says_so() {
 #[test]
 fn a_restarted_store_is_not_ready_before_it_has_heard_its_leaders() {
     // No region counts as without a leader within the test.
-    let mut cluster = Cluster::with(|config| config.raftstore.election_ticks = 250);
+    let mut cluster = NodeCluster::with(|config| config.raftstore.election_ticks = 250);
     (0..3).for_each(|at| cluster.stores[at].take().unwrap().kill());
     let store = cluster.open(0).unwrap();
     until("the replay", || store.handle().state() == StoreState::Serving);
@@ -123,7 +123,7 @@ fn a_restarted_store_is_not_ready_before_it_has_heard_its_leaders() {
 
 #[test]
 fn a_removed_store_is_not_ready() {
-    let mut cluster = Cluster::with(|config| config.raftstore.pd_store_heartbeat_interval_ms = 100);
+    let mut cluster = NodeCluster::with(|config| config.raftstore.pd_store_heartbeat_interval_ms = 100);
     // The new store stays empty, so that it is gone at once.
     let paused = http_post(&cluster.coordinator_address, "/pd/api/v1/balance/pauses/all", "{}");
     assert!(paused.starts_with("HTTP/1.1 200"), "{paused}");
@@ -139,7 +139,7 @@ fn a_removed_store_is_not_ready() {
 
 #[test]
 fn a_graceful_stop_moves_leaders_and_needs_no_replay() {
-    let mut cluster = Cluster::start();
+    let mut cluster = NodeCluster::start();
     let client = cluster.client();
     KEYS.iter().for_each(|key| cluster.put(&client, key, "first"));
     cluster.stores[0].take().unwrap().stop(&mut |_| {}).unwrap();
@@ -152,7 +152,7 @@ fn a_graceful_stop_moves_leaders_and_needs_no_replay() {
 
 #[test]
 fn a_wiped_disk_does_not_come_back_under_its_old_id() {
-    let mut cluster = Cluster::start();
+    let mut cluster = NodeCluster::start();
     let client = cluster.client();
     KEYS.iter().for_each(|key| cluster.put(&client, key, "kept"));
     cluster.stores[0].take().unwrap().kill();
@@ -164,8 +164,8 @@ fn a_wiped_disk_does_not_come_back_under_its_old_id() {
 
 #[test]
 fn directories_of_others_are_refused() {
-    let mut cluster = Cluster::start();
-    let other = Cluster::start();
+    let mut cluster = NodeCluster::start();
+    let other = NodeCluster::start();
     cluster.stores[0].take().unwrap().kill();
     let config = store_config(&cluster.dir(0), &other.coordinator_address, "127.0.0.1:0");
     let error = StoreNode::start(&config, &Registry::new(), &logger()).map(|_| ()).unwrap_err();
@@ -178,7 +178,7 @@ fn directories_of_others_are_refused() {
 /// A client that lost its power answers no probe. Until then it may send much ahead of the answers.
 #[test]
 fn a_silent_client_is_given_up_and_a_far_one_may_send_ahead() {
-    let cluster = Cluster::start();
+    let cluster = NodeCluster::start();
     let mut client = TcpStream::connect(cluster.store(0).address()).unwrap();
     client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     // The connection's beginning, and no settings of its own.
@@ -194,7 +194,7 @@ fn a_silent_client_is_given_up_and_a_far_one_may_send_ahead() {
 #[test]
 fn every_status_path_answers() {
     static ASKED: AtomicU64 = AtomicU64::new(0);
-    let cluster = Cluster::start();
+    let cluster = NodeCluster::start();
     let store = cluster.stores[0].as_ref().unwrap();
     until("the store to serve", || http_get(store.status_address(), "/readyz").starts_with("HTTP/1.1 200"));
     let region = store.handle().regions()[0].descriptor.id;

@@ -10,7 +10,7 @@ use server::config::Config;
 use testkit::wait::until;
 use types::KeyRange;
 
-use super::cluster::{Cluster, http_post, logger};
+use super::cluster::{NodeCluster, http_post, logger};
 
 /// Looks every key up in every way until it is told to stop. Returns how often it did.
 async fn look_up(address: String, keys: Vec<String>, stop: Arc<AtomicBool>) -> usize {
@@ -51,7 +51,7 @@ fn every_key_has_a_route_while_regions_split() {
         config.raftstore.pd_heartbeat_interval_ms = 300;
         config.raftstore.pd_store_heartbeat_interval_ms = 300;
     }
-    let cluster = Cluster::with(hasty);
+    let cluster = NodeCluster::with(hasty);
     let client = cluster.client();
     // Whoever serves a write leads.
     ["a", "h", "q"].iter().for_each(|key| cluster.put(&client, key, "here"));

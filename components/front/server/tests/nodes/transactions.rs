@@ -9,7 +9,7 @@ use server::config::{Api, Config};
 use testkit::wait::{eventually_within, until};
 use types::{ClusterKind, ColumnFamily, KeyRange, SafePoints, Timestamp};
 
-use super::cluster::{Cluster, http_get, http_post, logger};
+use super::cluster::{NodeCluster, http_get, http_post, logger};
 
 const KEYS: [&str; 3] = ["apple", "kiwi", "quince"];
 
@@ -18,7 +18,7 @@ fn open(config: &mut Config) {
     config.coordinator.encodes_split_keys = true;
 }
 
-fn connect(cluster: &Cluster) -> (PdClient, txn::Client) {
+fn connect(cluster: &NodeCluster) -> (PdClient, txn::Client) {
     cluster.runtime.block_on(async {
         let pd = PdClient::connect(PdConfig::new([&cluster.coordinator_address]), logger()).await.unwrap();
         (pd.clone(), client::layer::transactions(pd).with_timeout(Duration::from_secs(60)))
@@ -38,13 +38,13 @@ async fn values(client: &txn::Client) -> Vec<Bytes> {
     snapshot.scan(KeyRange::all(), 10).await.unwrap().into_iter().map(|(_, value)| value).collect()
 }
 
-fn until_kind(cluster: &Cluster, kind: ClusterKind) {
+fn until_kind(cluster: &NodeCluster, kind: ClusterKind) {
     until("the kind at all stores", || cluster.stores.iter().flatten().all(|store| store.handle().kind() == kind));
 }
 
 #[test]
 fn the_first_transaction_decides_the_kind_for_life() {
-    let mut cluster = Cluster::with(open);
+    let mut cluster = NodeCluster::with(open);
     let (raw, (_, client)) = (cluster.client(), connect(&cluster));
     assert_eq!(cluster.get(&raw, "apple"), None);
     cluster.runtime.block_on(raw.delete("apple")).unwrap();
@@ -69,7 +69,7 @@ fn the_first_transaction_decides_the_kind_for_life() {
 
 #[test]
 fn the_first_raw_write_shuts_transactions_out() {
-    let cluster = Cluster::with(open);
+    let cluster = NodeCluster::with(open);
     let (raw, (_, client)) = (cluster.client(), connect(&cluster));
     cluster.put(&raw, "apple", "raw");
     let refused = cluster.runtime.block_on(put_all(&client, "v")).unwrap_err().to_string();
@@ -80,7 +80,7 @@ fn the_first_raw_write_shuts_transactions_out() {
 
 #[test]
 fn a_compaction_runs_gc_first() {
-    let cluster = Cluster::with(open);
+    let cluster = NodeCluster::with(open);
     let (_, client) = connect(&cluster);
     cluster.runtime.block_on(async {
         put_all(&client, "old").await.unwrap();
@@ -106,7 +106,7 @@ fn a_compaction_runs_gc_first() {
 
 #[test]
 fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
-    let cluster = Cluster::with(|config| {
+    let cluster = NodeCluster::with(|config| {
         open(config);
         (config.storage.api, config.gc.life_time_ms) = (Api::Txn, 1000);
     });

@@ -116,7 +116,7 @@ fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, guard: Guard) 
         })
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .with_state(bridge.clone());
-    let around = Router::new()
+    let all = Router::new()
         .route("/health", get(cluster::health))
         .route("/ping", get(async || ()))
         .route("/version", get(cluster::version))
@@ -125,13 +125,13 @@ fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, guard: Guard) 
         .nest("/pd/api/v1", paths)
         .route_layer(from_fn_with_state(bridge.clone(), forward::request))
         .route("/raftyard/coordinator", get(hosting::show).with_state(bridge));
-    let around = match metrics {
-        Some(source) => around
+    let all = match metrics {
+        Some(source) => all
             .route("/metrics", get(super::status::metrics).with_state(Arc::clone(&source)))
             .route("/status", get(async move || Json(source.status()))),
-        None => around,
+        None => all,
     };
-    around.layer(from_fn_with_state(guard, keep_out))
+    all.layer(from_fn_with_state(guard, keep_out))
 }
 
 /// The paths of schedulers and rules: first this project's own, then PD's.
