@@ -142,7 +142,7 @@ verify: lint s3 ## the same, and check S3, documentation, layers and dependencie
 	  else echo 'skipped: the database of advisories cannot be fetched from here'; fi; \
 	fi
 
-fix: setup ## format, and mend what clippy can mend
+fix: setup ## format, and repair what clippy can repair
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 

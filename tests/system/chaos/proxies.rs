@@ -5,7 +5,7 @@
 //! treated by itself.
 //!
 //! A cut direction is not read any more: like a network that loses packets, it neither delivers nor tells, and what was
-//! on its way arrives when it is mended. What proxies cannot do is to keep a connection from being opened, since the
+//! on its way arrives when it is repaired. What proxies cannot do is to keep a connection from being opened, since the
 //! kernel does that before the proxy is asked.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_direction_holds_back_until_it_is_mended() {
+    fn a_cut_direction_holds_back_until_it_is_repaired() {
         run(async {
             let (dir, mut proxies) = (tempfile::tempdir().unwrap(), Proxies::default());
             let mut socket = echo(&mut proxies, &dir).await;

@@ -56,7 +56,7 @@ fn two_inits_give_one_cluster_that_moves_and_loses_a_disk() {
         // The new disk must hold everything, and vote.
         cluster.stores[1].kill();
         cluster.leaders_known().await;
-        replace(&cluster, Some("moved"), "mended").await;
+        replace(&cluster, Some("moved"), "repaired").await;
         cluster.assert_no_panic();
     });
 }

@@ -69,18 +69,21 @@ async fn round(cuts: usize, value_bytes: usize) {
     processes(&mut cluster).for_each(Process::kill);
     disk.take_away();
 
-    let mut mended = 0;
+    let mut repaired = 0;
     for (number, (cut, acknowledged)) in taken.into_iter().enumerate() {
         let after = disk.after(&cut);
         start_on(&mut cluster, after.path()).await;
         check(&cluster.raw_client().await, value_bytes, &acknowledged, number).await;
         processes(&mut cluster).for_each(Process::kill);
-        mended += processes(&mut cluster).filter(|process| process.log_of_this_start().contains("was cut off")).count();
+        repaired +=
+            processes(&mut cluster).filter(|process| process.log_of_this_start().contains("was cut off")).count();
         drop(after);
         std::fs::remove_file(cut).unwrap();
     }
     cluster.assert_no_panic();
-    println!("{value_bytes} bytes: {cuts} power cuts, {mended} processes cut an unfinished write off, nothing is lost");
+    println!(
+        "{value_bytes} bytes: {cuts} power cuts, {repaired} processes cut an unfinished write off, nothing is lost"
+    );
 }
 
 fn processes(cluster: &mut Cluster) -> impl Iterator<Item = &mut Process> {

@@ -273,7 +273,7 @@ fn nothing_acknowledged_is_lost_while_stores_are_killed() {
     });
 }
 
-/// Nothing is down, so that no request may fail: what a client meets when it is late is all for it to mend by itself. Only of a
+/// Nothing is down, so that no request may fail: what a client meets when it is late is all for it to repair by itself. Only of a
 /// swap may the outcome be unknown, when its leader is deposed; the counters add up nevertheless.
 #[test]
 fn every_request_succeeds_while_regions_split_and_move() {

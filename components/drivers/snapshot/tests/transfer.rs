@@ -160,7 +160,7 @@ fn a_damaged_head_of_a_chunk_is_noticed() {
 }
 
 #[test]
-fn damage_to_several_chunks_under_way_is_mended() {
+fn damage_to_several_chunks_under_way_is_repaired() {
     for bad in [vec![2, 3], vec![2, 3, 4], vec![1, 3], vec![1, 2, 4, 5]] {
         let (from, to) = (sending(Host::memory, 7), Host::memory());
         let built = from.build(small_files());
@@ -220,7 +220,7 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
             assert!(matches!(error, ReceiveError::Content(ContentError::Checksum { .. })), "{error}");
             twice += 1;
 
-            // A fault that passes is mended by sending the file a second time.
+            // A fault that passes is repaired by sending the file a second time.
             let to = Host::memory();
             let mut receiver = to.accept(built.manifest_bytes()).unwrap();
             let mut sender = Sender::new(Arc::clone(&built), config);
@@ -228,10 +228,10 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
                 if chunk.attempt > 0 {
                     from.overwrite(&name, &good);
                     let range = chunk.offset as usize..chunk.offset as usize + chunk.data.len();
-                    let mended = if chunk.place as usize == place { &good[range] } else { &chunk.data[..] };
+                    let repaired = if chunk.place as usize == place { &good[range] } else { &chunk.data[..] };
                     let (place, family, offset) = (chunk.place, chunk.family, chunk.offset);
-                    let mended = Bytes::copy_from_slice(mended);
-                    return Fate::Becomes(Chunk::new(place, family, offset, chunk.attempt, mended));
+                    let repaired = Bytes::copy_from_slice(repaired);
+                    return Fate::Becomes(Chunk::new(place, family, offset, chunk.attempt, repaired));
                 }
                 Fate::Arrives
             });

@@ -244,7 +244,7 @@ fn a_merge_ends_although_one_wire_is_cut() {
     assert!(is_writable(&mut cluster, RIGHT), "the source is frozen after ten minutes");
 }
 
-/// The target replaces its member on the first store, which seems dead. Then the wire is mended.
+/// The target replaces its member on the first store, which seems dead. Then the wire is repaired.
 #[test]
 fn a_source_thaws_although_the_target_has_left_its_leaders_store() {
     let (mut cluster, source) = merge_across_a_cut_wire();

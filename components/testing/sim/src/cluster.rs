@@ -200,7 +200,7 @@ impl ScenarioCluster<'_> {
         Ok(())
     }
 
-    /// Mends everything that can be mended; stores that are down are started again.
+    /// Repairs everything that can be repaired; stores that are down are started again.
     pub fn heal(&mut self) {
         self.simulation.heal();
     }

@@ -85,7 +85,7 @@ fn check_empty(known: &LocalView, address: &str) -> Result<(), HostedError> {
     }
 }
 
-/// Of several refusals, a cluster that exists comes first, and then a mistake that a person must mend.
+/// Of several refusals, a cluster that exists comes first, and then a mistake that a person must repair.
 async fn ask_seeds(discovery: &Discovery, kind: ClusterKind) -> Result<(), HostedError> {
     let answers = join_all(discovery.env.seeds.iter().map(|seed| ask_seed(discovery, seed))).await;
     let others = answers.iter().filter_map(|answer| match answer {

@@ -229,7 +229,7 @@ impl Directives {
     }
 
     /// People resume the schedulers, and remove the rules that the remaining stores cannot keep. Timed pauses end by themselves.
-    pub(crate) fn mend(&mut self, world: &World) {
+    pub(crate) fn repair(&mut self, world: &World) {
         if self.open().is_some() {
             return;
         }

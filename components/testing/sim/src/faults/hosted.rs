@@ -52,7 +52,7 @@ pub(crate) fn carry_out_hosting(world: &mut World, fault: HostingFault) -> Resul
         HostingFault::WrongClock { is_ahead, lasts } => {
             let at = world.hosting.wrong_clock;
             set_clock_off(world, at, is_ahead);
-            faults::plan_end(world, lasts, move |world| world.nodes[at].time.mend(world.now));
+            faults::plan_end(world, lasts, move |world| world.nodes[at].time.repair(world.now));
         }
         HostingFault::RestTasks { node, lasts } => rest_tasks(world, node, lasts),
     }

@@ -476,7 +476,7 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
         Fault::Wipe { node } => losses::begin_loss(world, node, Loss::Wiped),
         Fault::Drift { node, speed, lasts } => {
             world.nodes[node].time.drift(world.now, speed);
-            plan_end(world, lasts, move |world| world.nodes[node].time.mend(world.now));
+            plan_end(world, lasts, move |world| world.nodes[node].time.repair(world.now));
         }
         Fault::Jump { node, by } => world.nodes[node].time.jump(world.now, by),
         Fault::WallJump { by_ms } => {
@@ -540,7 +540,7 @@ pub(crate) fn heal(world: &mut World, drains: &mut Drains, directives: &mut Dire
         node.cell.calm_disk();
         node.cell.old_store.store(0, Ordering::Relaxed);
         (node.apply_rests_until, node.is_crowded_until) = (world.now, world.now);
-        node.time.mend(world.now);
+        node.time.repair(world.now);
         if node.is_paused(world.now) {
             // Events that wait for the end of the pause are planned for that moment already.
             node.paused_until = node.paused_until.min(world.now + Duration::from_secs(15));

@@ -120,7 +120,7 @@ impl Timepiece {
     }
 
     /// Lets the clock go right from now on. It keeps its lead.
-    pub(crate) fn mend(&mut self, now: Instant) {
+    pub(crate) fn repair(&mut self, now: Instant) {
         self.drift(now, RIGHT_SPEED);
         self.wall_offset_ms = 0;
     }
@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(piece.stretch(Duration::from_nanos(1)), Duration::from_nanos(1));
         piece.jump(Instant(10), second);
         assert_eq!(piece.local(Instant(10)), Instant(1_000_000_025));
-        piece.mend(Instant(20));
+        piece.repair(Instant(20));
         assert_eq!(piece.local(Instant(21)), Instant(1_000_000_046));
     }
 

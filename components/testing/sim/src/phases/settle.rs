@@ -34,11 +34,11 @@ type Peers = BTreeMap<RegionId, RegionStatus>;
 /// Steps until every region has a leader, the right number of voters and no other member, rules and evictions hold, and
 /// nothing is under way.
 pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
-    mend_placement(&mut simulation.world)?;
+    repair_placement(&mut simulation.world)?;
     let deadline = simulation.world.now + SETTLE_BOUND;
     let mut nudge_at = simulation.world.now + NUDGE_INTERVAL;
     loop {
-        simulation.directives.mend(&simulation.world);
+        simulation.directives.repair(&simulation.world);
         let open = what_is_open(simulation)?;
         let Some(open) = open else { return Ok(()) };
         if simulation.world.now > deadline {
@@ -46,7 +46,7 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
         }
         if simulation.world.now >= nudge_at {
             nudge_at = simulation.world.now + NUDGE_INTERVAL;
-            mend_placement(&mut simulation.world)?;
+            repair_placement(&mut simulation.world)?;
             evict_leaders(&mut simulation.world)?;
         }
         simulation.pass(LOOK_INTERVAL)?;
@@ -54,7 +54,7 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
 }
 
 /// People let the coordinator repair the regions.
-fn mend_placement(world: &mut World) -> Result<(), Wrong> {
+fn repair_placement(world: &mut World) -> Result<(), Wrong> {
     // A recovery may lose the coordinator's settings.
     if world.shape.has_disaster {
         configure(world, &[("replication.max-replicas", &world.shape.replicas.to_string())])?;

@@ -244,7 +244,7 @@ fn draw_config(is_tight: bool, dice: &mut Dice) -> StoreConfig {
     config
 }
 
-/// In half of the runs the coordinator mends nothing before peace comes: then regions stay as others made them. In a few it
+/// In half of the runs the coordinator repairs nothing before peace comes: then regions stay as others made them. In a few it
 /// refuses splits as well.
 fn draw_placement(dice: &mut Dice) -> PlacementConfig {
     let defaults = PlacementConfig::default();

@@ -149,7 +149,7 @@ impl Network {
         &mut self.wires[from.0 * self.endpoints + to.0]
     }
 
-    /// Cuts or mends one direction.
+    /// Cuts or repairs one direction.
     pub(crate) fn cut(&mut self, from: Endpoint, to: Endpoint, is_cut: bool) {
         self.wire(from, to).is_cut = is_cut;
     }
@@ -171,14 +171,14 @@ impl Network {
         std::mem::take(&mut wire.held)
     }
 
-    /// Mends everything; returns what was held back.
+    /// Repairs everything; returns what was held back.
     pub(crate) fn heal(&mut self) -> Vec<Packet> {
         self.weather = Weather::default();
-        let mend = |wire: &mut Wire| {
+        let repair = |wire: &mut Wire| {
             (wire.is_cut, wire.is_clogged, wire.slowness) = (false, false, Duration::ZERO);
             std::mem::take(&mut wire.held)
         };
-        self.wires.iter_mut().flat_map(mend).collect()
+        self.wires.iter_mut().flat_map(repair).collect()
     }
 
     /// Sends a packet.
