@@ -130,7 +130,7 @@ async fn start(
     };
     let leadership = Arc::new(Leadership::new());
     let (observer, failed) = NodeObserver::new(vec![leadership.clone()], logger.clone());
-    let around = StoreEnv {
+    let env = StoreEnv {
         outbox: Arc::new(Alone),
         carrier: Arc::new(store::NoCarrier),
         observer: observer.clone(),
@@ -142,7 +142,7 @@ async fn start(
     // Its records are few, and small: they go on in what is kept back of a full disk.
     let reserve = config.server.reserve();
     let store_config = StoreConfig { reserve, refuses_growth: false, ..config.raftstore.store_config(entropy_seed()) };
-    let store = Store::open(store_config, engines, around)?;
+    let store = Store::open(store_config, engines, env)?;
     let handle = store.handle();
     let journal = StoreJournal::new(handle.clone(), home_region(STORE).id);
     let coordinator = Coordinator::new(settings.coordinator_config(ident.cluster), journal, inside.clone())?;

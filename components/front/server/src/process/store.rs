@@ -195,7 +195,7 @@ async fn start(
     });
     let (observer, failed) = NodeObserver::new(vec![hosted.observer(), Arc::new(inbox.clone())], logger.clone());
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
-    let around = StoreEnv {
+    let env = StoreEnv {
         outbox: transport.clone(),
         carrier: transport.clone(),
         observer: observer.clone(),
@@ -217,7 +217,7 @@ async fn start(
             set raftstore.lease-reads = false"; "sign" => sign);
     }
     let agent_config = agent_config(&config.raftstore, &store_config, started);
-    let store = Store::open(store_config, engines.clone(), around)?;
+    let store = Store::open(store_config, engines.clone(), env)?;
     let handle = store.handle();
     // Before the store works: without its layer, it splits no region.
     let transactions = (handle.kind() != ClusterKind::Raw).then(|| {
@@ -234,7 +234,7 @@ async fn start(
     let running = store.start(&ThreadSpawner)?;
 
     let (metrics, differing) = (Arc::new(ServerMetrics::new(registry, ident.store)), inbox.differing().clone());
-    let around = node::agent::AgentEnv {
+    let env = node::agent::AgentEnv {
         store: handle.clone(),
         inbox,
         wall_clock: Arc::new(SystemWallClock),
@@ -242,7 +242,7 @@ async fn start(
         server_metrics: Arc::clone(&metrics),
         logger: logger.clone(),
     };
-    let agent = Agent::new(clock.now(), agent_config, around, unregistered).with_description(description);
+    let agent = Agent::new(clock.now(), agent_config, env, unregistered).with_description(description);
     let splits = Splits::new(handle.clone(), agent.split_requests(), Some(agent.kinds()), logger.clone());
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));

@@ -50,7 +50,7 @@ fn store_with(config: StoreConfig) -> (Stepper, RegionContext) {
     let ident =
         StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(1), kind: ClusterKind::Raw };
     store::bootstrap(&engines, ident, &regions).unwrap();
-    let around = StoreEnv {
+    let env = StoreEnv {
         outbox: Arc::new(Discard),
         carrier: Arc::new(store::NoCarrier),
         observer: Arc::new(Discard),
@@ -58,7 +58,7 @@ fn store_with(config: StoreConfig) -> (Stepper, RegionContext) {
         metrics: Arc::new(StoreMetrics::new(&Registry::new(), StoreId(1))),
         logger: observe::discard_logger(),
     };
-    let mut stepper = Store::open(config, engines, around).unwrap().into_stepper().unwrap();
+    let mut stepper = Store::open(config, engines, env).unwrap().into_stepper().unwrap();
     while stepper.handle().regions()[0].role != Role::Leader {
         stepper.tick();
         stepper.run_until_idle();
