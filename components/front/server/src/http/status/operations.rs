@@ -171,8 +171,8 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     let state = Arc::clone(&store.store.engines().state);
     info!(store.logger, "compaction begins on request"; "range" => %range);
     let before = state.statistics().disk_bytes;
-    let sweep_trouble = store.gc(&range).await.err();
-    if let Some(reason) = &sweep_trouble {
+    let gc_error = store.gc(&range).await.err();
+    if let Some(reason) = &gc_error {
         warn!(store.logger, "the compaction keeps some old versions"; "reason" => reason);
     }
     let compacting = tokio::task::spawn_blocking(move || {
@@ -183,5 +183,5 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     });
     let after = compacting.await.map_err(|error| refuse(StatusCode::INTERNAL_SERVER_ERROR, error))?;
     info!(store.logger, "compaction ended"; "disk_bytes_before" => before, "disk_bytes_after" => after);
-    Ok(Json(json!({ "disk_bytes_before": before, "disk_bytes_after": after, "sweep_trouble": sweep_trouble })))
+    Ok(Json(json!({ "disk_bytes_before": before, "disk_bytes_after": after, "sweep_trouble": gc_error })))
 }
