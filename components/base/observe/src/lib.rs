@@ -11,13 +11,14 @@
 //! This crate must never start a thread other than the log writer's, or read a clock other than the time of day that
 //! stands in a log line: durations come from the caller.
 //!
-//! Reading order: [`logging`], [`registry`], [`label`], [`metrics`].
+//! Reading order: [`logging`], [`registry`], [`label`], [`metric_set!`], [`metrics`].
 
 mod buckets;
 pub mod label;
 mod line;
 mod log_file;
 pub mod logging;
+mod metric_set;
 pub mod metrics;
 pub mod registry;
 #[cfg(test)]

@@ -1,16 +1,9 @@
 //! What the transport counts.
 
-use observe::Registry;
+use observe::{Registry, metric_set};
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
 use region::{MessageType, RegionMessage};
 use types::StoreId;
-
-/// The part of the registry that these metrics are in.
-const PART: &str = "transport";
-
-fn labels(store: StoreId) -> [(&'static str, String); 1] {
-    [("store", store.to_string())]
-}
 
 /// Labels of raft's message types, by number.
 const TYPES: [&str; 19] = [
@@ -66,73 +59,41 @@ impl ByType {
     }
 }
 
-/// Counters, gauges and histograms of one transport.
-#[derive(Clone)]
-pub struct TransportMetrics {
-    sent: ByType,
-    dropped: IntCounterVec,
-    received: ByType,
-    refused: IntCounterVec,
-    /// Streams that this store sends on.
-    pub(crate) outgoing_streams: IntGauge,
-    /// Streams that this store receives on.
-    pub(crate) incoming_streams: IntGauge,
-    /// Urgent connections that this store sends on.
-    pub(crate) urgent_connections: IntGauge,
-    /// Snapshots that this store sends.
-    pub(crate) outgoing_snapshots: IntGauge,
-    /// Snapshots that this store receives.
-    pub(crate) incoming_snapshots: IntGauge,
-    pub(crate) snapshot_stream_failures: IntCounter,
-    pub(crate) link_failures: IntCounter,
-    /// Messages in each frame that was sent.
-    pub(crate) frame_messages: Histogram,
+metric_set! {
+    /// Counters, gauges and histograms of one transport.
+    #[derive(Clone)]
+    pub struct TransportMetrics {
+        dropped: IntCounterVec = counter_family("transport_dropped_messages_total",
+            "Raft messages that were not sent, and why.", &["type", "reason"]);
+        refused: IntCounterVec = counter_family("transport_refused_total",
+            "Messages and streams of other stores that were not taken, and why.", &["reason"]);
+        pub(crate) outgoing_streams: IntGauge = gauge("transport_outgoing_streams", "Streams that the store sends on.");
+        pub(crate) incoming_streams: IntGauge =
+            gauge("transport_incoming_streams", "Streams that the store receives on.");
+        pub urgent_connections: IntGauge = gauge("transport_urgent_connections",
+            "Streams of the store that have a second connection for liveness messages, raft heartbeats and votes.");
+        pub(crate) outgoing_snapshots: IntGauge =
+            gauge("transport_outgoing_snapshots", "Snapshots that the store sends.");
+        pub(crate) incoming_snapshots: IntGauge =
+            gauge("transport_incoming_snapshots", "Snapshots that the store receives.");
+        pub snapshot_stream_failures: IntCounter = counter("transport_snapshot_stream_failures_total",
+            "Streams of snapshots that could not be opened, or broke.");
+        pub link_failures: IntCounter = counter("transport_link_failures_total",
+            "Attempts to connect to a store that failed, and streams that broke.");
+        pub(crate) frame_messages: Histogram = sizes("transport_frame_messages", "Messages in each frame sent.");
+    } with {
+        sent: ByType,
+        received: ByType,
+    }
 }
 
 impl TransportMetrics {
     /// Registers the metrics of a store's transport, and replaces those of an earlier incarnation of it.
     pub fn new(registry: &Registry, store: StoreId) -> Self {
-        let scope = registry.scope(PART, &labels(store));
-        Self {
-            sent: ByType::new(scope.counter_family("transport_sent_messages_total", "Raft messages sent.", &["type"])),
-            dropped: scope.counter_family(
-                "transport_dropped_messages_total",
-                "Raft messages that were not sent, and why.",
-                &["type", "reason"],
-            ),
-            received: ByType::new(scope.counter_family(
-                "transport_received_messages_total",
-                "Raft messages received.",
-                &["type"],
-            )),
-            refused: scope.counter_family(
-                "transport_refused_total",
-                "Messages and streams of other stores that were not taken, and why.",
-                &["reason"],
-            ),
-            outgoing_streams: scope.gauge("transport_outgoing_streams", "Streams that the store sends on."),
-            incoming_streams: scope.gauge("transport_incoming_streams", "Streams that the store receives on."),
-            urgent_connections: scope.gauge(
-                "transport_urgent_connections",
-                "Streams of the store that have a second connection for liveness messages, raft heartbeats and votes.",
-            ),
-            outgoing_snapshots: scope.gauge("transport_outgoing_snapshots", "Snapshots that the store sends."),
-            incoming_snapshots: scope.gauge("transport_incoming_snapshots", "Snapshots that the store receives."),
-            snapshot_stream_failures: scope.counter(
-                "transport_snapshot_stream_failures_total",
-                "Streams of snapshots that could not be opened, or broke.",
-            ),
-            link_failures: scope.counter(
-                "transport_link_failures_total",
-                "Attempts to connect to a store that failed, and streams that broke.",
-            ),
-            frame_messages: scope.sizes("transport_frame_messages", "Messages in each frame sent."),
-        }
-    }
-
-    /// Takes a store's metrics out of the registry: it was stopped and shall not look alive.
-    pub fn forget(registry: &Registry, store: StoreId) {
-        registry.forget(PART, &labels(store));
+        let scope = registry.scope("transport", &[("store", store.to_string())]);
+        let sent = scope.counter_family("transport_sent_messages_total", "Raft messages sent.", &["type"]);
+        let received = scope.counter_family("transport_received_messages_total", "Raft messages received.", &["type"]);
+        Self::register(&scope, ByType::new(sent), ByType::new(received))
     }
 
     pub(crate) fn count_sent(&self, message: &RegionMessage) {
@@ -159,21 +120,6 @@ impl TransportMetrics {
     /// Raft messages dropped for a reason: `queue_full`, `unreachable`, `blocked`, `too_large` or `no_link`.
     pub fn dropped_messages(&self, reason: &str) -> u64 {
         TYPES.iter().map(|label| self.dropped.with_label_values(&[label, reason]).get()).sum()
-    }
-
-    /// Urgent connections that this store sends on.
-    pub fn urgent_connections(&self) -> i64 {
-        self.urgent_connections.get()
-    }
-
-    /// Attempts to connect that failed, and streams that broke.
-    pub fn link_failures(&self) -> u64 {
-        self.link_failures.get()
-    }
-
-    /// Streams of snapshots that could not be opened, or broke.
-    pub fn snapshot_stream_failures(&self) -> u64 {
-        self.snapshot_stream_failures.get()
     }
 
     /// Messages and streams that were not taken for a reason, such as `malformed`, `misaddressed` or `wrong_cluster`.

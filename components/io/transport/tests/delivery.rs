@@ -125,7 +125,7 @@ async fn reports_of_an_unreachable_store_are_limited() {
     let a = Node::start_with(1, &Addresses::default(), config).await;
     eventually("it failed some times", || {
         a.send(2, 0);
-        a.transport.metrics().link_failures() >= 4
+        a.transport.metrics().link_failures.get() >= 4
     })
     .await;
     assert_eq!(*a.inbox.unreachable.lock(), [2.into()]);

@@ -83,7 +83,7 @@ async fn nothing_is_sent_to_a_store_with_another_instance() {
     a.instances.know(2, 999);
     eventually("it was tried some times", || {
         a.send(2, 0);
-        a.transport.metrics().link_failures() >= 3
+        a.transport.metrics().link_failures.get() >= 3
     })
     .await;
     assert!(b.inbox.numbers().is_empty());
@@ -96,7 +96,7 @@ async fn another_store_at_the_address_is_noticed() {
     addresses.set(3, b.address.clone());
     eventually("it was tried some times", || {
         a.send(3, 0);
-        a.transport.metrics().link_failures() >= 3
+        a.transport.metrics().link_failures.get() >= 3
     })
     .await;
     assert!(b.inbox.numbers().is_empty());

@@ -112,7 +112,7 @@ async fn a_connection_that_is_cut_again_and_again_costs_a_window_each_time() {
     let total = pair.from.transfers.list()[0].bytes_total;
     pair.deliver(source).await.expect("it is delivered");
     assert_eq!(pair.to.content(), pair.from.content());
-    let (cuts, sent) = (pair.a.transport.metrics().snapshot_stream_failures(), pair.from.sent_bytes());
+    let (cuts, sent) = (pair.a.transport.metrics().snapshot_stream_failures.get(), pair.from.sent_bytes());
     assert!(cuts >= 4, "{cuts} cuts");
     assert!(sent > total, "something was under way at each cut");
     assert!(sent <= total + cuts * (WINDOW_BYTES + CHUNK_BYTES as u64), "{sent} bytes for {total} over {cuts} cuts");
@@ -206,7 +206,7 @@ async fn a_busy_receiver_is_asked_again() {
     let other = pair.to.transfers.begin(Direction::Incoming, 99.into(), 9.into(), Default::default());
     let other = other.expect("nothing is in flight");
     let outcome = pair.send(pair.from.source(5, 2));
-    eventually("it was refused some times", || pair.a.transport.metrics().snapshot_stream_failures() >= 3).await;
+    eventually("it was refused some times", || pair.a.transport.metrics().snapshot_stream_failures.get() >= 3).await;
     drop(other);
     soon(outcome).await.expect("the transport lives").expect("it is delivered");
 }
@@ -232,11 +232,12 @@ async fn a_store_that_was_cut_off_gets_no_snapshot_until_it_is_back() {
     eventually("it is under way", || pair.from.sent_bytes() == WINDOW_BYTES).await;
     pair.b.transport.block(1.into());
     pair.to.gate.open();
-    eventually("its stream was ended", || pair.a.transport.metrics().snapshot_stream_failures() >= 1).await;
+    eventually("its stream was ended", || pair.a.transport.metrics().snapshot_stream_failures.get() >= 1).await;
     pair.a.transport.block(2.into());
     pair.b.transport.unblock(1.into());
-    let failures = pair.a.transport.metrics().snapshot_stream_failures();
-    eventually("it is not even tried", || pair.a.transport.metrics().snapshot_stream_failures() >= failures + 3).await;
+    let failures = pair.a.transport.metrics().snapshot_stream_failures.get();
+    eventually("it is not even tried", || pair.a.transport.metrics().snapshot_stream_failures.get() >= failures + 3)
+        .await;
     pair.a.transport.unblock(2.into());
     soon(outcome).await.expect("the transport lives").expect("it is delivered");
 }

@@ -86,7 +86,7 @@ async fn beats_heartbeats_and_votes_overtake_an_append_that_is_stuck() {
     send(&node, MessageType::MsgAppend, 16 << 20);
     let _stream = welcome(&listener, FOR_MESSAGES, FEATURES).await;
     let mut urgent = welcome(&listener, FOR_URGENT, FEATURES).await;
-    eventually("it is open", || node.transport.metrics().urgent_connections() == 1).await;
+    eventually("it is open", || node.transport.metrics().urgent_connections.get() == 1).await;
     assert!(node.transport.signal(heartbeat(7)));
     assert_eq!(next_batch(&mut urgent).await.beat.unwrap().sent, 7);
     for kind in [
@@ -111,7 +111,7 @@ async fn beats_use_the_stream_while_the_urgent_connection_is_away() {
     let mut stream = welcome(&listener, FOR_MESSAGES, FEATURES).await;
     assert_eq!(next_batch(&mut stream).await.beat.unwrap().sent, 1);
     let urgent = welcome(&listener, FOR_URGENT, FEATURES).await;
-    eventually("it is open", || node.transport.metrics().urgent_connections() == 1).await;
+    eventually("it is open", || node.transport.metrics().urgent_connections.get() == 1).await;
     node.transport.signal(heartbeat(2));
     assert_eq!(next_batch(&mut stream).await, Batch::default(), "the idle stream shows that it works");
     drop(urgent);
@@ -189,7 +189,7 @@ async fn beats_between_two_stores_go_on_beside_an_idle_stream() {
     let addresses = Addresses::default();
     let (a, b) = (Node::start(1, &addresses).await, Node::start(2, &addresses).await);
     assert!(a.send(2, 0));
-    eventually("it is open", || a.transport.metrics().urgent_connections() == 1).await;
+    eventually("it is open", || a.transport.metrics().urgent_connections.get() == 1).await;
     eventually("far more liveness heartbeats arrive than a stalled stream allows", || {
         a.transport.signal(heartbeat(0));
         b.inbox.signals.lock().len() > 30

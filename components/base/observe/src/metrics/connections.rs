@@ -4,21 +4,23 @@ use prometheus::{IntCounter, IntGauge};
 use types::StoreId;
 
 use super::store;
+use crate::metric_set;
 use crate::registry::Registry;
 
-/// The metrics of a port's connections. The default is in no registry.
-#[derive(Clone, Debug)]
-pub struct ConnectionMetrics {
-    /// Connections that stand.
-    pub open: IntGauge,
-    /// Connections that were closed at once, because too many stood.
-    pub refused: IntCounter,
-    /// Connections that were closed because of how they began: without the right certificate, or with nothing at all.
-    pub strangers: IntCounter,
-    /// Bytes that came over the port's connections.
-    pub received_bytes: IntCounter,
-    /// Bytes that left over them.
-    pub sent_bytes: IntCounter,
+metric_set! {
+    /// The metrics of a port's connections. The default is in no registry.
+    #[derive(Clone, Debug)]
+    pub struct ConnectionMetrics {
+        pub open: IntGauge = gauge("grpc_connections", "Connections of clients and other stores that stand.");
+        pub refused: IntCounter = counter("grpc_connection_refused_total",
+            "Connections that were closed at once, because as many stood as the process may have.");
+        pub strangers: IntCounter = counter("grpc_connection_strangers_total",
+            "Connections that were closed because of how they began: without the right certificate, or with nothing.");
+        pub received_bytes: IntCounter =
+            counter("port_received_bytes_total", "Bytes that clients and other stores have sent to this port.");
+        pub sent_bytes: IntCounter = counter("port_sent_bytes_total",
+            "Bytes of this port's answers. Raft messages and snapshots count at the port that receives them.");
+    }
 }
 
 impl Default for ConnectionMetrics {
@@ -31,23 +33,7 @@ impl ConnectionMetrics {
     /// Registers the metrics of the port for gRPC of a store, or of the coordinator, and replaces those of an earlier incarnation.
     pub fn new(registry: &Registry, store: Option<StoreId>) -> Self {
         let labels = store.map(store::labels).into_iter().flatten().collect::<Vec<_>>();
-        let scope = registry.scope("connections", &labels);
-        Self {
-            open: scope.gauge("grpc_connections", "Connections of clients and other stores that stand."),
-            refused: scope.counter(
-                "grpc_connection_refused_total",
-                "Connections that were closed at once, because as many stood as the process may have.",
-            ),
-            strangers: scope.counter(
-                "grpc_connection_strangers_total",
-                "Connections that were closed because of how they began: without the right certificate, or with nothing.",
-            ),
-            received_bytes: scope.counter("port_received_bytes_total", "Bytes that clients and other stores have sent to this port."),
-            sent_bytes: scope.counter(
-                "port_sent_bytes_total",
-                "Bytes of this port's answers. Raft messages and snapshots count at the port that receives them.",
-            ),
-        }
+        Self::register(&registry.scope("connections", &labels))
     }
 }
 

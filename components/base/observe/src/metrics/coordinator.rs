@@ -4,7 +4,8 @@ use prometheus::{GaugeVec, Histogram, IntCounter, IntGauge, IntGaugeVec};
 use types::StoreId;
 
 use crate::label::{ByLabel, Label, labels};
-use crate::registry::{Registry, Scope};
+use crate::metric_set;
+use crate::registry::Registry;
 
 labels! {
     /// What is asked of a coordinator.
@@ -134,29 +135,18 @@ labels! {
     }
 }
 
-/// The coordinator's gauges for each store. Stores come and go, so their series have no handles.
-#[derive(Clone)]
-pub struct StoreGauges {
-    scores: GaugeVec,
-    statuses: IntGaugeVec,
+metric_set! {
+    /// The coordinator's gauges for each store. Stores come and go, so their series have no handles.
+    #[derive(Clone)]
+    pub struct StoreGauges {
+        scores: GaugeVec = float_gauge_family("pd_store_score",
+            "A store's load, fill and leaders, as the schedulers compare them.", &["store", StoreScore::NAME]);
+        statuses: IntGaugeVec = gauge_family("pd_store_status",
+            "One while a store is slow, recovering, overloaded, evicted or shedding replicas.", &["store", StoreStatus::NAME]);
+    }
 }
 
 impl StoreGauges {
-    fn new(scope: &Scope) -> Self {
-        Self {
-            scores: scope.float_gauge_family(
-                "pd_store_score",
-                "A store's load, fill and leaders, as the schedulers compare them.",
-                &["store", StoreScore::NAME],
-            ),
-            statuses: scope.gauge_family(
-                "pd_store_status",
-                "One while a store is slow, recovering, overloaded, evicted or shedding replicas.",
-                &["store", StoreStatus::NAME],
-            ),
-        }
-    }
-
     /// Sets a score of a store.
     pub fn set_score(&self, store: StoreId, score: StoreScore, value: f64) {
         self.scores.with_label_values(&[store.to_string().as_str(), score.value()]).set(value);
@@ -186,65 +176,60 @@ impl StoreGauges {
     }
 }
 
-/// The metrics of a coordinator.
-#[derive(Clone)]
-pub struct CoordinatorMetrics {
-    /// From a request's arrival to its answer.
-    pub request_duration: ByLabel<CoordinatorRequest, Histogram>,
-    /// Requests that are not answered yet.
-    pub in_flight: ByLabel<CoordinatorRequest, IntGauge>,
-    /// Requests that failed.
-    pub failures: ByLabel<CoordinatorRequest, IntCounter>,
-    /// Timestamps handed out.
-    pub timestamps: IntCounter,
-    /// Writes of the bound that timestamps stay below (D16).
-    pub timestamp_windows: IntCounter,
-    /// Seconds by which the timestamps are ahead of the clock.
-    pub timestamp_lead: IntGauge,
-    /// Seconds from the GC safe point to the present; zero while there is none.
-    pub gc_safe_point_age: IntGauge,
-    /// The same of the transaction safe point.
-    pub txn_safe_point_age: IntGauge,
-    /// Barriers that have not expired.
-    pub barriers: IntGauge,
-    /// Seconds from the oldest of them to the present; zero without one.
-    pub barrier_age: IntGauge,
-    /// Ids handed out.
-    pub ids: IntCounter,
-    /// Regions that are known.
-    pub regions: IntGauge,
-    /// Those of them that have a quorum. The process sets it from the health of the cluster.
-    pub regions_with_leader: IntGauge,
-    /// Stores, by condition.
-    pub stores: ByLabel<StoreCondition, IntGauge>,
-    /// Operators, by what became of them.
-    pub operators: ByLabel<OperatorEvent, IntCounter>,
-    /// From an operator's beginning to its end, of those that ended as planned.
-    pub operator_duration: Histogram,
-    /// Operators under way.
-    pub operators_running: IntGauge,
-    /// Regions that need an operator and wait for a limit.
-    pub regions_waiting: IntGauge,
-    /// How often a limit kept a region waiting.
-    pub operators_limited: IntCounter,
-    /// Orders given to stores, repetitions included.
-    pub orders: IntCounter,
-    /// Operators that each scheduler has begun.
-    pub scheduled: ByLabel<SchedulerLabel, IntCounter>,
-    /// Operators of each scheduler that are under way.
-    pub scheduler_operators: ByLabel<SchedulerLabel, IntGauge>,
-    /// One for the present state of each scheduler.
-    pub scheduler_states: ByLabel<SchedulerLabel, ByLabel<SchedulerStateLabel, IntGauge>>,
-    /// The scores and statuses of each store.
-    pub by_store: StoreGauges,
-    /// Regions that are hot.
-    pub hot_regions: IntGauge,
-    /// Regions that need a replica which no store can take.
-    pub regions_unplaced: IntGauge,
-    /// One while this member leads.
-    pub is_leader: IntGauge,
-    /// The coordinator's disk.
-    pub disk: ByLabel<DiskPart, IntGauge>,
+metric_set! {
+    /// The metrics of a coordinator.
+    #[derive(Clone)]
+    pub struct CoordinatorMetrics {
+        pub request_duration: ByLabel<CoordinatorRequest, Histogram> =
+            durations_by("pd_request_duration_seconds", "From a request to the coordinator to its answer.");
+        pub in_flight: ByLabel<CoordinatorRequest, IntGauge> =
+            gauges("pd_request_in_flight", "Requests to the coordinator not answered yet.");
+        pub failures: ByLabel<CoordinatorRequest, IntCounter> =
+            counters("pd_request_fail_total", "Requests to the coordinator that failed.");
+        pub timestamps: IntCounter = counter("pd_timestamp_total", "Timestamps handed out.");
+        /// Writes of the bound that timestamps stay below (D16).
+        pub timestamp_windows: IntCounter =
+            counter("pd_timestamp_window_total", "Extensions of the bound of timestamps.");
+        pub timestamp_lead: IntGauge = gauge("pd_timestamp_lead_seconds",
+            "How far timestamps are ahead of the clock. More than a minute means that a clock is wrong, or was.");
+        pub gc_safe_point_age: IntGauge =
+            gauge("pd_gc_safe_point_age_seconds", "Age of the GC safe point; zero while there is none.");
+        pub txn_safe_point_age: IntGauge =
+            gauge("pd_txn_safe_point_age_seconds", "Age of the transaction safe point; zero while there is none.");
+        pub barriers: IntGauge = gauge("pd_gc_barriers", "Barriers that keep old versions.");
+        pub barrier_age: IntGauge = gauge("pd_gc_barrier_age_seconds", "Age of the oldest barrier; zero without one.");
+        pub ids: IntCounter = counter("pd_id_total", "Ids handed out.");
+        pub regions: IntGauge = gauge("pd_regions", "Regions that the coordinator knows.");
+        /// Those of them that have a quorum. The process sets it from the health of the cluster.
+        pub regions_with_leader: IntGauge =
+            gauge("pd_regions_with_leader", "Regions that have a quorum, as `raftyard ctl health` counts them.");
+        pub stores: ByLabel<StoreCondition, IntGauge> =
+            gauges("pd_stores", "Stores that the coordinator knows, by state.");
+        pub operators: ByLabel<OperatorEvent, IntCounter> =
+            counters("pd_operator_total", "Operators, by what became of them.");
+        pub operator_duration: Histogram =
+            long_durations("pd_operator_duration_seconds", "From an operator's beginning to its end as planned.");
+        pub operators_running: IntGauge = gauge("pd_operators", "Operators under way.");
+        pub regions_waiting: IntGauge =
+            gauge("pd_regions_waiting", "Regions that wait for a limit to get an operator.");
+        pub operators_limited: IntCounter =
+            counter("pd_operator_limited_total", "How often a limit kept a region from getting an operator.");
+        pub orders: IntCounter = counter("pd_order_total", "Operator steps sent to stores, repetitions included.");
+        pub scheduled: ByLabel<SchedulerLabel, IntCounter> =
+            counters("pd_scheduler_operator_total", "Operators that a scheduler has begun.");
+        pub scheduler_operators: ByLabel<SchedulerLabel, IntGauge> =
+            gauges("pd_scheduler_operators", "Operators of a scheduler that are under way.");
+        pub hot_regions: IntGauge = gauge("pd_hot_regions", "Regions whose requests count as load of their stores.");
+        pub regions_unplaced: IntGauge =
+            gauge("pd_regions_unplaced", "Regions that need a replica which no store can take.");
+        pub is_leader: IntGauge = gauge("pd_is_leader", "One while this coordinator leads.");
+        pub disk: ByLabel<DiskPart, IntGauge> = gauges("pd_disk_bytes", "Size of the coordinator's disk.");
+    } with {
+        /// One for the present state of each scheduler.
+        pub scheduler_states: ByLabel<SchedulerLabel, ByLabel<SchedulerStateLabel, IntGauge>>,
+        /// The scores and statuses of each store.
+        pub by_store: StoreGauges,
+    }
 }
 
 impl CoordinatorMetrics {
@@ -256,52 +241,9 @@ impl CoordinatorMetrics {
             "One for the present state of each scheduler.",
             &[SchedulerLabel::NAME, SchedulerStateLabel::NAME],
         );
-        Self {
-            request_duration: scope
-                .durations_by("pd_request_duration_seconds", "From a request to the coordinator to its answer."),
-            in_flight: scope.gauges("pd_request_in_flight", "Requests to the coordinator not answered yet."),
-            failures: scope.counters("pd_request_fail_total", "Requests to the coordinator that failed."),
-            timestamps: scope.counter("pd_timestamp_total", "Timestamps handed out."),
-            timestamp_windows: scope.counter("pd_timestamp_window_total", "Extensions of the bound of timestamps."),
-            timestamp_lead: scope.gauge(
-                "pd_timestamp_lead_seconds",
-                "How far timestamps are ahead of the clock. More than a minute means that a clock is wrong, or was.",
-            ),
-            gc_safe_point_age: scope
-                .gauge("pd_gc_safe_point_age_seconds", "Age of the GC safe point; zero while there is none."),
-            txn_safe_point_age: scope
-                .gauge("pd_txn_safe_point_age_seconds", "Age of the transaction safe point; zero while there is none."),
-            barriers: scope.gauge("pd_gc_barriers", "Barriers that keep old versions."),
-            barrier_age: scope.gauge("pd_gc_barrier_age_seconds", "Age of the oldest barrier; zero without one."),
-            ids: scope.counter("pd_id_total", "Ids handed out."),
-            regions: scope.gauge("pd_regions", "Regions that the coordinator knows."),
-            regions_with_leader: scope
-                .gauge("pd_regions_with_leader", "Regions that have a quorum, as `raftyard ctl health` counts them."),
-            stores: scope.gauges("pd_stores", "Stores that the coordinator knows, by state."),
-            operators: scope.counters("pd_operator_total", "Operators, by what became of them."),
-            operator_duration: scope
-                .long_durations("pd_operator_duration_seconds", "From an operator's beginning to its end as planned."),
-            operators_running: scope.gauge("pd_operators", "Operators under way."),
-            regions_waiting: scope.gauge("pd_regions_waiting", "Regions that wait for a limit to get an operator."),
-            operators_limited: scope
-                .counter("pd_operator_limited_total", "How often a limit kept a region from getting an operator."),
-            orders: scope.counter("pd_order_total", "Operator steps sent to stores, repetitions included."),
-            scheduled: scope.counters("pd_scheduler_operator_total", "Operators that a scheduler has begun."),
-            scheduler_operators: scope.gauges("pd_scheduler_operators", "Operators of a scheduler that are under way."),
-            scheduler_states: ByLabel::new(|scheduler: SchedulerLabel| {
-                ByLabel::new(|state: SchedulerStateLabel| states.with_label_values(&[scheduler.value(), state.value()]))
-            }),
-            by_store: StoreGauges::new(&scope),
-            hot_regions: scope.gauge("pd_hot_regions", "Regions whose requests count as load of their stores."),
-            regions_unplaced: scope
-                .gauge("pd_regions_unplaced", "Regions that need a replica which no store can take."),
-            is_leader: scope.gauge("pd_is_leader", "One while this coordinator leads."),
-            disk: scope.gauges("pd_disk_bytes", "Size of the coordinator's disk."),
-        }
-    }
-
-    /// Takes the coordinator's metrics out of the registry.
-    pub fn forget(registry: &Registry) {
-        registry.forget("coordinator", &[]);
+        let scheduler_states = ByLabel::new(|scheduler: SchedulerLabel| {
+            ByLabel::new(|state: SchedulerStateLabel| states.with_label_values(&[scheduler.value(), state.value()]))
+        });
+        Self::register(&scope, scheduler_states, StoreGauges::register(&scope))
     }
 }

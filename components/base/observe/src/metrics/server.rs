@@ -5,6 +5,7 @@ use types::StoreId;
 
 use super::{Refusal, store};
 use crate::label::{ByLabel, labels};
+use crate::metric_set;
 use crate::registry::Registry;
 
 labels! {
@@ -87,43 +88,28 @@ labels! {
     }
 }
 
-/// The metrics of a store's gRPC services; each carries the label `store`.
-#[derive(Clone)]
-pub struct ServerMetrics {
-    /// From a request's arrival to its answer, alone or in a batch.
-    pub request_duration: ByLabel<RequestType, Histogram>,
-    /// Requests that are not answered yet.
-    pub in_flight: ByLabel<RequestType, IntGauge>,
-    /// Requests that failed with something else than a region error.
-    pub failures: ByLabel<RequestType, IntCounter>,
-    /// Region errors, by kind.
-    pub region_errors: ByLabel<Refusal, IntCounter>,
-    /// Requests per message of a `BatchCommands` stream.
-    pub batch_requests: Histogram,
-    /// `BatchCommands` streams that stand.
-    pub batch_streams: IntGauge,
-    /// Operator steps from the coordinator, by outcome.
-    pub orders: ByLabel<OrderOutcome, IntCounter>,
+metric_set! {
+    /// The metrics of a store's gRPC services; each carries the label `store`.
+    #[derive(Clone)]
+    pub struct ServerMetrics {
+        pub request_duration: ByLabel<RequestType, Histogram> =
+            durations_by("grpc_msg_duration_seconds", "From a client's request to its answer, by type.");
+        pub in_flight: ByLabel<RequestType, IntGauge> =
+            gauges("grpc_msg_in_flight", "Requests that are not answered yet, by type.");
+        pub failures: ByLabel<RequestType, IntCounter> =
+            counters("grpc_msg_fail_total", "Requests that failed other than by a region error.");
+        pub region_errors: ByLabel<Refusal, IntCounter> =
+            counters("grpc_region_error_total", "Region errors that clients were given.");
+        pub batch_requests: Histogram = sizes("grpc_batch_requests", "Requests per message of a batch stream.");
+        pub batch_streams: IntGauge = gauge("grpc_batch_streams", "Batch streams of clients that stand.");
+        pub orders: ByLabel<OrderOutcome, IntCounter> =
+            counters("pd_order_total", "Operator steps from the coordinator, by outcome.");
+    }
 }
 
 impl ServerMetrics {
     /// Registers the metrics of a store's services, and replaces those of an earlier incarnation of them.
     pub fn new(registry: &Registry, store: StoreId) -> Self {
-        let scope = registry.scope("server", &store::labels(store));
-        Self {
-            request_duration: scope
-                .durations_by("grpc_msg_duration_seconds", "From a client's request to its answer, by type."),
-            in_flight: scope.gauges("grpc_msg_in_flight", "Requests that are not answered yet, by type."),
-            failures: scope.counters("grpc_msg_fail_total", "Requests that failed other than by a region error."),
-            region_errors: scope.counters("grpc_region_error_total", "Region errors that clients were given."),
-            batch_requests: scope.sizes("grpc_batch_requests", "Requests per message of a batch stream."),
-            batch_streams: scope.gauge("grpc_batch_streams", "Batch streams of clients that stand."),
-            orders: scope.counters("pd_order_total", "Operator steps from the coordinator, by outcome."),
-        }
-    }
-
-    /// Takes the services' metrics out of the registry.
-    pub fn forget(registry: &Registry, store: StoreId) {
-        registry.forget("server", &store::labels(store));
+        Self::register(&registry.scope("server", &store::labels(store)))
     }
 }

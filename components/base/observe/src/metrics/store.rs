@@ -5,6 +5,7 @@ use types::StoreId;
 
 use super::{Refusal, SystemMetrics};
 use crate::label::{ByLabel, labels};
+use crate::metric_set;
 use crate::metrics::SnapshotMetrics;
 use crate::registry::Registry;
 
@@ -148,113 +149,104 @@ labels! {
     }
 }
 
-/// The metrics of a store; each carries the label `store`.
-///
-/// Histograms of durations take seconds, as the caller's clock measured them.
-#[derive(Clone)]
-pub struct StoreMetrics {
-    /// Requests that regions took up.
-    pub proposals: ByLabel<ProposalKind, IntCounter>,
-    /// Requests that were refused, by whom soever in the store.
-    pub refusals: ByLabel<Refusal, IntCounter>,
-    /// From a request's arrival to its answer.
-    pub request_duration: ByLabel<ProposalKind, Histogram>,
+metric_set! {
+    /// The metrics of a store; each carries the label `store`.
+    ///
+    /// Histograms of durations take seconds, as the caller's clock measured them.
+    #[derive(Clone)]
+    pub struct StoreMetrics {
+        pub proposals: ByLabel<ProposalKind, IntCounter> = counters("proposal_total", "Requests that regions took up.");
+        pub refusals: ByLabel<Refusal, IntCounter> = counters("invalid_proposal_total", "Requests that were refused.");
+        pub request_duration: ByLabel<ProposalKind, Histogram> =
+            durations_by("request_duration_seconds", "From a request's arrival to its answer.");
 
-    /// Messages handed to the transport.
-    pub messages_sent: ByLabel<MessageType, IntCounter>,
-    /// Messages that came from other stores.
-    pub messages_received: ByLabel<MessageType, IntCounter>,
-    /// Messages that were dropped on their way out or in.
-    pub messages_dropped: ByLabel<MessageType, IntCounter>,
+        pub messages_sent: ByLabel<MessageType, IntCounter> =
+            counters("raft_sent_message_total", "Messages handed to the transport.");
+        pub messages_received: ByLabel<MessageType, IntCounter> =
+            counters("raft_received_message_total", "Messages that came from other stores.");
+        pub messages_dropped: ByLabel<MessageType, IntCounter> =
+            counters("raft_dropped_message_total", "Messages dropped on their way out or in.");
 
-    /// Effects of regions.
-    pub ready: ByLabel<ReadyKind, IntCounter>,
-    /// The raft pollers: regions per round, and those that wait for one.
-    pub raft_system: SystemMetrics,
-    /// The apply pollers, likewise.
-    pub apply_system: SystemMetrics,
-    /// A raft poller's round, from its first region to its end.
-    pub raft_round_duration: Histogram,
-    /// Regions whose entries share one write batch of the log engine.
-    pub log_write_regions: Histogram,
-    /// A round's write to the log engine, its fsync included.
-    pub log_write_duration: Histogram,
-    /// Bytes of entries written to the log engine.
-    pub log_write_bytes: IntCounter,
-    /// Bytes of appends, writes and committed entries that wait for the engines.
-    pub unwritten_bytes: IntGauge,
-    /// Appends and writes that were not taken, because these bytes were at their bound.
-    pub unwritten_refused: IntCounter,
+        pub ready: ByLabel<ReadyKind, IntCounter> =
+            counters("raft_ready_handled_total", "Effects of regions that were carried out.");
+        pub raft_round_duration: Histogram = durations("raft_process_duration_seconds", "A raft poller's round.");
+        pub log_write_regions: Histogram = sizes("append_log_regions", "Regions per write batch of the log engine.");
+        pub log_write_duration: Histogram =
+            durations("append_log_duration_seconds", "Writes to the log engine, their fsync included.");
+        pub log_write_bytes: IntCounter =
+            counter("append_log_bytes_total", "Bytes of entries written to the log engine.");
+        pub unwritten_bytes: IntGauge = gauge("unwritten_bytes",
+            "Bytes of appends, writes and committed entries that wait for the disk. Rises when the disk is too slow.");
+        pub unwritten_refused: IntCounter = counter("unwritten_refused_total",
+            "Appends that were dropped and writes that were refused, because too many bytes waited for the disk.");
 
-    /// From commit to the begin of execution.
-    pub apply_wait_duration: Histogram,
-    /// An apply poller's round: execution and write.
-    pub apply_duration: Histogram,
-    /// Commands executed.
-    pub apply_commands: IntCounter,
+        pub apply_wait_duration: Histogram =
+            durations("apply_wait_duration_seconds", "From an entry's commit to the begin of its execution.");
+        pub apply_duration: Histogram = durations("apply_log_duration_seconds", "An apply poller's round.");
+        pub apply_commands: IntCounter = counter("apply_command_total", "Commands that were executed.");
 
-    /// How much waits in a queue.
-    pub queue_length: ByLabel<Queue, IntGauge>,
-    /// What a full queue refused.
-    pub channel_full: ByLabel<Queue, IntCounter>,
+        pub queue_length: ByLabel<Queue, IntGauge> = gauges("queue_length", "How much waits in a queue.");
 
-    /// Peers that live here.
-    pub regions: IntGauge,
-    /// Comparisons of replicas that found a difference.
-    pub inconsistent_regions: IntCounter,
-    /// Snapshots on their way out and in.
-    pub snapshots: SnapshotMetrics,
-    /// Those of them that lead.
-    pub leaders: IntGauge,
-    /// Elections of peers of this store.
-    pub elections: ByLabel<ElectionOutcome, IntCounter>,
-    /// From a peer's first campaign to the next leader of the region.
-    pub election_duration: Histogram,
+        pub regions: IntGauge = gauge("regions", "Peers that live on the store.");
+        pub inconsistent_regions: IntCounter =
+            counter("inconsistent_regions_total", "Comparisons of replicas that found a difference.");
+        pub leaders: IntGauge = gauge("leaders", "Peers of the store that lead.");
+        pub elections: ByLabel<ElectionOutcome, IntCounter> =
+            counters("election_total", "Elections of peers of the store.");
+        pub election_duration: Histogram =
+            durations("election_duration_seconds", "From a peer's first campaign to the region's next leader.");
 
-    /// Peers whose region has had no leader for long.
-    pub leaderless_regions: IntGauge,
-    /// Regions led here that have been frozen for long.
-    pub frozen_regions: IntGauge,
-    /// Regions led here whose writes have stood still for long.
-    pub stalled_regions: IntGauge,
-    /// Members of regions led here that are behind.
-    pub lagging_members: IntGauge,
-    /// Entries that they lack.
-    pub missing_entries: IntGauge,
+        pub leaderless_regions: IntGauge = gauge("regions_without_leader",
+            "Regions with a peer on the store that have had no leader for ten election timeouts.");
+        pub frozen_regions: IntGauge =
+            gauge("regions_frozen", "Regions led by the store that have been frozen for a merge for five seconds.");
+        pub stalled_regions: IntGauge = gauge("regions_stalled",
+            "Regions led by the store in which writes wait, and none was applied for five seconds.");
+        pub lagging_members: IntGauge = gauge("followers_behind",
+            "Members of regions led by the store that lack what their leader had one election timeout ago.");
+        pub missing_entries: IntGauge =
+            gauge("follower_lag_entries", "Raft entries that these members lack, added up over the members.");
 
-    /// Bytes of entries that are cached.
-    pub entry_cache_bytes: IntGauge,
-    /// Apply rounds that are not known to be durable (D3).
-    pub flush_lag_rounds: IntGauge,
-    /// Bytes of log that are kept for them.
-    pub flush_lag_bytes: IntGauge,
-    /// Age of the oldest of them.
-    pub flush_lag: Gauge,
-    /// Flushes that a bound or a fence forced (D4, D5).
-    pub forced_flushes: IntCounter,
+        pub entry_cache_bytes: IntGauge = gauge("entry_cache_bytes", "Bytes of raft entries that are cached.");
+        /// Apply rounds that are not known to be durable (D3).
+        pub flush_lag_rounds: IntGauge = gauge("flush_lag_rounds", "Apply rounds that are not known to be durable.");
+        pub flush_lag_bytes: IntGauge =
+            gauge("flush_lag_bytes", "Bytes of log kept until the state engine is flushed.");
+        pub flush_lag: Gauge =
+            seconds_gauge("flush_lag_seconds", "Age of the oldest apply round not known to be durable.");
+        /// Flushes that a bound or a fence forced (D4, D5).
+        pub forced_flushes: IntCounter =
+            counter("forced_flush_total", "Flushes of the state engine that a bound forced.");
 
-    /// Peers that want ticks.
-    pub awake_regions: IntGauge,
-    /// Reads that a leader served under its lease.
-    pub lease_reads: IntCounter,
-    /// Reads that wait for their confirmation.
-    pub read_index_pending: IntGauge,
+        pub awake_regions: IntGauge =
+            gauge("awake_regions", "Regions that want ticks. All other regions of the store sleep.");
+        pub lease_reads: IntCounter =
+            counter("lease_read_total", "Reads that a leader served under its lease, without a message.");
+        pub read_index_pending: IntGauge = gauge("read_index_pending", "Reads that wait for their confirmation.");
 
-    /// Log compactions.
-    pub log_compactions: IntCounter,
-    /// Splits that the store began by itself and that were applied.
-    pub splits: ByLabel<SplitCause, IntCounter>,
-    /// Entries that they removed.
-    pub log_compacted_entries: IntCounter,
+        pub log_compactions: IntCounter = counter("raft_log_gc_total", "Raft log compactions.");
+        pub splits: ByLabel<SplitCause, IntCounter> =
+            counters("check_split_total", "Splits that the store began by itself.");
+        pub log_compacted_entries: IntCounter =
+            counter("raft_log_gc_entries_total", "Raft entries that compactions removed.");
 
-    /// One for the present state, zero for the others; see [`StoreMetrics::set_state`].
-    pub state: ByLabel<StoreStateLabel, IntGauge>,
-    /// The store's disk.
-    pub size: ByLabel<StoreSize, IntGauge>,
-    /// Whether the disk is full.
-    pub disk_full: IntGauge,
-    /// Errors that stop the store.
-    pub critical_errors: IntCounter,
+        /// One for the present state, zero for the others; see [`StoreMetrics::set_state`].
+        pub state: ByLabel<StoreStateLabel, IntGauge> =
+            gauges("store_state", "One for the state that the store is in, zero for the others.");
+        pub size: ByLabel<StoreSize, IntGauge> = gauges("store_size_bytes", "Size of the store's disk.");
+        pub disk_full: IntGauge = gauge("store_disk_full",
+            "One while the disk is full, so that the store takes deletes and nothing that grows.");
+        pub critical_errors: IntCounter = counter("critical_error_total", "Errors that stop the store.");
+    } with {
+        /// The raft pollers: regions per round, and those that wait for one.
+        pub raft_system: SystemMetrics,
+        /// The apply pollers, likewise.
+        pub apply_system: SystemMetrics,
+        /// What a full queue refused.
+        pub channel_full: ByLabel<Queue, IntCounter>,
+        /// Snapshots on their way out and in.
+        pub snapshots: SnapshotMetrics,
+    }
 }
 
 impl StoreMetrics {
@@ -269,83 +261,9 @@ impl StoreMetrics {
             full: channel_full[full].clone(),
             round_actors: rounds[system].clone(),
         };
-        Self {
-            raft_system: system(SystemLabel::Raft, Queue::RaftMailbox),
-            apply_system: system(SystemLabel::Apply, Queue::ApplyMailbox),
-            channel_full: channel_full.clone(),
-            proposals: scope.counters("proposal_total", "Requests that regions took up."),
-            refusals: scope.counters("invalid_proposal_total", "Requests that were refused."),
-            request_duration: scope.durations_by("request_duration_seconds", "From a request's arrival to its answer."),
-            messages_sent: scope.counters("raft_sent_message_total", "Messages handed to the transport."),
-            messages_received: scope.counters("raft_received_message_total", "Messages that came from other stores."),
-            messages_dropped: scope.counters("raft_dropped_message_total", "Messages dropped on their way out or in."),
-            ready: scope.counters("raft_ready_handled_total", "Effects of regions that were carried out."),
-            raft_round_duration: scope.durations("raft_process_duration_seconds", "A raft poller's round."),
-            log_write_regions: scope.sizes("append_log_regions", "Regions per write batch of the log engine."),
-            log_write_duration: scope
-                .durations("append_log_duration_seconds", "Writes to the log engine, their fsync included."),
-            log_write_bytes: scope.counter("append_log_bytes_total", "Bytes of entries written to the log engine."),
-            unwritten_bytes: scope.gauge(
-                "unwritten_bytes",
-                "Bytes of appends, writes and committed entries that wait for the disk. Rises when the disk is too slow.",
-            ),
-            unwritten_refused: scope.counter(
-                "unwritten_refused_total",
-                "Appends that were dropped and writes that were refused, because too many bytes waited for the disk.",
-            ),
-            apply_wait_duration: scope
-                .durations("apply_wait_duration_seconds", "From an entry's commit to the begin of its execution."),
-            apply_duration: scope.durations("apply_log_duration_seconds", "An apply poller's round."),
-            apply_commands: scope.counter("apply_command_total", "Commands that were executed."),
-            queue_length: scope.gauges("queue_length", "How much waits in a queue."),
-            regions: scope.gauge("regions", "Peers that live on the store."),
-            inconsistent_regions: scope
-                .counter("inconsistent_regions_total", "Comparisons of replicas that found a difference."),
-            snapshots: SnapshotMetrics::new(registry, store),
-            leaders: scope.gauge("leaders", "Peers of the store that lead."),
-            elections: scope.counters("election_total", "Elections of peers of the store."),
-            election_duration: scope
-                .durations("election_duration_seconds", "From a peer's first campaign to the region's next leader."),
-            leaderless_regions: scope.gauge(
-                "regions_without_leader",
-                "Regions with a peer on the store that have had no leader for ten election timeouts.",
-            ),
-            frozen_regions: scope.gauge(
-                "regions_frozen",
-                "Regions led by the store that have been frozen for a merge for five seconds.",
-            ),
-            stalled_regions: scope.gauge(
-                "regions_stalled",
-                "Regions led by the store in which writes wait, and none was applied for five seconds.",
-            ),
-            lagging_members: scope.gauge(
-                "followers_behind",
-                "Members of regions led by the store that lack what their leader had one election timeout ago.",
-            ),
-            missing_entries: scope
-                .gauge("follower_lag_entries", "Raft entries that these members lack, added up over the members."),
-            entry_cache_bytes: scope.gauge("entry_cache_bytes", "Bytes of raft entries that are cached."),
-            flush_lag_rounds: scope.gauge("flush_lag_rounds", "Apply rounds that are not known to be durable."),
-            flush_lag_bytes: scope.gauge("flush_lag_bytes", "Bytes of log kept until the state engine is flushed."),
-            flush_lag: scope
-                .seconds_gauge("flush_lag_seconds", "Age of the oldest apply round not known to be durable."),
-            forced_flushes: scope.counter("forced_flush_total", "Flushes of the state engine that a bound forced."),
-            awake_regions: scope
-                .gauge("awake_regions", "Regions that want ticks. All other regions of the store sleep."),
-            lease_reads: scope
-                .counter("lease_read_total", "Reads that a leader served under its lease, without a message."),
-            read_index_pending: scope.gauge("read_index_pending", "Reads that wait for their confirmation."),
-            splits: scope.counters("check_split_total", "Splits that the store began by itself."),
-            log_compactions: scope.counter("raft_log_gc_total", "Raft log compactions."),
-            log_compacted_entries: scope.counter("raft_log_gc_entries_total", "Raft entries that compactions removed."),
-            state: scope.gauges("store_state", "One for the state that the store is in, zero for the others."),
-            size: scope.gauges("store_size_bytes", "Size of the store's disk."),
-            disk_full: scope.gauge(
-                "store_disk_full",
-                "One while the disk is full, so that the store takes deletes and nothing that grows.",
-            ),
-            critical_errors: scope.counter("critical_error_total", "Errors that stop the store."),
-        }
+        let raft_system = system(SystemLabel::Raft, Queue::RaftMailbox);
+        let apply_system = system(SystemLabel::Apply, Queue::ApplyMailbox);
+        Self::register(&scope, raft_system, apply_system, channel_full, SnapshotMetrics::new(registry, store))
     }
 
     /// Shows the state that the store is in.
@@ -353,11 +271,6 @@ impl StoreMetrics {
         for label in <StoreStateLabel as crate::label::Label>::ALL {
             self.state[*label].set(i64::from(*label == state));
         }
-    }
-
-    /// Takes a store's metrics out of the registry: it was stopped and shall not look alive.
-    pub fn forget(registry: &Registry, store: StoreId) {
-        registry.forget("store", &labels(store));
     }
 }
 

@@ -85,7 +85,7 @@ fn a_restarted_store_counts_from_zero_and_a_stopped_one_is_gone() {
     again.log_write_bytes.inc_by(4);
     let shown = |line: &str| registry.gather_text().lines().any(|found| found == line);
     assert!(shown(r#"raftyard_append_log_bytes_total{store="1"} 4"#));
-    StoreMetrics::forget(&registry, StoreId(1));
+    registry.forget("store", &[("store", "1".to_owned())]);
     assert!(!shown(r#"raftyard_append_log_bytes_total{store="1"} 4"#));
     assert!(shown(r#"raftyard_append_log_bytes_total{store="2"} 0"#));
 }
