@@ -156,6 +156,15 @@ impl Fields {
     }
 }
 
+/// Defines the methods of slog's serializer for values that need no quotes.
+macro_rules! emit_bare {
+    ($($method:ident: $type:ty),+) => {
+        $(fn $method(&mut self, key: Key, value: $type) -> slog::Result {
+            self.bare(key, value)
+        })+
+    };
+}
+
 impl Serializer for Fields {
     fn emit_arguments(&mut self, key: Key, value: &fmt::Arguments<'_>) -> slog::Result {
         let value = value.to_string();
@@ -167,49 +176,8 @@ impl Serializer for Fields {
         Ok(())
     }
 
-    fn emit_bool(&mut self, key: Key, value: bool) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_u8(&mut self, key: Key, value: u8) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_i8(&mut self, key: Key, value: i8) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_u16(&mut self, key: Key, value: u16) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_i16(&mut self, key: Key, value: i16) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_u32(&mut self, key: Key, value: u32) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_i32(&mut self, key: Key, value: i32) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_u64(&mut self, key: Key, value: u64) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_i64(&mut self, key: Key, value: i64) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_usize(&mut self, key: Key, value: usize) -> slog::Result {
-        self.bare(key, value)
-    }
-
-    fn emit_isize(&mut self, key: Key, value: isize) -> slog::Result {
-        self.bare(key, value)
-    }
+    emit_bare!(emit_bool: bool, emit_u8: u8, emit_u16: u16, emit_u32: u32, emit_u64: u64, emit_usize: usize);
+    emit_bare!(emit_i8: i8, emit_i16: i16, emit_i32: i32, emit_i64: i64, emit_isize: isize);
 
     fn emit_f64(&mut self, key: Key, value: f64) -> slog::Result {
         // JSON has no number that is not finite.

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use slog::{BorrowedKV, Drain, Level, Logger, Never, OwnedKVList, Record, RecordStatic, SingleKV, b, o, record};
 use slog_async::{AsyncCore, AsyncError, AsyncGuard};
-use types::{PeerId, RegionId};
 
 use crate::line::{TIME_KEY, level_name, message_line, write_line};
 use crate::log_file::{LogFile, Reopen};
@@ -178,11 +177,6 @@ pub fn critical_logger() -> Logger {
 /// A logger that says nothing, for tests.
 pub fn discard_logger() -> Logger {
     Logger::root(slog::Discard, o!())
-}
-
-/// A logger whose every line carries the region and the peer.
-pub fn region_logger(parent: &Logger, region: RegionId, peer: PeerId) -> Logger {
-    parent.new(o!("region_id" => region.0, "peer_id" => peer.0))
 }
 
 /// Lets through what the level allows, before anything is formatted.

@@ -4,9 +4,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 
 use slog::{Drain, Level, debug, error, info, o, warn};
-use types::{PeerId, RegionId};
 
-use crate::{LogConfig, LogError, LogFormat, Logging, closure_logger, parse_level, region_logger};
+use crate::{LogConfig, LogError, LogFormat, Logging, closure_logger, parse_level};
 
 /// Collects what is written.
 #[derive(Clone, Default)]
@@ -54,7 +53,7 @@ fn text_lines_follow_the_unified_format() {
     let line = line!() + 2;
     let lines = log_with(LogConfig::default(), |logging| {
         info!(logging.logger(), "became leader"; "term" => 5, "time" => "noon", "key with space" => "a=b", "empty" => "", "plain" => "x:1");
-        let region = region_logger(&logging.logger().new(o!("store_id" => 3)), RegionId(7), PeerId(9));
+        let region = logging.logger().new(o!("store_id" => 3)).new(o!("region_id" => 7, "peer_id" => 9));
         warn!(region, "two\nlines and \"quotes\""; "cause" => %"tab\there", "optional" => Some(1.5));
         error!(region, "bad byte \u{1} [brackets]");
     });
