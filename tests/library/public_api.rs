@@ -222,6 +222,7 @@ fn every_crate_behind_the_api_is_exported() {
         "fail",
         "farmhash",
         "futures",
+        "humantime",
         "libc",
         "mvcc",
         "object_store",

@@ -9,32 +9,19 @@ pub(crate) fn now() -> String {
 
 /// `2026/11/21 09:12:33.123 +00:00`: always UTC, so that the logs of several machines can be merged.
 pub(crate) fn format(since_epoch: Duration) -> String {
-    let seconds = since_epoch.as_secs();
-    let (year, month, day) = date(seconds / 86_400);
-    let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
-    let millis = since_epoch.subsec_millis();
-    format!("{year:04}/{month:02}/{day:02} {hour:02}:{minute:02}:{second:02}.{millis:03} +00:00")
+    let text = rfc3339(since_epoch);
+    format!("{}/{}/{} {} +00:00", &text[..4], &text[5..7], &text[8..10], &text[11..23])
 }
 
 /// The day, `2026-11-21`, of a time since 1970-01-01.
 pub fn day(since_epoch: Duration) -> String {
-    let (year, month, day) = date(since_epoch.as_secs() / 86_400);
-    format!("{year:04}-{month:02}-{day:02}")
+    rfc3339(since_epoch)[..10].to_owned()
 }
 
-/// Year, month and day of a number of days since 1970-01-01, in the Gregorian calendar.
-///
-/// Years are counted from March on, so that the leap day is a year's last and the months before it have fixed lengths.
-fn date(days: u64) -> (u64, u64, u64) {
-    const DAYS_PER_ERA: u64 = 146_097;
-    let days = days + 719_468;
-    let (era, day_of_era) = (days / DAYS_PER_ERA, days % DAYS_PER_ERA);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+/// `2026-11-21T09:12:33.123Z`. The format ends with the year 9999, and so later times stay there.
+fn rfc3339(since_epoch: Duration) -> String {
+    const LAST: Duration = Duration::from_secs(253_402_300_799);
+    humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch.min(LAST)).to_string()
 }
 
 #[cfg(test)]
@@ -55,11 +42,16 @@ mod tests {
     }
 
     #[test]
+    fn a_time_beyond_the_format_is_its_last_day() {
+        assert_eq!(day(Duration::MAX), "9999-12-31");
+    }
+
+    #[test]
     fn every_day_follows_the_one_before() {
         const MONTHS: [u64; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
         let (mut year, mut month, mut day) = (1970, 1, 1);
         for days in 0..200_000 {
-            assert_eq!(date(days), (year, month, day));
+            assert_eq!(super::day(Duration::from_secs(days * 86_400)), format!("{year}-{month:02}-{day:02}"));
             let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
             let last = MONTHS[month as usize - 1] + u64::from(leap && month == 2);
             (year, month, day) = match (day == last, month) {
