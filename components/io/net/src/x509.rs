@@ -2,13 +2,8 @@
 //!
 //! TiKV's setting `cert-allowed-cn` goes by the subject's common name, and the warning before a certificate's end by the date.
 
-/// Tags of DER.
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const OBJECT_ID: u8 = 0x06;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-const VERSION: u8 = 0xA0;
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode, Tag, Tagged};
 
 /// 2.5.4.3, the attribute "common name".
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
@@ -25,76 +20,52 @@ pub(crate) struct Fields<'a> {
 impl<'a> Fields<'a> {
     /// `None` when the bytes are no certificate.
     pub(crate) fn of(certificate: &'a [u8]) -> Option<Self> {
-        let mut fields = Elements(Elements(Elements(certificate).expect(SEQUENCE)?).expect(SEQUENCE)?);
-        let is_version_1 = fields.0.first() != Some(&VERSION);
-        // The version, the serial number and the algorithm stand first.
-        fields.nth(if is_version_1 { 1 } else { 2 })?;
-        let (issuer, validity, subject) =
-            (fields.expect(SEQUENCE)?, fields.expect(SEQUENCE)?, fields.expect(SEQUENCE)?);
-        Some(Self { is_version_1, issuer, validity, subject })
+        let signed = content(elements(certificate).next()?, Tag::Sequence)?;
+        let mut fields = elements(content(elements(signed).next()?, Tag::Sequence)?).peekable();
+        let version = fields.next_if(|field| field.tag().is_context_specific());
+        // The serial number and the algorithm stand before the issuer.
+        let mut sequences = fields.skip(2).map_while(|field| content(field, Tag::Sequence));
+        Some(Self {
+            is_version_1: version.is_none(),
+            issuer: sequences.next()?,
+            validity: sequences.next()?,
+            subject: sequences.next()?,
+        })
     }
 
     /// The first common name of the subject.
     pub(crate) fn common_name(&self) -> Option<&'a str> {
-        let attributes = Elements(self.subject).filter(|(tag, _)| *tag == SET).flat_map(|(_, set)| Elements(set));
-        let mut names = attributes.filter_map(|(_, attribute)| {
-            let mut parts = Elements(attribute);
-            (parts.expect(OBJECT_ID)? == COMMON_NAME).then(|| parts.next()).flatten()
+        let attributes = elements(self.subject).filter_map(|set| content(set, Tag::Set)).flat_map(elements);
+        let mut names = attributes.filter_map(|attribute| {
+            let mut parts = elements(attribute.value());
+            (content(parts.next()?, Tag::ObjectIdentifier)? == COMMON_NAME).then(|| parts.next()).flatten()
         });
-        std::str::from_utf8(names.next()?.1).ok()
+        std::str::from_utf8(names.next()?.value()).ok()
     }
 
     /// The last second in which the certificate is valid, since the Unix epoch.
     pub(crate) fn not_after(&self) -> Option<u64> {
-        let (tag, text) = Elements(self.validity).nth(1)?;
-        let digits = text.strip_suffix(b"Z").filter(|digits| digits.iter().all(u8::is_ascii_digit))?;
-        let pairs = digits.chunks_exact(2).map(|pair| u64::from(pair[0] - b'0') * 10 + u64::from(pair[1] - b'0'));
-        let pairs: Vec<u64> = pairs.collect();
-        let (year, rest) = match (tag, &pairs[..]) {
-            (UTC_TIME, [year @ ..50, rest @ ..]) => (2000 + year, rest),
-            (UTC_TIME, [year, rest @ ..]) => (1900 + year, rest),
-            (GENERALIZED_TIME, [century, year, rest @ ..]) => (century * 100 + year, rest),
-            _ => return None,
+        let time = elements(self.validity).nth(1)?;
+        let since_epoch = match time.tag() {
+            Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+            _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
         };
-        let &[month @ 1..=12, day @ 1..=31, hour, minute, second] = rest else { return None };
-        Some(((days_since_epoch(year, month, day)? * 24 + hour) * 60 + minute) * 60 + second)
+        Some(since_epoch.as_secs())
     }
-}
-
-/// `None` before 1970. Years are counted from March on, so that the leap day is a year's last.
-fn days_since_epoch(year: u64, month: u64, day: u64) -> Option<u64> {
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year.checked_sub(1)?, month + 9) };
-    (year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1).checked_sub(719_468)
 }
 
 /// The elements that stand one behind the other; ends where the bytes make no sense.
-struct Elements<'a>(&'a [u8]);
-
-impl<'a> Elements<'a> {
-    /// The content of the next element, if that has this tag.
-    fn expect(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.next().filter(|(found, _)| *found == tag).map(|(_, content)| content)
-    }
+fn elements(mut bytes: &[u8]) -> impl Iterator<Item = AnyRef<'_>> {
+    std::iter::from_fn(move || {
+        let element;
+        (element, bytes) = AnyRef::from_der_partial(bytes).ok()?;
+        Some(element)
+    })
 }
 
-impl<'a> Iterator for Elements<'a> {
-    type Item = (u8, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (&[tag, first], rest) = self.0.split_first_chunk()?;
-        let (length, rest) = match first {
-            0..=0x7F => (usize::from(first), rest),
-            // The length itself takes that many bytes. Certificates need three at the most.
-            0x81..=0x83 => {
-                let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7F))?;
-                (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
-            }
-            _ => return None,
-        };
-        let (content, rest) = rest.split_at_checked(length)?;
-        self.0 = rest;
-        Some((tag, content))
-    }
+/// The content of an element, if the element has this tag.
+fn content(element: AnyRef<'_>, tag: Tag) -> Option<&[u8]> {
+    (element.tag() == tag).then(|| element.value())
 }
 
 #[cfg(test)]
@@ -103,7 +74,7 @@ mod tests {
 
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
-    use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
+    use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, KeyPair, date_time_ymd};
 
     use super::*;
 
@@ -125,6 +96,18 @@ mod tests {
         for name in ["tikv-server", "", "ä name of more than 127 bytes ".repeat(9).as_str()] {
             assert_eq!(read(&certificate(name, 1)), Some((Some(name), Some(1))));
         }
+    }
+
+    /// `der` does not know the tag of a `UniversalString`.
+    #[test]
+    fn the_name_is_found_behind_an_attribute_of_a_rare_type() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        let rare = DnValue::UniversalString("an organisation".try_into().expect("any text is one"));
+        params.distinguished_name.push(DnType::OrganizationName, rare);
+        params.distinguished_name.push(DnType::CommonName, "name");
+        let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+        assert_eq!(Fields::of(certificate.der()).and_then(|fields| fields.common_name()), Some("name"));
     }
 
     proptest! {
