@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::admin::{AdminClient, Gathered, signed};
+use client::admin::{AdminClient, Gathered, Whom, read, signed};
 use client::http::Method;
 use serde_json::{Value, json};
 use types::range::HexKey;
@@ -42,10 +42,11 @@ pub async fn compact(cluster: &AdminClient, output: Output, stores: &[u64], rang
     let gathered = Gathered::ask(&cluster.with_timeout(COMPACTION_TIMEOUT), stores, Method::Post, &path).await;
     let signed = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone()));
     let answer = json!(signed.collect::<Vec<_>>());
-    output.show_as(&answer, |compactions: Vec<Compaction>| compacted(&compactions))?;
-    for store in answer.as_array().into_iter().flatten() {
-        if let Some(trouble) = store["sweep_trouble"].as_str() {
-            eprintln!("warning: store {} keeps some old versions: {trouble}", store["store_id"]);
+    let compactions: Vec<Compaction> = read(Whom::Pd, answer.clone())?;
+    output.show(&answer, || compacted(&compactions))?;
+    for Compaction { store_id, gc_error, .. } in &compactions {
+        if let Some(error) = gc_error {
+            eprintln!("warning: store {store_id} keeps some old versions: {error}");
         }
     }
     Ok(gathered.check()?)
@@ -84,7 +85,7 @@ fn in_flight(snapshots: &[Snapshot]) -> String {
             right("done", bytes(snapshot.bytes_done)),
             right("of", if is_known { bytes(snapshot.bytes_total) } else { "?".to_owned() }),
             right("part", part.map_or_else(|| "?".to_owned(), |part| format!("{part} %"))),
-            right("for", duration(Duration::from_secs_f64(snapshot.seconds.max(0.0)))),
+            right("for", duration(Duration::from_secs(snapshot.seconds))),
             left("note", cancelled.unwrap_or_default()),
         ]
     };
@@ -109,7 +110,7 @@ fn differ(found: &[Differing], keys: Notation) -> String {
 
 fn compacted(compactions: &[Compaction]) -> String {
     let row = |compaction: &Compaction| {
-        let Compaction { store_id, disk_bytes_before, disk_bytes_after } = *compaction;
+        let Compaction { store_id, disk_bytes_before, disk_bytes_after, .. } = *compaction;
         [right("store", store_id), right("before", bytes(disk_bytes_before)), right("after", bytes(disk_bytes_after))]
     };
     table(compactions.iter().map(row), "no store has compacted anything")

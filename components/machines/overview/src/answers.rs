@@ -1,5 +1,7 @@
-//! What the coordinator and the stores answer, as far as tables show it. Fields that are not there have their
-//! defaults: another version may have fewer.
+//! What the coordinator and the stores answer over HTTP. Servers write these structs, and tools read them.
+//!
+//! A missing field has its default: another version may have fewer. `skip_deserializing` marks a field that only other programs read,
+//! and that TiKV's processes may give another type. `skip_serializing` marks a field that our servers do not write.
 
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 
@@ -9,21 +11,21 @@ use bytes::Bytes;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::range::HexKey;
-use types::{RegionId, StoreId, hex};
+use types::{PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, hex};
 
 use crate::collection::Collection;
 use crate::condition::RegionCondition;
 
 /// Stores.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Stores {
-    /// Each of them.
+    pub count: usize,
     pub stores: Vec<Store>,
 }
 
 /// A store as the coordinator knows it.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Store {
     /// Who it is.
@@ -31,8 +33,10 @@ pub struct Store {
     /// How it is.
     pub status: StoreStatus,
     /// How its emptying stands, if it was told to leave.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub draining: Option<Draining>,
     /// How the replacement of its peers stands, if it counts as lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub replacing: Option<Draining>,
 }
 
@@ -66,17 +70,24 @@ pub struct DrainWait {
 }
 
 /// Who a store is.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct StoreIdentity {
     /// Its id.
     pub id: u64,
     /// Where clients reach it.
     pub address: String,
+    pub peer_address: String,
     /// Where its status is told.
     pub status_address: String,
     /// The release of the protocol that it speaks.
     pub version: String,
+    pub git_hash: String,
+    pub deploy_path: String,
+    #[serde(skip_deserializing)]
+    pub start_timestamp: i64,
+    #[serde(skip_deserializing)]
+    pub state: u8,
     /// Where it is in its life, and whether it is heard of.
     pub state_name: String,
     /// When it was last heard of, in nanoseconds since the Unix epoch.
@@ -97,7 +108,7 @@ pub struct Label {
 
 /// How a store is. A coordinator that does not tell the sizes in bytes tells them rounded, as text. `region_size` is in
 /// MiB.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct StoreStatus {
     pub capacity_bytes: Option<u64>,
@@ -117,6 +128,18 @@ pub struct StoreStatus {
     pub slow_score: u64,
     /// Whether placement gives it no new peer for lack of space.
     pub is_low_on_space: bool,
+    #[serde(skip_deserializing)]
+    pub start_time: u32,
+    #[serde(skip_deserializing)]
+    pub leader_weight: u64,
+    #[serde(skip_deserializing)]
+    pub region_weight: u64,
+    #[serde(skip_deserializing)]
+    pub load_score: f64,
+    #[serde(skip_deserializing)]
+    pub region_score: f64,
+    #[serde(skip_deserializing)]
+    pub leader_score: f64,
 }
 
 impl StoreStatus {
@@ -137,12 +160,15 @@ impl StoreStatus {
 }
 
 /// How a store is by its own answer. TiKV's stores tell nothing of this.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct StoreNow {
     pub version: String,
+    pub cluster_id: u64,
     pub store_id: Option<u64>,
     pub state: String,
+    pub start_timestamp: u64,
+    pub replaying: u64,
     pub regions: Option<u64>,
     pub leaders: Option<u64>,
     pub disk_full: bool,
@@ -151,14 +177,18 @@ pub struct StoreNow {
     pub regions_without_leader_count: u64,
     pub differing_regions: Vec<Differing>,
     /// In seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires_at: Option<u64>,
     /// An earlier release tells none, and neither does a store that has not opened its data yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub vitals: Option<Vitals>,
     /// The kind of the cluster. An earlier release tells none.
     pub kind: String,
     /// The store's wall clock, in milliseconds since the Unix epoch. An earlier release tells none.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub unix_ms: Option<u64>,
     /// Only a store that serves transactions tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub collection: Option<Collection>,
 }
 
@@ -200,27 +230,66 @@ pub struct Vitals {
 }
 
 /// How the coordinator's process is.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct CoordinatorNow {
+    pub version: String,
+    pub cluster_id: u64,
+    #[serde(skip_deserializing)]
+    pub leader: bool,
+    pub start_timestamp: u64,
     /// The addresses of the first voters, if this single coordinator has moved into the stores.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<Vec<String>>,
     pub disk_full: bool,
     /// In seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires_at: Option<u64>,
 }
 
 /// A region as a store knows it.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct StoreRegion {
-    pub region: Region,
+    pub region: Descriptor,
+    pub peer: Peer,
     pub role: String,
+    pub term: u64,
     pub leader: Option<Peer>,
 }
 
+/// A region's range, epoch and members.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Descriptor {
+    pub id: u64,
+    pub start_key: HexBytes,
+    pub end_key: HexBytes,
+    pub epoch: Epoch,
+    pub peers: Vec<Peer>,
+}
+
+impl Descriptor {
+    /// `peer` is [`Peer::of_store`] or [`Peer::of_coordinator`].
+    pub fn new(region: &RegionDescriptor, peer: fn(&types::Peer) -> Peer) -> Self {
+        Self {
+            id: region.id.0,
+            start_key: HexBytes(region.range.start.clone()),
+            end_key: HexBytes(region.range.end.clone()),
+            epoch: region.epoch.into(),
+            peers: region.peers.iter().map(peer).collect(),
+        }
+    }
+}
+
+impl From<Descriptor> for Region {
+    fn from(Descriptor { id, start_key, end_key, epoch, peers }: Descriptor) -> Self {
+        Self { id, start_key, end_key, epoch, peers, ..Self::default() }
+    }
+}
+
 /// A region as the coordinator knows it. Flows since the heartbeat before; the size in MiB.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Region {
     pub id: u64,
@@ -241,11 +310,13 @@ pub struct Region {
     pub approximate_size: u64,
     pub approximate_keys: u64,
     /// Whether it can have a leader, as far as the stores were asked.
+    #[serde(skip_serializing)]
     pub has_quorum: Option<bool>,
     /// What is wrong with it, as far as the stores were asked.
-    #[serde(rename = "ailments")]
+    #[serde(rename = "ailments", skip_serializing)]
     pub conditions: Vec<RegionCondition>,
     /// The stores of the members that the region has to do without.
+    #[serde(skip_serializing)]
     pub missing_stores: Vec<u64>,
 }
 
@@ -263,23 +334,52 @@ impl Region {
 }
 
 /// An epoch.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Epoch {
     pub conf_ver: u64,
     pub version: u64,
 }
 
+impl From<RegionEpoch> for Epoch {
+    fn from(RegionEpoch { conf_ver, version }: RegionEpoch) -> Self {
+        Self { conf_ver, version }
+    }
+}
+
 /// A peer. The coordinator writes its role as a number and a name, a store as a name alone.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Peer {
     pub id: u64,
     pub store_id: u64,
+    #[serde(skip_deserializing)]
+    pub role: Option<Role>,
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub role_name: String,
 }
 
+/// The field `role` of a peer.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(untagged)]
+pub enum Role {
+    Number(u8),
+    Name(&'static str),
+}
+
 impl Peer {
+    /// A member as stores write it.
+    pub fn of_store(peer: &types::Peer) -> Self {
+        let role = Some(Role::Name(role_names(peer.role).0));
+        Self { id: peer.id.0, store_id: peer.store_id.0, role, role_name: String::new() }
+    }
+
+    /// A member as the coordinator writes it: TiKV's tools look for the role's number, and for its name in the protocol.
+    pub fn of_coordinator(peer: &types::Peer) -> Self {
+        let role_name = role_names(peer.role).1.to_owned();
+        Self { role: Some(Role::Number(peer.role as u8)), role_name, ..Self::of_store(peer) }
+    }
+
     /// Whether the peer has a role, which is given in small letters: the coordinator writes `IncomingVoter`, a store
     /// `incoming_voter`.
     pub fn is(&self, role: &str) -> bool {
@@ -291,8 +391,18 @@ impl Peer {
     }
 }
 
+/// The name of a role in the answers of stores, and in TiKV's protocol.
+pub const fn role_names(role: PeerRole) -> (&'static str, &'static str) {
+    match role {
+        PeerRole::Voter => ("voter", "Voter"),
+        PeerRole::Learner => ("learner", "Learner"),
+        PeerRole::IncomingVoter => ("incoming_voter", "IncomingVoter"),
+        PeerRole::DemotingVoter => ("demoting_voter", "DemotingVoter"),
+    }
+}
+
 /// A peer that its leader has not heard of for a while.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct DownPeer {
     pub peer: Peer,
@@ -300,12 +410,18 @@ pub struct DownPeer {
 }
 
 /// What the coordinator does with a region. TiKV's tells a summary in place of the steps.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Operator {
+    pub id: u64,
     pub desc: String,
+    #[serde(skip_serializing)]
     pub brief: String,
+    #[serde(skip_deserializing)]
+    pub kind: String,
     pub region_id: u64,
+    #[serde(skip_deserializing)]
+    pub region_epoch: Epoch,
     pub origin: String,
     pub priority: String,
     pub steps: Vec<String>,
@@ -317,7 +433,7 @@ pub struct Operator {
 }
 
 /// A region's operator and how it stands.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct OperatorState {
     pub operator: Operator,
@@ -325,7 +441,7 @@ pub struct OperatorState {
 }
 
 /// An operator that has ended.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct OperatorRecord {
     pub operator: Operator,
@@ -337,9 +453,10 @@ pub struct OperatorRecord {
 }
 
 /// A snapshot on its way, with the store that told of it.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Snapshot {
+    #[serde(skip_serializing)]
     pub store_id: u64,
     pub region_id: u64,
     pub direction: String,
@@ -348,14 +465,15 @@ pub struct Snapshot {
     pub bytes_done: u64,
     /// Zero while it is unknown.
     pub bytes_total: u64,
-    pub seconds: f64,
+    pub seconds: u64,
     pub cancelled: Option<String>,
 }
 
 /// A replica that differs from its leader's, with the store that has it.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Differing {
+    #[serde(skip_serializing)]
     pub store_id: u64,
     pub region_id: u64,
     pub start_key: HexBytes,
@@ -367,12 +485,16 @@ pub struct Differing {
 }
 
 /// What came of a compaction, with the store that made it.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Compaction {
+    #[serde(skip_serializing)]
     pub store_id: u64,
     pub disk_bytes_before: u64,
     pub disk_bytes_after: u64,
+    /// Why the store keeps some old versions.
+    #[serde(rename = "sweep_trouble")]
+    pub gc_error: Option<String>,
 }
 
 /// Bytes that are written as hex.
@@ -398,12 +520,25 @@ impl<'de> Deserialize<'de> for HexBytes {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RoundedBytes(pub u64);
 
+const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+
 impl RoundedBytes {
     fn parse(text: &str) -> Option<Self> {
         let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
-        let power = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].iter().position(|known| *known == unit)?;
+        let power = UNITS.iter().position(|known| *known == unit)?;
         let number: f64 = number.trim().parse().ok()?;
         Some(Self((number * 1024_f64.powi(power as i32)) as u64))
+    }
+}
+
+/// With four digits, as TiKV's tools read it.
+impl Serialize for RoundedBytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let power = self.0.max(1).ilog(1024);
+        let amount = self.0 as f64 / 1024_f64.powi(power as i32);
+        let scale = 10_f64.powi(3 - amount.max(1.0).log10() as i32);
+        // What a float shows by itself has no zeros behind it.
+        serializer.collect_str(&format_args!("{}{}", (amount * scale).round() / scale, UNITS[power as usize]))
     }
 }
 
@@ -416,7 +551,74 @@ impl<'de> Deserialize<'de> for RoundedBytes {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    #[test]
+    fn amounts_have_four_digits() {
+        let shown =
+            [0, 1023, 1 << 20, 3 << 19, 252 << 30, 1_234_567_890, u64::MAX].map(|bytes| json!(RoundedBytes(bytes)));
+        assert_eq!(shown, ["0B", "1023B", "1MiB", "1.5MiB", "252GiB", "1.15GiB", "16EiB"]);
+    }
+
+    /// Other programs read these keys. A new field of a struct becomes a new key, unless it is marked.
+    #[test]
+    fn reports_have_their_released_keys() {
+        let check = |report: Value, expected: &str| {
+            let keys = report.as_object().into_iter().flat_map(|fields| fields.keys().map(String::as_str));
+            assert_eq!(keys.collect::<BTreeSet<_>>(), expected.split(' ').collect());
+        };
+        check(json!(Store::default()), "store status");
+        check(
+            json!(StoreIdentity::default()),
+            "id address peer_address status_address version git_hash deploy_path start_timestamp labels state \
+             state_name last_heartbeat",
+        );
+        check(
+            json!(StoreStatus::default()),
+            "capacity available used_size capacity_bytes available_bytes used_bytes region_count region_size \
+             leader_count leader_weight region_weight pending_peer_count sending_snap_count receiving_snap_count \
+             applying_snap_count is_busy slow_score is_low_on_space start_time load_score region_score leader_score",
+        );
+        check(
+            json!(StoreNow::default()),
+            "version cluster_id store_id kind state start_timestamp regions leaders replaying disk_full \
+             regions_without_leader regions_without_leader_count differing_regions",
+        );
+        check(json!(CoordinatorNow::default()), "version cluster_id leader start_timestamp disk_full");
+        check(json!(StoreRegion::default()), "region peer role term leader");
+        check(
+            json!(Region::default()),
+            "id start_key end_key epoch peers leader down_peers pending_peers written_bytes read_bytes written_keys \
+             read_keys reads_per_second writes_per_second approximate_size approximate_keys",
+        );
+        check(
+            json!(Operator::default()),
+            "id desc kind region_id region_epoch origin priority steps current_step age_seconds standstill_seconds",
+        );
+        check(
+            json!(Snapshot::default()),
+            "region_id direction peer_store_id phase bytes_done bytes_total seconds cancelled",
+        );
+        check(json!(Differing::default()), "region_id start_key end_key peer_id index hash leaders_hash");
+        check(json!(Compaction::default()), "disk_bytes_before disk_bytes_after sweep_trouble");
+    }
+
+    #[test]
+    fn a_peer_has_the_form_of_its_writer() {
+        let peer = types::Peer { id: 7.into(), store_id: 2.into(), role: PeerRole::IncomingVoter };
+        assert_eq!(json!(Peer::of_store(&peer)), json!({ "id": 7, "store_id": 2, "role": "incoming_voter" }));
+        let numbered = json!({ "id": 7, "store_id": 2, "role": 2, "role_name": "IncomingVoter" });
+        assert_eq!(json!(Peer::of_coordinator(&peer)), numbered);
+    }
+
+    #[test]
+    fn fields_that_no_tool_reads_may_have_any_type() {
+        let store =
+            json!({ "store": { "id": 1, "state": "Up" }, "status": { "leader_weight": 0.5, "load_score": null } });
+        assert_eq!(Store::deserialize(store).ok().map(|store| store.id()), Some(StoreId(1)));
+    }
 
     #[test]
     fn rounded_sizes_are_read() {

@@ -39,13 +39,18 @@ pub struct StaleLocks {
 }
 
 /// What the coordinator knows of the collection. TiKV's `pd-server` tells only the barriers.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct GcState {
     /// The kind of the cluster.
     pub kind: String,
+    /// Timestamps.
+    pub present: u64,
+    pub gc_safe_point: u64,
+    pub txn_safe_point: u64,
+    pub min_service_gc_safe_point: u64,
     #[serde(rename = "service_gc_safe_points")]
-    entries: Option<Vec<Barrier>>,
+    pub entries: Option<Vec<Barrier>>,
 }
 
 impl GcState {
@@ -58,7 +63,7 @@ impl GcState {
 }
 
 /// Holds the safe points back at a timestamp.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Barrier {
     #[serde(rename = "service_id")]

@@ -75,5 +75,5 @@ async fn init(State(founder): State<Founder>, wish: Result<Json<Wish>, JsonRejec
             return Err(refuse(status, error));
         }
     };
-    Ok(Json(json!({ "cluster_id": cluster.0, "founded": founded })))
+    Ok(Json(json!(client::admin::Founding { cluster_id: cluster.0, founded })))
 }

@@ -111,5 +111,5 @@ async fn move_in(State(this): State<Arc<MoveIn>>) -> Answer {
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, words));
     };
     let voters: Vec<u64> = sealed.system.peers.iter().map(|peer| peer.store_id.0).collect();
-    Ok(Json(json!({ "voters": voters, "addresses": addresses })))
+    Ok(Json(json!(client::admin::MoveIn { voters, addresses })))
 }

@@ -9,10 +9,10 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use metadata::CoordinatorError;
-use serde_json::{Map, Value};
+use overview::answers::Peer;
+use serde_json::{Map, Value, json};
 use types::{RequestError, hex};
 
-use super::region::peer;
 use crate::pd::refusal::{http_status, status};
 
 /// The answer of a path.
@@ -100,7 +100,7 @@ impl From<RequestError> for HttpError {
         };
         let mut refused = refuse(status, &error);
         if let RequestError::NotLeader { leader: Some(leader), .. } = &error {
-            refused.details.insert("leader".to_owned(), peer(leader));
+            refused.details.insert("leader".to_owned(), json!(Peer::of_store(leader)));
         }
         refused
     }

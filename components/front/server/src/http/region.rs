@@ -1,28 +1,16 @@
-//! A region's descriptor as JSON. Keys are upper-case hex, as TiKV's tools print them.
+//! A region's descriptor out of the JSON of another store.
 
-use serde_json::{Value, json};
-use types::range::HexKey;
-use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RegionEpoch};
+use overview::answers::role_names;
+use serde_json::Value;
+use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RegionEpoch, hex};
 
-use types::hex;
-
-/// A region's range, epoch and members, each as `peer` shows it.
-pub(crate) fn descriptor(region: &RegionDescriptor, peer: fn(&Peer) -> Value) -> Value {
-    json!({
-        "id": region.id.0,
-        "start_key": HexKey(&region.range.start).to_string(),
-        "end_key": HexKey(&region.range.end).to_string(),
-        "epoch": { "conf_ver": region.epoch.conf_ver, "version": region.epoch.version },
-        "peers": region.peers.iter().map(peer).collect::<Vec<_>>(),
-    })
-}
-
-/// Reads what [`descriptor`] shows with each member as [`peer`] does; `None` when it is something else.
+/// Reads a [`Descriptor`](overview::answers::Descriptor) that a store has written. No field has a default here: `None` when one is
+/// missing, or is something else.
 pub(crate) fn read_descriptor(shown: &Value) -> Option<RegionDescriptor> {
     let key = |name: &str| hex::decode(shown[name].as_str()?);
     let epoch = &shown["epoch"];
     let read_peer = |shown: &Value| {
-        let role = PEER_ROLES.into_iter().find(|role| shown["role"] == role_name(*role))?;
+        let role = PEER_ROLES.into_iter().find(|role| shown["role"] == role_names(*role).0)?;
         Some(Peer { id: shown["id"].as_u64()?.into(), store_id: shown["store_id"].as_u64()?.into(), role })
     };
     Some(RegionDescriptor {
@@ -36,28 +24,10 @@ pub(crate) fn read_descriptor(shown: &Value) -> Option<RegionDescriptor> {
 const PEER_ROLES: [PeerRole; 4] =
     [PeerRole::Voter, PeerRole::Learner, PeerRole::IncomingVoter, PeerRole::DemotingVoter];
 
-const fn role_name(role: PeerRole) -> &'static str {
-    match role {
-        PeerRole::Voter => "voter",
-        PeerRole::Learner => "learner",
-        PeerRole::IncomingVoter => "incoming_voter",
-        PeerRole::DemotingVoter => "demoting_voter",
-    }
-}
-
-/// A member as stores show it.
-pub(crate) fn peer(peer: &Peer) -> Value {
-    json!({ "id": peer.id.0, "store_id": peer.store_id.0, "role": role_name(peer.role) })
-}
-
-/// A member as the coordinator shows it: TiKV's tools look for the role's number, and for the name of the protocol.
-pub(crate) fn numbered_peer(peer: &Peer) -> Value {
-    let role_name = proto::metapb::Peer::from(*peer).role().as_str_name();
-    json!({ "id": peer.id.0, "store_id": peer.store_id.0, "role": peer.role as u8, "role_name": role_name })
-}
-
 #[cfg(test)]
 mod tests {
+    use overview::answers::{self, Descriptor};
+    use serde_json::json;
     use types::RegionId;
 
     use super::*;
@@ -70,13 +40,17 @@ mod tests {
             epoch: RegionEpoch { conf_ver: 3, version: 9 },
             peers: PEER_ROLES.map(|role| Peer { id: (role as u64 + 70).into(), store_id: 1.into(), role }).to_vec(),
         };
-        let shown = descriptor(&region, peer);
+        let shown = json!(Descriptor::new(&region, answers::Peer::of_store));
         assert_eq!(read_descriptor(&shown), Some(region.clone()));
         for field in ["id", "start_key", "end_key", "epoch", "peers"] {
             let mut without = shown.clone();
             without[field] = Value::Null;
             assert_eq!(read_descriptor(&without), None, "{field}");
         }
-        assert_eq!(read_descriptor(&descriptor(&region, numbered_peer)), None, "a coordinator's");
+        assert_eq!(
+            read_descriptor(&json!(Descriptor::new(&region, answers::Peer::of_coordinator))),
+            None,
+            "a coordinator's"
+        );
     }
 }

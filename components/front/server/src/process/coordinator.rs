@@ -14,6 +14,7 @@ use metadata::CoordinatorError;
 use metadata::rebuild::Rebuilt;
 use net::{Bounds, Port, Security, grpc};
 use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
+use overview::answers::CoordinatorNow;
 use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
@@ -35,7 +36,7 @@ use crate::error::NodeError;
 use crate::http;
 use crate::http::status::coordinator::refresh_gauges;
 use crate::http::status::health::HealthMetrics;
-use crate::http::status::{StatusSource, page, process, with_certificate};
+use crate::http::status::{StatusSource, page, process};
 use crate::pd::{Member, PdServices};
 use crate::read_only;
 
@@ -279,18 +280,16 @@ impl StatusSource for CoordinatorStatus {
 
     fn status(&self) -> Value {
         let sealed = self.coordinator.sealed();
-        let mut status = json!({
-            "version": env!("CARGO_PKG_VERSION"),
-            "cluster_id": self.cluster.0,
-            "leader": self.obstacle().is_none() && sealed.is_none(),
-            "start_timestamp": self.started,
-            "disk_full": self.store.disk().is_full,
-        });
-        if let Some(sealed) = sealed {
-            status["moved_to"] = voter_addresses(&sealed).into();
-        }
-        // Health asks at the port for clients, where no status port adds the certificate.
-        with_certificate(status, &self.security)
+        json!(CoordinatorNow {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster_id: self.cluster.0,
+            leader: self.obstacle().is_none() && sealed.is_none(),
+            start_timestamp: self.started,
+            disk_full: self.store.disk().is_full,
+            moved_to: sealed.as_deref().map(voter_addresses),
+            // Health asks at the port for clients, where no status port adds the certificate.
+            certificate_expires_at: self.security.expires_at(),
+        })
     }
 
     fn obstacle(&self) -> Option<String> {

@@ -196,7 +196,7 @@ impl Watch {
     async fn led_regions(&self, poll: &Poll) -> Vec<(StoreId, Region)> {
         let mut led = Vec::new();
         self.list_regions(poll, |store, listed| {
-            led.extend((listed.role == "leader").then_some((store, listed.region)))
+            led.extend((listed.role == "leader").then_some((store, listed.region.into())))
         })
         .await;
         led
@@ -237,10 +237,10 @@ fn or_default<T: Default>(answer: Result<T, AskError>, what: &'static str, poll:
 struct Merged(BTreeMap<u64, (bool, Region)>);
 
 impl Merged {
-    fn add(&mut self, StoreRegion { region, role, leader }: StoreRegion) {
+    fn add(&mut self, StoreRegion { region, role, leader, .. }: StoreRegion) {
         let rank = |is_led: bool, region: &Region| (region.epoch.version, region.epoch.conf_ver, is_led);
         let is_led = role == "leader";
-        let region = Region { leader, ..region };
+        let region = Region { leader, ..region.into() };
         match self.0.get(&region.id) {
             Some((led, other)) if rank(*led, other) >= rank(is_led, &region) => {}
             _ => drop(self.0.insert(region.id, (is_led, region))),

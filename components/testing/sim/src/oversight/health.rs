@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::{StoreHealth, StoreView, View};
-use overview::answers::{HexBytes, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
+use overview::answers::{Descriptor, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
 use overview::problem::Kind;
 use overview::{Overview, PendingFindings, Poll};
 use placement::RegionInfo;
@@ -144,15 +144,9 @@ fn of_coordinator(view: View<'_>) -> Poll {
             ..Store::default()
         }
     };
-    let peer =
-        |peer: &types::Peer| Peer { id: peer.id.0, store_id: peer.store_id.0, role_name: format!("{:?}", peer.role) };
     let region = |info: &RegionInfo| Region {
-        id: info.descriptor().id.0,
-        start_key: HexBytes(info.descriptor().range.start.clone()),
-        end_key: HexBytes(info.descriptor().range.end.clone()),
-        peers: info.descriptor().peers.iter().map(peer).collect(),
-        leader: info.leader().as_ref().map(peer),
-        ..Region::default()
+        leader: info.leader().as_ref().map(Peer::of_coordinator),
+        ..Descriptor::new(info.descriptor(), Peer::of_coordinator).into()
     };
     Poll {
         stores: view.stores(true).map(store).collect(),

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use metadata::contract::kind::border;
 use metadata::{Request, View};
+use overview::answers::{self, OperatorState};
 use placement::{AdminRequest, Operator, OperatorRecord, SplitPolicy, Step};
 use proto::pdpb::OperatorStatus;
 use serde::Deserialize;
@@ -27,7 +28,8 @@ pub(super) struct Listing {
 pub(super) async fn list(State(bridge): State<Bridge>, listing: Result<Query<Listing>, QueryRejection>) -> Answer {
     let as_objects = listing?.0.object.is_some();
     let tell = move |view: View<'_>| {
-        let tell = |operator: &Operator| if as_objects { to_json(&view, operator) } else { json!(to_text(operator)) };
+        let tell =
+            |operator: &Operator| if as_objects { json!(shown(&view, operator)) } else { json!(to_text(operator)) };
         Ok(view.placement().operators().map(tell).collect::<Vec<_>>())
     };
     Ok(Json(Value::Array(bridge.query(tell).await?)))
@@ -44,12 +46,12 @@ pub(super) async fn records(State(bridge): State<Bridge>, listing: Result<Query<
             let lasted_s = record.ended.since(record.operator.created()).as_secs_f64();
             let status = ending(&record.ending).as_str_name();
             if object.is_some() {
-                json!({
-                    "operator": to_json(&view, &record.operator),
-                    "status": status,
-                    "reason": format!("{:?}", record.ending),
-                    "finish_time": ended_s(record),
-                    "duration_seconds": lasted_s,
+                json!(answers::OperatorRecord {
+                    operator: shown(&view, &record.operator),
+                    status: status.to_owned(),
+                    reason: format!("{:?}", record.ending),
+                    finish_time: ended_s(record),
+                    duration_seconds: lasted_s,
                 })
             } else {
                 json!(format!("{} {status} ({:?}) after {lasted_s} s", to_text(&record.operator), record.ending))
@@ -64,15 +66,17 @@ pub(super) async fn one(State(bridge): State<Bridge>, region: Result<Path<u64>, 
     let region = RegionId(region?.0);
     let query = move |view: View<'_>| {
         let running = view.placement().operator(region);
-        let running = running.map(|operator| (to_json(&view, operator), OperatorStatus::Running));
+        let running = running.map(|operator| (shown(&view, operator), OperatorStatus::Running));
         let ended = || {
             let record = view.placement().records().rev().find(|record| record.operator.region() == region)?;
-            Some((to_json(&view, &record.operator), ending(&record.ending)))
+            Some((shown(&view, &record.operator), ending(&record.ending)))
         };
         Ok(running.or_else(ended))
     };
     match bridge.query(query).await? {
-        Some((operator, status)) => Ok(Json(json!({ "operator": operator, "status": status.as_str_name() }))),
+        Some((operator, status)) => {
+            Ok(Json(json!(OperatorState { operator, status: status.as_str_name().to_owned() })))
+        }
         None => Err(refuse(StatusCode::NOT_FOUND, format!("region {region} has no operator"))),
     }
 }
@@ -187,20 +191,21 @@ fn to_text(operator: &Operator) -> String {
     )
 }
 
-fn to_json(view: &View<'_>, operator: &Operator) -> Value {
-    json!({
-        "id": operator.id().0,
-        "desc": operator.name(),
-        "kind": kind(operator),
-        "region_id": operator.region().0,
-        "region_epoch": { "conf_ver": operator.epoch().conf_ver, "version": operator.epoch().version },
-        "origin": operator.origin().name(),
-        "priority": operator.priority().name(),
-        "steps": operator.steps().map(step_text).collect::<Vec<_>>(),
-        "current_step": operator.current(),
-        "age_seconds": view.now().since(operator.created()).as_secs_f64(),
-        "standstill_seconds": view.placement().standstill(view.now(), operator).as_secs_f64(),
-    })
+fn shown(view: &View<'_>, operator: &Operator) -> answers::Operator {
+    answers::Operator {
+        id: operator.id().0,
+        desc: operator.name().to_owned(),
+        kind: kind(operator),
+        region_id: operator.region().0,
+        region_epoch: operator.epoch().into(),
+        origin: operator.origin().name().to_owned(),
+        priority: operator.priority().name().to_owned(),
+        steps: operator.steps().map(step_text).collect(),
+        current_step: operator.current(),
+        age_seconds: Some(view.now().since(operator.created()).as_secs_f64()),
+        standstill_seconds: Some(view.placement().standstill(view.now(), operator).as_secs_f64()),
+        ..answers::Operator::default()
+    }
 }
 
 fn step_text(step: &Step) -> String {

@@ -10,14 +10,14 @@ use axum::http::Uri;
 use metadata::contract::kind::border;
 use metadata::routing::PAGE_REGIONS;
 use metadata::{CoordinatorError, View};
+use overview::answers::{self, Descriptor, Peer, Region};
 use percent_encoding::percent_decode_str;
 use placement::{DownPeer, RegionInfo};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use types::{KeyRange, RegionId, StoreId};
 
 use super::{Answer, from_hex, no_path};
-use crate::http::region::{descriptor, numbered_peer as peer};
 use crate::pd::bridge::Bridge;
 use crate::pd::regions::scan_all;
 
@@ -33,7 +33,7 @@ pub(super) struct Page {
 const FEW: usize = 16;
 
 fn many(found: &[RegionInfo]) -> Answer {
-    let regions: Vec<Value> = found.iter().map(to_json).collect();
+    let regions: Vec<Region> = found.iter().map(shown).collect();
     Ok(Json(json!({ "count": regions.len(), "regions": regions })))
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn top(
 pub(super) async fn by_id(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
     let id = RegionId(id?.0);
     let found = bridge.query(move |view| Ok(view.region(id).cloned())).await?;
-    Ok(Json(found.as_ref().map_or(Value::Null, to_json)))
+    Ok(Json(json!(found.as_ref().map(shown))))
 }
 
 #[derive(Debug, Deserialize)]
@@ -145,29 +145,26 @@ pub(super) async fn by_key(
     let is_hex = format?.0.format.as_deref() == Some("hex");
     let key = if is_hex { from_hex(&String::from_utf8_lossy(&key))? } else { key };
     let found = bridge.query(move |view| Ok(view.region_at(&border(view.kind(), key.into())).cloned())).await?;
-    Ok(Json(found.as_ref().map_or(Value::Null, to_json)))
+    Ok(Json(json!(found.as_ref().map(shown))))
 }
 
-fn to_json(info: &RegionInfo) -> Value {
-    let down = |down: &DownPeer| json!({ "peer": peer(&down.peer), "down_seconds": down.down_seconds });
-    let mut shown = descriptor(info.descriptor(), peer);
-    let reported = json!({
-        "leader": info.leader().as_ref().map(peer),
-        "down_peers": info.report.down_peers.iter().map(down).collect::<Vec<_>>(),
-        "pending_peers": info.report.pending_peers.iter().map(peer).collect::<Vec<_>>(),
-        "written_bytes": info.report.flow.bytes_written,
-        "read_bytes": info.report.flow.bytes_read,
-        "written_keys": info.report.flow.keys_written,
-        "read_keys": info.report.flow.keys_read,
-        "reads_per_second": info.report.sample.map(|sample| sample.rates.reads),
-        "writes_per_second": info.report.sample.map(|sample| sample.rates.writes),
-        "approximate_size": info.report.approximate_bytes.div_ceil(1 << 20),
-        "approximate_keys": info.report.approximate_keys,
-    });
-    if let (Value::Object(shown), Value::Object(reported)) = (&mut shown, reported) {
-        shown.extend(reported);
+fn shown(info: &RegionInfo) -> Region {
+    let peer = Peer::of_coordinator;
+    let down = |down: &DownPeer| answers::DownPeer { peer: peer(&down.peer), down_seconds: down.down_seconds };
+    Region {
+        leader: info.leader().as_ref().map(peer),
+        down_peers: info.report.down_peers.iter().map(down).collect(),
+        pending_peers: info.report.pending_peers.iter().map(peer).collect(),
+        written_bytes: info.report.flow.bytes_written,
+        read_bytes: info.report.flow.bytes_read,
+        written_keys: info.report.flow.keys_written,
+        read_keys: info.report.flow.keys_read,
+        reads_per_second: info.report.sample.map(|sample| sample.rates.reads.into()),
+        writes_per_second: info.report.sample.map(|sample| sample.rates.writes.into()),
+        approximate_size: info.report.approximate_bytes.div_ceil(1 << 20),
+        approximate_keys: info.report.approximate_keys,
+        ..Descriptor::new(info.descriptor(), peer).into()
     }
-    shown
 }
 
 #[cfg(test)]

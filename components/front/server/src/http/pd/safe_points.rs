@@ -6,6 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use metadata::{Barrier, Change, View};
+use overview::collection::{self, GcState};
 use serde_json::json;
 use slog::info;
 
@@ -20,18 +21,22 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
     barriers.sort_by_key(|(_, barrier)| barrier.at);
     let shown = |(name, barrier): &(Bytes, Barrier)| {
         let expired_at = match barrier.expires_unix_ms {
-            u64::MAX => i64::MAX.cast_unsigned(),
-            unix_ms => unix_ms.div_ceil(1000),
+            u64::MAX => i64::MAX,
+            unix_ms => unix_ms.div_ceil(1000).cast_signed(),
         };
-        json!({ "service_id": String::from_utf8_lossy(name), "safe_point": barrier.at.get(), "expired_at": expired_at })
+        collection::Barrier {
+            name: String::from_utf8_lossy(name).into_owned(),
+            safe_point: barrier.at.get(),
+            expired_at,
+        }
     };
-    Ok(Json(json!({
-        "kind": kind.name(),
-        "present": present.get(),
-        "gc_safe_point": points.gc.get(),
-        "txn_safe_point": points.txn.get(),
-        "min_service_gc_safe_point": barriers.first().map_or(points.txn, |(_, oldest)| oldest.at).get(),
-        "service_gc_safe_points": barriers.iter().map(shown).collect::<Vec<_>>(),
+    Ok(Json(json!(GcState {
+        kind: kind.name().to_owned(),
+        present: present.get(),
+        gc_safe_point: points.gc.get(),
+        txn_safe_point: points.txn.get(),
+        min_service_gc_safe_point: barriers.first().map_or(points.txn, |(_, oldest)| oldest.at).get(),
+        entries: Some(barriers.iter().map(shown).collect()),
     })))
 }
 

@@ -6,8 +6,9 @@ use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use metadata::{Change, CoordinatorError, StoreHealth, StoreView, View};
+use overview::answers::{DrainWait, Draining, Label, RoundedBytes, Store, StoreIdentity, StoreStatus, Stores};
 use placement::{Drain, Obstacle};
-use serde_json::{Value, json};
+use serde_json::json;
 use slog::{info, warn};
 use types::{StoreId, StoreState};
 
@@ -38,15 +39,15 @@ pub(super) async fn list(State(bridge): State<Bridge>, wanted: Wanted) -> Answer
             [] => store.record.is_live(),
             states => states.contains(&store.record.state),
         };
-        Ok(view.stores(false).filter(is_wanted).map(|store| to_json(&view, &store)).collect::<Vec<_>>())
+        Ok(view.stores(false).filter(is_wanted).map(|store| shown(&view, &store)).collect::<Vec<_>>())
     };
     let stores = bridge.query(query).await?;
-    Ok(Json(json!({ "count": stores.len(), "stores": stores })))
+    Ok(Json(json!(Stores { count: stores.len(), stores })))
 }
 
 pub(super) async fn one(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
     let id = StoreId(id?.0);
-    Ok(Json(bridge.query(move |view| Ok(to_json(&view, &view.store(id)?))).await?))
+    Ok(Json(json!(bridge.query(move |view| Ok(shown(&view, &view.store(id)?))).await?)))
 }
 
 /// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server. A recovery adds `banned`, which skips
@@ -112,96 +113,64 @@ pub(super) fn state_name(store: &StoreView<'_>) -> &'static str {
     }
 }
 
-fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
+fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
     let (description, state) = (&store.record.description, store.record.state);
-    let label = |(key, value): (&String, &String)| json!({ "key": key, "value": value });
+    let label = |(key, value): (&String, &String)| Label { key: key.clone(), value: value.clone() };
     let counts = view.store_counts(description.id);
     let stats = store.stats.cloned().unwrap_or_default();
-    let mut shown = json!({
-        "store": {
-            "id": description.id.0,
-            "address": description.address,
-            "peer_address": description.peer_address,
-            "status_address": description.status_address,
-            "version": description.version,
-            "git_hash": description.git_hash,
-            "deploy_path": description.deploy_path,
-            "start_timestamp": description.start_timestamp,
-            "labels": description.labels.iter().map(label).collect::<Vec<_>>(),
-            "state": state as u8,
-            "state_name": state_name(store),
-            "last_heartbeat": store.last_heartbeat_unix_ms.saturating_mul(1_000_000),
-        },
-        "status": {
-            "capacity": rounded(stats.capacity),
-            "available": rounded(stats.available),
-            "used_size": rounded(stats.used_size),
-            "capacity_bytes": stats.capacity,
-            "available_bytes": stats.available,
-            "used_bytes": stats.used_size,
-            "region_count": counts.regions,
-            "region_size": counts.bytes >> 20,
-            "leader_count": counts.leaders,
-            "leader_weight": 1,
-            "region_weight": 1,
-            "pending_peer_count": counts.pending_peers,
-            "sending_snap_count": stats.sending_snap_count,
-            "receiving_snap_count": stats.receiving_snap_count,
-            "applying_snap_count": stats.applying_snap_count,
-            "is_busy": stats.is_busy,
-            "slow_score": stats.slow_score,
-            "is_low_on_space": view.placement().is_low_on_space(description.id),
-            "start_time": stats.start_time,
-        },
-    });
     let scores = view.placement().scores(description.id);
-    for (name, score) in [("load_score", scores.load), ("region_score", scores.fill), ("leader_score", scores.leaders)]
-    {
-        shown["status"][name] = score.into();
+    Store {
+        store: StoreIdentity {
+            id: description.id.0,
+            address: description.address.clone(),
+            peer_address: description.peer_address.clone(),
+            status_address: description.status_address.clone(),
+            version: description.version.clone(),
+            git_hash: description.git_hash.clone(),
+            deploy_path: description.deploy_path.clone(),
+            start_timestamp: description.start_timestamp,
+            labels: description.labels.iter().map(label).collect(),
+            state: state as u8,
+            state_name: state_name(store).to_owned(),
+            last_heartbeat: store.last_heartbeat_unix_ms.saturating_mul(1_000_000),
+        },
+        status: StoreStatus {
+            capacity: RoundedBytes(stats.capacity),
+            available: RoundedBytes(stats.available),
+            used_size: RoundedBytes(stats.used_size),
+            capacity_bytes: Some(stats.capacity),
+            available_bytes: Some(stats.available),
+            used_bytes: Some(stats.used_size),
+            region_count: counts.regions,
+            region_size: counts.bytes >> 20,
+            leader_count: counts.leaders,
+            leader_weight: 1,
+            region_weight: 1,
+            pending_peer_count: counts.pending_peers,
+            sending_snap_count: stats.sending_snap_count.into(),
+            receiving_snap_count: stats.receiving_snap_count.into(),
+            applying_snap_count: stats.applying_snap_count.into(),
+            is_busy: stats.is_busy,
+            slow_score: stats.slow_score,
+            is_low_on_space: view.placement().is_low_on_space(description.id),
+            start_time: stats.start_time,
+            load_score: scores.load,
+            region_score: scores.fill,
+            leader_score: scores.leaders,
+        },
+        draining: view.drain(store).as_ref().map(draining),
+        replacing: view.placement().replacement(view.now(), description.id).as_ref().map(draining),
     }
-    if let Some(drain) = view.drain(store) {
-        shown["draining"] = draining(&drain);
-    }
-    if let Some(replacement) = view.placement().replacement(view.now(), description.id) {
-        shown["replacing"] = draining(&replacement);
-    }
-    shown
-}
-
-/// An amount of data with four digits and a unit, as TiKV's tools read it.
-fn rounded(bytes: u64) -> String {
-    let (mut amount, mut units) = (bytes as f64, ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].into_iter());
-    let mut unit = "B";
-    while amount >= 1024.0
-        && let Some(larger) = units.next()
-    {
-        (amount, unit) = (amount / 1024.0, larger);
-    }
-    let digits = 3 - amount.max(1.0).log10() as usize;
-    // What a float shows by itself has no zeros behind it.
-    let scale = 10_f64.powi(digits as i32);
-    format!("{}{unit}", (amount * scale).round() / scale)
 }
 
 /// How the emptying of a store stands; what for most of its regions wait comes first.
-fn draining(drain: &Drain) -> Value {
+fn draining(drain: &Drain) -> Draining {
     let mut waiting: Vec<(&Obstacle, &u64)> = drain.waiting.iter().collect();
     waiting.sort_by_key(|(_, regions)| Reverse(**regions));
-    let wait = |(obstacle, regions): (&Obstacle, &u64)| json!({ "regions": regions, "because": obstacle.why(), "needs_people": obstacle.needs_people() });
-    json!({
-        "regions": drain.regions,
-        "moving": drain.moving,
-        "waiting": waiting.into_iter().map(wait).collect::<Vec<_>>(),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn amounts_have_four_digits() {
-        let shown = [0, 1023, 1 << 20, 3 << 19, 252 << 30, 1_234_567_890, u64::MAX].map(rounded);
-        assert_eq!(shown, ["0B", "1023B", "1MiB", "1.5MiB", "252GiB", "1.15GiB", "16EiB"]);
-    }
+    let wait = |(obstacle, regions): (&Obstacle, &u64)| DrainWait {
+        regions: *regions,
+        because: obstacle.why().to_owned(),
+        needs_people: Some(obstacle.needs_people()),
+    };
+    Draining { regions: drain.regions, moving: drain.moving, waiting: waiting.into_iter().map(wait).collect() }
 }

@@ -171,16 +171,13 @@ impl Connected<IncomingStream<'_, StatusListener>> for Caller {
 
 type Source = State<Arc<dyn StatusSource>>;
 
-/// What the regions without a leader are called in answers.
-const LEADERLESS: &str = "regions_without_leader";
-
 /// The longest wait for fresh metrics.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Most ids of regions in an answer that is about something else.
 const MAX_IDS: usize = 100;
 
-fn first_ids(regions: &[RegionId]) -> Value {
+fn first_ids(regions: &[RegionId]) -> Vec<u64> {
     regions.iter().take(MAX_IDS).map(|region| region.0).collect()
 }
 
@@ -203,16 +200,11 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .fallback(async || refuse(StatusCode::NOT_FOUND, "no such path"))
 }
 
-/// Adds the end of the process's certificate to its status, if it has a certificate.
-pub(crate) fn with_certificate(mut status: Value, security: &Security) -> Value {
+async fn status(State(source): Source, Extension(security): Extension<Security>, uri: Uri) -> Json<Value> {
+    let mut status = source.status();
     if let Some(end) = security.expires_at() {
         status["certificate_expires_at"] = end.into();
     }
-    status
-}
-
-async fn status(State(source): Source, Extension(security): Extension<Security>, uri: Uri) -> Json<Value> {
-    let mut status = with_certificate(source.status(), &security);
     if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
         status["vitals"] = json!(vitals);
         status["unix_ms"] = SystemWallClock.unix_ms().into();
@@ -249,7 +241,7 @@ async fn ready(State(source): Source) -> Response {
     }
     let leaderless = source.leaderless();
     if !leaderless.is_empty() {
-        answer[LEADERLESS] = first_ids(&leaderless);
+        answer["regions_without_leader"] = first_ids(&leaderless).into();
     }
     if source.is_disk_full() {
         answer["disk_full"] = true.into();
@@ -259,12 +251,12 @@ async fn ready(State(source): Source) -> Response {
 
 async fn regions(State(source): Source) -> Result<Json<Value>, HttpError> {
     let regions = source.regions().ok_or_else(|| refuse(StatusCode::NOT_FOUND, "this process holds no regions"))?;
-    Ok(Json(Value::Array(regions)))
+    Ok(Json(json!(regions)))
 }
 
 async fn in_flight(State(source): Source) -> Result<Json<Value>, HttpError> {
     let snapshots = source.snapshots().ok_or_else(|| refuse(StatusCode::NOT_FOUND, "this process holds no regions"))?;
-    Ok(Json(Value::Array(snapshots)))
+    Ok(Json(json!(snapshots)))
 }
 
 async fn region(State(source): Source, Path(id): Path<String>) -> Result<Json<Value>, HttpError> {

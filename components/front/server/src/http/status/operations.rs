@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::{MethodRouter, post};
 use axum::{Json, Router};
 use bytes::Bytes;
+use overview::answers::{Compaction, Descriptor, Peer};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use slog::{Logger, info, warn};
@@ -19,7 +20,6 @@ use types::{KeyRange, RequestError, RequestHeader, StoreId};
 
 use super::parse_region;
 use crate::http::error::{Answer, HttpError, from_hex, refuse};
-use crate::http::region::{descriptor, peer};
 use crate::kv::Transactions;
 use crate::kv::moves::{Splits, ask, inspect};
 
@@ -107,7 +107,8 @@ async fn split(State(store): Store, Path(id): Path<String>, keys: Result<Json<Ke
     let keys: Result<Vec<Bytes>, HttpError> = keys?.0.keys.iter().map(|key| from_hex(key).map(Bytes::from)).collect();
     let region = store.led(&id)?.descriptor;
     let regions = store.splits.split(&region, keys?).await?;
-    Ok(Json(json!({ "regions": regions.iter().map(|region| descriptor(region, peer)).collect::<Vec<_>>() })))
+    let regions: Vec<_> = regions.iter().map(|region| Descriptor::new(region, Peer::of_store)).collect();
+    Ok(Json(json!({ "regions": regions })))
 }
 
 #[derive(Deserialize)]
@@ -183,5 +184,10 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     });
     let after = compacting.await.map_err(|error| refuse(StatusCode::INTERNAL_SERVER_ERROR, error))?;
     info!(store.logger, "compaction ended"; "disk_bytes_before" => before, "disk_bytes_after" => after);
-    Ok(Json(json!({ "disk_bytes_before": before, "disk_bytes_after": after, "sweep_trouble": gc_error })))
+    Ok(Json(json!(Compaction {
+        disk_bytes_before: before,
+        disk_bytes_after: after,
+        gc_error,
+        ..Compaction::default()
+    })))
 }

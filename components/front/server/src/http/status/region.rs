@@ -1,31 +1,30 @@
 //! Regions as JSON.
 
+use overview::answers::{Descriptor, Peer, StoreRegion};
 use region::{MemberStatus, RegionStatus, Role};
 use serde_json::{Value, json};
 use store::RegionView;
 
-use crate::http::region::{descriptor, peer};
-
 /// A region as of its last change.
-pub(super) fn view(view: &RegionView) -> Value {
-    json!({
-        "region": descriptor(&view.descriptor, peer),
-        "peer": peer(&view.peer),
-        "role": role(view.role),
-        "term": view.term.0,
-        "leader": view.leader.as_ref().map(peer),
-    })
+pub(super) fn view(view: &RegionView) -> StoreRegion {
+    StoreRegion {
+        region: Descriptor::new(&view.descriptor, Peer::of_store),
+        peer: Peer::of_store(&view.peer),
+        role: role(view.role).to_owned(),
+        term: view.term.0,
+        leader: view.leader.as_ref().map(Peer::of_store),
+    }
 }
 
 /// A region as it answered.
 pub(super) fn status(status: &RegionStatus) -> Value {
     let apply = &status.apply_state;
     json!({
-        "region": descriptor(&status.descriptor, peer),
-        "peer": peer(&status.peer),
+        "region": Descriptor::new(&status.descriptor, Peer::of_store),
+        "peer": Peer::of_store(&status.peer),
         "role": role(status.role),
         "term": status.term.0,
-        "leader": status.leader.as_ref().map(peer),
+        "leader": status.leader.as_ref().map(Peer::of_store),
         "committed_index": status.committed.0,
         "applied_index": apply.applied.0,
         "applied_term": apply.applied_term.0,
@@ -40,7 +39,7 @@ pub(super) fn status(status: &RegionStatus) -> Value {
 }
 
 fn member(member: &MemberStatus) -> Value {
-    json!({ "peer": peer(&member.peer), "matched_index": member.matched.0, "active": member.active })
+    json!({ "peer": Peer::of_store(&member.peer), "matched_index": member.matched.0, "active": member.active })
 }
 
 fn role(role: Role) -> &'static str {

@@ -1,26 +1,27 @@
 //! Snapshots in flight as JSON.
 
 use observe::Label;
-use serde_json::{Value, json};
+use overview::answers::Snapshot;
 use snapshot::{Direction, TransferStatus};
 use types::Instant;
 
 /// A snapshot in flight, at a moment of the store's clock.
-pub(super) fn shown(transfer: &TransferStatus, now: Instant) -> Value {
+pub(super) fn shown(transfer: &TransferStatus, now: Instant) -> Snapshot {
     let direction = match transfer.direction {
         Direction::Outgoing => "outgoing",
         Direction::Incoming => "incoming",
     };
-    json!({
-        "region_id": transfer.region.0,
-        "direction": direction,
-        "peer_store_id": transfer.peer_store.0,
-        "phase": transfer.phase.value(),
-        "bytes_done": transfer.bytes_done,
-        "bytes_total": transfer.bytes_total,
-        "seconds": now.since(transfer.since).as_secs(),
-        "cancelled": transfer.cancelled.map(|reason| reason.text()),
-    })
+    Snapshot {
+        region_id: transfer.region.0,
+        direction: direction.to_owned(),
+        peer_store_id: transfer.peer_store.0,
+        phase: transfer.phase.value().to_owned(),
+        bytes_done: transfer.bytes_done,
+        bytes_total: transfer.bytes_total,
+        seconds: now.since(transfer.since).as_secs(),
+        cancelled: transfer.cancelled.map(|reason| reason.text().to_owned()),
+        ..Snapshot::default()
+    }
 }
 
 #[cfg(test)]
@@ -28,6 +29,7 @@ mod tests {
     use std::time::Duration;
 
     use observe::metrics::SnapshotPhase;
+    use serde_json::json;
     use snapshot::CancelReason;
 
     use super::*;
@@ -49,8 +51,8 @@ mod tests {
             "region_id": 7, "direction": "incoming", "peer_store_id": 2, "phase": "receive", "bytes_done": 10,
             "bytes_total": 30, "seconds": 4, "cancelled": null,
         });
-        assert_eq!(shown(&transfer, now), expected);
+        assert_eq!(json!(shown(&transfer, now)), expected);
         transfer.cancelled = Some(CancelReason::PeerRemoved);
-        assert_eq!(shown(&transfer, now)["cancelled"], "a peer was removed");
+        assert_eq!(json!(shown(&transfer, now))["cancelled"], "a peer was removed");
     }
 }

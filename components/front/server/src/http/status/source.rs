@@ -1,7 +1,7 @@
 //! What a status port asks of its process.
 
 use futures::future::BoxFuture;
-use overview::answers::Vitals;
+use overview::answers::{Snapshot, StoreRegion, Vitals};
 use serde_json::Value;
 use types::RegionId;
 
@@ -43,12 +43,12 @@ pub trait StatusSource: Send + Sync + 'static {
     fn config(&self) -> Value;
 
     /// Its regions, ordered by start key; `None` when it is not a store.
-    fn regions(&self) -> Option<Vec<Value>> {
+    fn regions(&self) -> Option<Vec<StoreRegion>> {
         None
     }
 
     /// Its snapshots in flight, in the order in which they began; `None` when it is not a store.
-    fn snapshots(&self) -> Option<Vec<Value>> {
+    fn snapshots(&self) -> Option<Vec<Snapshot>> {
         None
     }
 

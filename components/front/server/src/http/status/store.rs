@@ -2,7 +2,7 @@
 
 use futures::future::{BoxFuture, FutureExt};
 use observe::Registry;
-use overview::answers::Vitals;
+use overview::answers::{Snapshot, StoreNow, StoreRegion, Vitals};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use store::{RegionProblem, StoreHandle, StoreState};
@@ -104,25 +104,23 @@ impl StatusSource for StoreStatus {
 
     fn status(&self) -> Value {
         let (ident, counts, leaderless) = (self.store.ident(), self.store.user_counts(), self.store.leaderless());
-        let mut status = json!({
-            "version": self.version,
-            "cluster_id": ident.cluster.0,
-            "store_id": ident.store.0,
-            "kind": self.store.kind().name(),
-            "state": if self.store.is_removed() { "removed" } else { state_name(self.store.state()) },
-            "start_timestamp": self.start_timestamp,
-            "regions": counts.regions,
-            "leaders": counts.leaders,
-            "replaying": counts.replaying,
-            "disk_full": self.store.disk().is_full,
-            super::LEADERLESS: super::first_ids(&leaderless),
-            "regions_without_leader_count": leaderless.len(),
-            "differing_regions": differing::to_json(&self.differing),
-        });
-        if let Some(collection) = self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()) {
-            status["collection"] = json!(collection);
-        }
-        status
+        json!(StoreNow {
+            version: self.version.to_owned(),
+            cluster_id: ident.cluster.0,
+            store_id: Some(ident.store.0),
+            kind: self.store.kind().name().to_owned(),
+            state: if self.store.is_removed() { "removed" } else { state_name(self.store.state()) }.to_owned(),
+            start_timestamp: self.start_timestamp,
+            regions: Some(counts.regions as u64),
+            leaders: Some(counts.leaders as u64),
+            replaying: counts.replaying as u64,
+            disk_full: self.store.disk().is_full,
+            regions_without_leader: super::first_ids(&leaderless),
+            regions_without_leader_count: leaderless.len() as u64,
+            differing_regions: self.differing.findings().iter().map(differing::shown).collect(),
+            collection: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()),
+            ..StoreNow::default()
+        })
     }
 
     fn obstacle(&self) -> Option<String> {
@@ -154,11 +152,11 @@ impl StatusSource for StoreStatus {
         self.config.clone()
     }
 
-    fn regions(&self) -> Option<Vec<Value>> {
+    fn regions(&self) -> Option<Vec<StoreRegion>> {
         Some(self.store.regions().iter().map(region::view).collect())
     }
 
-    fn snapshots(&self) -> Option<Vec<Value>> {
+    fn snapshots(&self) -> Option<Vec<Snapshot>> {
         let now = self.store.now();
         Some(self.store.snapshots().iter().map(|transfer| snapshots::shown(transfer, now)).collect())
     }
