@@ -17,7 +17,7 @@ use super::link::Link;
 use crate::discovery::Decision;
 
 const PAUSES: Pauses = Pauses::growing_ms(50, 3000);
-/// How long a member with a roster waits for a leader before its first try.
+/// How long a member with a membership list waits for a leader before its first try.
 const ELECTION_WAIT: Duration = Duration::from_secs(3);
 
 /// A value that the counter never has. A swap that expects it only reads.
