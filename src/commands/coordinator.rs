@@ -85,7 +85,8 @@ pub fn run(args: &CoordinatorArgs) -> Result<(), Failure> {
     let recover_from = args.recover_from.clone();
     let recover_from = recover_from.map(|addresses| RecoverFrom { addresses, incomplete: args.recover_incomplete });
     let start = {
-        let (logger, level) = (logger.clone(), logging.level().clone());
+        let logger = logger.clone();
+        let level = logging.level().clone();
         move || {
             let started = match recover_from {
                 None => CoordinatorNode::start(&config, &Registry::new(), &logger),

@@ -32,7 +32,8 @@ pub struct ManArgs {
 /// # Errors
 /// When nothing can be written there.
 pub fn completions(args: &CompletionsArgs, mut command: Command) -> Result<(), Failure> {
-    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    let name = command.get_name().to_owned();
+    let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, name, &mut script);
     Ok(stdout::write(&script)?)
 }

@@ -83,7 +83,8 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     }
     server::process::memory::watch(config.server.memory_usage_limit).map_err(NodeError::Runtime)?;
     let start = {
-        let (logger, level) = (logger.clone(), logging.level().clone());
+        let logger = logger.clone();
+        let level = logging.level().clone();
         move || StoreNode::start(&config, &Registry::new(), &logger).inspect(|node| node.offer_log_level(&level))
     };
     match run_node(&logging, start, StoreNode::failure)? {

@@ -110,7 +110,9 @@ impl SecurityArgs {
         match (&self.ca_path, &self.cert_path, &self.key_path) {
             (None, None, None) => Ok(Security::plain()),
             (Some(ca), Some(cert), Some(key)) => {
-                let (ca, cert, key) = (ca.clone(), cert.clone(), key.clone());
+                let ca = ca.clone();
+                let cert = cert.clone();
+                let key = key.clone();
                 let files = CertificateFiles { ca, cert, key, allowed_names: Vec::new() };
                 Security::open(files, observe::discard_logger()).map_err(|error| CtlError::Usage(error.to_string()))
             }

@@ -227,7 +227,9 @@ struct Found {
 
 async fn pairs(client: &KeyClient, mut range: KeyRange, limit: usize, reverse: bool) -> Result<Found, CtlError> {
     let scanner = client.scanner().await?;
-    let (mut pairs, mut bytes, mut page) = (Vec::new(), 0, FIRST_PAGE);
+    let mut pairs = Vec::new();
+    let mut bytes = 0;
+    let mut page = FIRST_PAGE;
     loop {
         // One more than is shown tells whether there are more.
         let wanted = page.min(limit + 1 - pairs.len());

@@ -23,7 +23,9 @@ pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> 
 pub fn told(overview: &Overview) -> String {
     let line = |problem: &Problem| format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.text);
     let count = |condition: RegionCondition| {
-        let (count, all, name) = (overview.unhealthy_regions.of(condition), overview.region_count, condition.name());
+        let count = overview.unhealthy_regions.of(condition);
+        let all = overview.region_count;
+        let name = condition.name();
         (count > 0)
             .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
     };

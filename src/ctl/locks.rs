@@ -19,7 +19,8 @@ use crate::waiting::Waiting;
 
 /// Lists locks by key.
 pub async fn run(args: &CtlArgs, kind: ClusterKind, output: Output, wanted: &LocksArgs) -> Result<(), CtlError> {
-    let (range, limit) = (wanted.range.parse(output.keys)?, wanted.limit as usize);
+    let range = wanted.range.parse(output.keys)?;
+    let limit = wanted.limit as usize;
     let mut locks = match kind {
         ClusterKind::TXN => {
             let client = client::layer::transactions(connect(args, args.timeout()).await?).with_timeout(args.timeout());

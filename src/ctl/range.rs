@@ -42,7 +42,8 @@ impl RangeArgs {
     /// When a value is no key, or the range has no key.
     pub fn parse(&self, keys: Notation) -> Result<KeyRange, CtlError> {
         let key = |text: &Option<String>| keys.parse(text.as_deref().unwrap_or_default());
-        let (range, prefix) = (KeyRange::new(key(&self.from)?, key(&self.to)?), key(&self.prefix)?);
+        let range = KeyRange::new(key(&self.from)?, key(&self.to)?);
+        let prefix = key(&self.prefix)?;
         let narrowed = range.intersect(&KeyRange::prefix(&prefix));
         if !narrowed.is_empty() {
             return Ok(narrowed);

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn only_a_change_that_deletes_replicas_is_asked_about() {
-        let (one, five) = ([rule("b", "d", 1)], [rule("b", "d", 5)]);
+        let one = [rule("b", "d", 1)];
+        let five = [rule("b", "d", 5)];
         assert_eq!(fewer_replicas(&[], &one, 3), Some((3, 1)));
         assert_eq!(fewer_replicas(&five, &[], 3), Some((5, 3)));
         assert_eq!(fewer_replicas(&five, &[rule("b", "c", 5)], 3), Some((5, 3)), "the keys from c on");

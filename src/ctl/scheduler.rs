@@ -66,7 +66,8 @@ fn subject(name: &str) -> String {
 /// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become fewer.
 async fn until_it_may_stop(cluster: &AdminClient, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     let _waiting = Waiting::begin(&Handle::current(), format!("the leaders to leave store {store}"));
-    let (mut fewest, mut since) = (u64::MAX, Instant::now());
+    let mut fewest = u64::MAX;
+    let mut since = Instant::now();
     loop {
         let balance = cluster.balance().await?;
         let Some(known) = balance.store(store).filter(|known| known.is_evicted) else {
@@ -161,7 +162,8 @@ fn stores(stores: &[StoreBalance]) -> String {
 
 /// The leaders now, and the score where running operators change them.
 fn leaders(store: &StoreBalance) -> String {
-    let (now, then) = (store.leaders, store.scores.leaders as u64);
+    let now = store.leaders;
+    let then = store.scores.leaders as u64;
     if now == then { now.to_string() } else { format!("{now} → {then}") }
 }
 

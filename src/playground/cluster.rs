@@ -90,7 +90,8 @@ impl LocalCluster {
         };
         // A store that lacks its data must not found a second cluster beside the other stores.
         let may_found = matches!(entrance, Entrance::Hosted { .. }) && known.iter().all(|number| *number == 1);
-        let (members, network) = (BTreeMap::new(), Network::new(env.runtime.clone()));
+        let members = BTreeMap::new();
+        let network = Network::new(env.runtime.clone());
         let data_dir = plan.data_dir.clone();
         let mut cluster = Self { entrance, decided: OnceLock::new(), data_dir, members, network, env };
         let (sender, started) = sync_channel(numbers.len());
@@ -162,7 +163,8 @@ impl LocalCluster {
         number: usize,
         started: SyncSender<Started>,
     ) -> Result<(), PlaygroundError> {
-        let (logger, network) = (self.env.logger.clone(), self.network.clone());
+        let logger = self.env.logger.clone();
+        let network = self.network.clone();
         let level = self.env.log_level.clone();
         let start = move || {
             let node = ports::start_at_free_ports(&mut config, |config| {

@@ -87,7 +87,8 @@ impl Console {
     /// # Errors
     /// When reading fails, or the process shall end.
     pub fn next(&mut self, env: &PlaygroundEnv) -> Result<Option<String>, PlaygroundError> {
-        let (is_terminal, is_edited) = (self.is_terminal, self.edited.is_some());
+        let is_terminal = self.is_terminal;
+        let is_edited = self.edited.is_some();
         if is_terminal && !is_edited {
             write!(io::stdout(), "{PROMPT}")?;
             io::stdout().flush()?;

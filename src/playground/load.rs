@@ -46,7 +46,8 @@ impl Load {
     /// # Errors
     /// When a request fails, or a key was not read back as it was written.
     pub async fn run(self, client: &KeyClient, logger: &Logger) -> Result<(), PlaygroundError> {
-        let (began, group) = (Instant::now(), self.group(matches!(client, KeyClient::Txn(_))));
+        let began = Instant::now();
+        let group = self.group(matches!(client, KeyClient::Txn(_)));
         let value = move |number| load_value(self.run, number, self.value_bytes);
         self.for_each("writing", group, |numbers| {
             let client = client.clone();
@@ -97,7 +98,8 @@ impl Load {
         let mut show = tokio::time::interval(SHOW_INTERVAL);
         let mut under_way = JoinSet::new();
         let mut wrong = Vec::new();
-        let (mut begun, mut done) = (0, 0);
+        let mut begun = 0;
+        let mut done = 0;
         while done < self.keys {
             while begun < self.keys && begun - done < self.in_flight() {
                 let count = group.min(self.keys - begun);
@@ -161,7 +163,8 @@ struct WrongKey {
 
 impl WrongKey {
     fn log(&self, logger: &Logger) {
-        let (key, problem) = (load_key(self.number), if self.is_missing { "is missing" } else { "has another value" });
+        let key = load_key(self.number);
+        let problem = if self.is_missing { "is missing" } else { "has another value" };
         error!(logger, "a key was not read back as it was written"; "key" => Notation::Escaped.show(&key), "problem" => problem);
     }
 }

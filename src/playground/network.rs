@@ -57,7 +57,8 @@ type Pair = (StoreId, StoreId);
 impl Network {
     /// A whole network, whose proxies are kept by `runtime`.
     pub fn new(runtime: Handle) -> Self {
-        let (sides, connections) = (watch::Sender::default(), watch::Sender::default());
+        let sides = watch::Sender::default();
+        let connections = watch::Sender::default();
         Self(Arc::new(NetworkState { runtime, sides, connections, proxies: Mutex::default() }))
     }
 
@@ -120,7 +121,9 @@ struct View {
 
 impl AddressResolver for View {
     fn resolve(&self, to: StoreId) -> Found {
-        let (network, pair, target) = (self.network.clone(), (self.from, to), self.outside.resolve(to));
+        let network = self.network.clone();
+        let pair = (self.from, to);
+        let target = self.outside.resolve(to);
         Box::pin(async move {
             let proxy = network.proxy(pair, &target.await?);
             proxy.map_err(|error| ResolveError::Unavailable { store: to, cause: error.to_string() })
@@ -201,9 +204,12 @@ mod tests {
     #[tokio::test]
     async fn a_cut_breaks_connections_until_it_is_healed() {
         let network = Network::new(Handle::current());
-        let (one, two, three) = (StoreId(1), StoreId(2), StoreId(3));
+        let one = StoreId(1);
+        let two = StoreId(2);
+        let three = StoreId(3);
         let view = network.seen_from(one, Arc::new(At(echo().await)));
-        let (to_two, to_three) = (view.resolve(two).await.unwrap(), view.resolve(three).await.unwrap());
+        let to_two = view.resolve(two).await.unwrap();
+        let to_three = view.resolve(three).await.unwrap();
         assert_eq!(view.resolve(two).await.unwrap(), to_two, "a store keeps its proxy");
         let [mut cut, mut whole] =
             [TcpStream::connect(&to_two).await.unwrap(), TcpStream::connect(&to_three).await.unwrap()];

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn what_others_use_is_told() {
-        let (one, status) = (store(1), store_status(1));
+        let one = store(1);
+        let status = store_status(1);
         assert!(in_use_by_others(1, &[COORDINATOR, COORDINATOR_STATUS, &one, &status]).is_empty());
         let moved = in_use_by_others(1, &["127.0.0.1:40000", COORDINATOR_STATUS, "127.0.0.1:40001", &status]);
         assert_eq!(moved, [COORDINATOR.to_owned(), one]);

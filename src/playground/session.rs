@@ -113,7 +113,8 @@ impl Session {
     /// When the console cannot be used, or a command from a pipe failed. That the process shall end is none.
     pub fn run(&mut self) -> Result<(), PlaygroundError> {
         let mut console = Console::open()?;
-        let (mut all, mut failed) = (0, 0);
+        let mut all = 0;
+        let mut failed = 0;
         loop {
             self.tell_failures()?;
             let line = match console.next(&self.env) {

@@ -116,7 +116,8 @@ mod tests {
 
     fn region(id: u64, range: KeyRange, leader: Option<u64>) -> RegionRow {
         let peers = vec![(StoreId(1), true), (StoreId(2), false)];
-        let (term, applied) = (Term(6), LogIndex(42));
+        let term = Term(6);
+        let applied = LogIndex(42);
         RegionRow { id: RegionId(id), range, leader: leader.map(StoreId), peers, term, applied, bytes: 3 << 20 }
     }
 

@@ -150,7 +150,8 @@ impl Scenario {
                 play(&mut Cluster { cluster, residents })
             }),
             Some(replicas) => {
-                let (kind, programs) = (residents.kind(), Rc::new(residents.clone()));
+                let kind = residents.kind();
+                let programs = Rc::new(residents.clone());
                 let members = Members { replicas, spares, kind, timeout, programs };
                 sim::scenario_of_members(&settings, split_keys, members, |cluster| {
                     play(&mut Cluster { cluster, residents: residents.clone() })?;
@@ -270,7 +271,9 @@ impl Cluster<'_, '_> {
         let outcome = Rc::new(RefCell::new(None));
         // Dropped with the program, when its process ends.
         let alive = Rc::new(());
-        let (slot, watched, running) = (Rc::clone(&outcome), Rc::downgrade(&alive), program(node.clone()));
+        let slot = Rc::clone(&outcome);
+        let watched = Rc::downgrade(&alive);
+        let running = program(node.clone());
         node.spawn(async move {
             let _alive = alive;
             let result = running.await;

@@ -66,7 +66,9 @@ impl Network for WireNetwork {
     }
 
     fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder) {
-        let (number, network, from) = (self.wait(responder), self.clone(), self.host.id());
+        let number = self.wait(responder);
+        let network = self.clone();
+        let from = self.host.id();
         self.host.carry(to, move |there| {
             let back = there.clone();
             let answer = move |answer: Answer| back.carry(from, move |_| network.answered(number, answer));

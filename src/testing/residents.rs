@@ -123,10 +123,12 @@ impl Programs for Residents {
     }
 
     fn started(&self, OpenMember { node, cluster, timers, clock, spawner }: OpenMember) {
-        let (id, mut inner) = (node.store().ident().store, self.0.borrow_mut());
+        let id = node.store().ident().store;
+        let mut inner = self.0.borrow_mut();
         let logger = observe::discard_logger();
         let transactions = inner.opening.take().map(|opening| opening.start(&node, &cluster, inner.timeout, &logger));
-        let (store, chance) = (Store::of_member(node, cluster, transactions, Registry::new()), inner.chance(id));
+        let store = Store::of_member(node, cluster, transactions, Registry::new());
+        let chance = inner.chance(id);
         inner.start_programs(Node::new(id, store, timers, clock, spawner, chance));
     }
 
@@ -149,7 +151,8 @@ impl Guests for Residents {
         let Some(store) = host.store().upgrade() else { return };
         let mut inner = self.0.borrow_mut();
         let mut chance = inner.chance(host.id());
-        let (pool, timers) = (LocalPool::new(), Timers::new(host.clock()));
+        let pool = LocalPool::new();
+        let timers = Timers::new(host.clock());
         let network = WireNetwork::new(host.clone());
         let mut member = StaticNode::attach(store, Arc::new(network.clone()), timers.clone(), inner.timeout);
         if let Service::Layer(layer) = &inner.service {

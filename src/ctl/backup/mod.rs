@@ -109,7 +109,8 @@ impl Bulk<'_> {
         rate: u64,
         deletes: RangeDeleteArgs,
     ) -> Result<(), CtlError> {
-        let (folder, range) = (open(folder)?, range.parse(self.output.keys)?);
+        let folder = open(folder)?;
+        let range = range.parse(self.output.keys)?;
         let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
         let run = Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
         let options = BackupOptions {
@@ -134,7 +135,8 @@ impl Bulk<'_> {
         if replace {
             range.refuse_empty_keys()?;
         }
-        let (folder, wanted) = (open(folder)?, range.parse(self.output.keys)?);
+        let folder = open(folder)?;
+        let wanted = range.parse(self.output.keys)?;
         let backup = Backup::open(&*folder).await?;
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
@@ -254,7 +256,8 @@ impl Bulk<'_> {
         folder: &dyn Folder,
         backup: &Backup<'_>,
     ) -> Result<(), CtlError> {
-        let (header, mut answer) = (backup.header(), self.amounts(backup.contents()));
+        let header = backup.header();
+        let mut answer = self.amounts(backup.contents());
         for (name, value) in [
             ("folder", json!(folder.name())),
             ("kind", json!(header.kind.name())),

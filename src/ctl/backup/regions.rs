@@ -37,12 +37,14 @@ impl ClusterRegions {
             repeat_unknown_writes: false,
             ..ClientConfig::default()
         };
-        let (client, page_pairs) = (RawClient::new(pd.clone(), config), AtomicU32::new(FIRST_PAGE_PAIRS));
+        let client = RawClient::new(pd.clone(), config);
+        let page_pairs = AtomicU32::new(FIRST_PAGE_PAIRS);
         Self { pd, client, clock: MonotonicClock::new(), page_pairs }
     }
 
     async fn page(&self, family: ColumnFamily, range: KeyRange) -> Result<(Vec<Pair>, Option<KeyRange>), ClientError> {
-        let (client, mut limit) = (self.client.with_column_family(family), self.page_pairs.load(Ordering::Relaxed));
+        let client = self.client.with_column_family(family);
+        let mut limit = self.page_pairs.load(Ordering::Relaxed);
         let (pairs, rest) = loop {
             match client.scan_in_region(range.clone(), limit).await {
                 // The answer may be too large.

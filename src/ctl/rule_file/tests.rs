@@ -120,7 +120,8 @@ fn any_rules(rng: &mut Rng) -> Vec<Rule> {
 fn every_written_file_is_read_back() {
     for seed in 0..500 {
         let expected = any_rules(&mut Rng::new(seed));
-        let (text, hex) = (write(&expected, Notation::Escaped), write(&expected, Notation::Hex));
+        let text = write(&expected, Notation::Escaped);
+        let hex = write(&expected, Notation::Hex);
         assert!(!text.contains(|letter: char| letter.is_control() && letter != '\n'), "seed {seed}");
         for (file, keys) in [(&text, Notation::Escaped), (&hex, Notation::Escaped), (&hex, Notation::Hex)] {
             assert_eq!(read(file.as_bytes(), keys).unwrap(), expected, "seed {seed}");

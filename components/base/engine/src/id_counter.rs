@@ -61,7 +61,8 @@ impl ClosedCounter {
         if version != Self::VERSION {
             return Err(reader.impossible("version", version.into()));
         }
-        let (system, mut records) = (reader.descriptor()?, Vec::new());
+        let system = reader.descriptor()?;
+        let mut records = Vec::new();
         for _ in 0..reader.u64()? {
             records.push((Bytes::copy_from_slice(reader.bytes()?), Bytes::copy_from_slice(reader.bytes()?)));
         }

@@ -185,7 +185,9 @@ impl StoreIdent {
     /// Reads what [`encode`](Self::encode) wrote.
     pub fn decode(bytes: &[u8]) -> std::result::Result<Self, DecodeError> {
         let (version, mut reader) = Reader::open("store ident", IDENT_VERSION, bytes, crc32fast::hash)?;
-        let (cluster, store, instance) = (reader.u64()?.into(), reader.u64()?.into(), reader.u64()?.into());
+        let cluster = reader.u64()?.into();
+        let store = reader.u64()?.into();
+        let instance = reader.u64()?.into();
         let kind = if version == IDENT_VERSION { reader.kind()? } else { ClusterKind::Raw };
         reader.finish()?;
         Ok(Self { cluster, store, instance, kind })

@@ -58,12 +58,15 @@ impl SnapshotMarker {
     /// Reads what [`encode`](Self::encode) wrote.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, mut reader) = Reader::open("snapshot marker", MARKER_VERSION, bytes, crc32fast::hash)?;
-        let (peer, index) = (reader.u64()?.into(), reader.u64()?.into());
-        let (term, number) = (reader.u64()?.into(), reader.u64()?);
+        let peer = reader.u64()?.into();
+        let index = reader.u64()?.into();
+        let term = reader.u64()?.into();
+        let number = reader.u64()?;
         let descriptor = reader.descriptor()?;
         let mut clear = Vec::new();
         for _ in 0..reader.u32()? {
-            let (start, end) = (reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
+            let start = reader.bytes()?.to_vec();
+            let end = reader.bytes()?.to_vec();
             clear.push(KeyRange::new(start, end));
         }
         let mut absorbed = Vec::new();

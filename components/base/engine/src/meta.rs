@@ -171,7 +171,8 @@ pub fn encode_freeze(freeze: &Freeze) -> Bytes {
 /// Reads what [`encode_freeze`] wrote.
 pub fn decode_freeze(bytes: &[u8]) -> std::result::Result<Freeze, DecodeError> {
     let (_, mut reader) = Reader::open("freeze", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
-    let (index, last_term) = (reader.u64()?.into(), reader.u64()?.into());
+    let index = reader.u64()?.into();
+    let last_term = reader.u64()?.into();
     let target = reader.u64()?.into();
     let target_epoch = RegionEpoch { conf_ver: reader.u64()?, version: reader.u64()? };
     reader.finish()?;
@@ -186,7 +187,8 @@ pub fn encode_gap(&(version, gap): &(u64, Gap)) -> Bytes {
 /// Reads what [`encode_gap`] wrote.
 pub fn decode_gap(bytes: &[u8]) -> std::result::Result<(u64, Gap), DecodeError> {
     let (_, mut reader) = Reader::open("gap", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
-    let (version, gap) = (reader.u64()?, Gap { own: reader.u64()?, all: reader.u64()? });
+    let version = reader.u64()?;
+    let gap = Gap { own: reader.u64()?, all: reader.u64()? };
     reader.finish()?;
     Ok((version, gap))
 }
@@ -201,8 +203,11 @@ pub fn encode_end(end: &End) -> Bytes {
 /// Reads what [`encode_end`] wrote.
 pub fn decode_end(bytes: &[u8]) -> std::result::Result<End, DecodeError> {
     let (_, mut reader) = Reader::open("end", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
-    let (region, last, last_term) = (reader.u64()?.into(), reader.u64()?.into(), reader.u64()?.into());
-    let (ended, heir) = (EndedRegion { region, last, last_term, version: reader.u64()? }, reader.u64()?.into());
+    let region = reader.u64()?.into();
+    let last = reader.u64()?.into();
+    let last_term = reader.u64()?.into();
+    let ended = EndedRegion { region, last, last_term, version: reader.u64()? };
+    let heir = reader.u64()?.into();
     let is_direct = match reader.u8()? {
         0 => false,
         1 => true,
@@ -288,7 +293,8 @@ impl Gone {
     /// Reads what [`encode`](Self::encode) wrote.
     pub fn decode(bytes: &[u8]) -> std::result::Result<Self, DecodeError> {
         let (_, mut reader) = Reader::open("gone", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
-        let (region, peer) = (reader.u64()?.into(), reader.u64()?.into());
+        let region = reader.u64()?.into();
+        let peer = reader.u64()?.into();
         let range = KeyRange::new(Bytes::copy_from_slice(reader.bytes()?), Bytes::copy_from_slice(reader.bytes()?));
         let target = reader.u64()?;
         reader.finish()?;

@@ -55,7 +55,8 @@ mod tests {
         let reads = |family: Family| std::panic::catch_unwind(|| refuse_on_poller(family)).is_ok();
         let user = Family::User(ColumnFamily::Default);
         assert!(reads(user));
-        let (outer, inner) = (mark_poller(), mark_poller());
+        let outer = mark_poller();
+        let inner = mark_poller();
         drop(inner);
         assert!(!reads(user) && reads(Family::Meta));
         drop(outer);

@@ -26,7 +26,8 @@ pub fn split_keys(state: &dyn StateEngine, range: &KeyRange, part_bytes: u64, ma
     let part_bytes = part_bytes.max(1);
     let pieces = pieces(state, range, (part_bytes / PIECES_PER_PART).max(1))?;
     let mut left: u64 = pieces.iter().map(|piece| piece.bytes).sum();
-    let (mut keys, mut part) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut part = 0;
     for piece in pieces {
         // What is left over joins the last part when it would be less than half of one.
         if part >= part_bytes && left >= part_bytes / 2 && keys.len() < max_keys && piece.start > range.start {
@@ -158,7 +159,8 @@ fn middle(low: &[u8], high: &[u8]) -> Bytes {
         window[..length].copy_from_slice(&tail[..length]);
         u64::from_be_bytes(window)
     };
-    let (from, to) = (number(low), number(high));
+    let from = number(low);
+    let to = number(high);
     let middle = [&high[..common], &(from + (to - from).div_ceil(2)).to_be_bytes()].concat();
     // The eight bytes say nothing about what follows them.
     if &middle[..] > low && &middle[..] <= high { middle.into() } else { Bytes::copy_from_slice(high) }
@@ -251,7 +253,8 @@ mod tests {
         let mut rng = Rng::new(3);
         for _ in 0..2_000 {
             let mut key = || (0..rng.below(12)).map(|_| rng.below(3) as u8 * 127).collect::<Vec<u8>>();
-            let (left, right) = (key(), key());
+            let left = key();
+            let right = key();
             let (low, high) = if left < right { (left, right) } else { (right, left) };
             if low != high {
                 let middle = middle(&low, &high);

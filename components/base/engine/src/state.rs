@@ -71,7 +71,8 @@ pub struct SavePoint {
 impl StateBatch {
     /// Sets a key's value.
     pub fn put(&mut self, family: impl Into<Family>, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.bytes += key.len() + value.len();
         self.ops.push(StateOp::Put(family.into(), key, value));
     }

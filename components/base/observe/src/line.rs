@@ -57,7 +57,8 @@ fn write_text(
     record: &Record<'_>,
     fields: impl Iterator<Item = (String, Value)>,
 ) -> fmt::Result {
-    let (level, file) = (level_name(record.level()), file_name(record.file()));
+    let level = level_name(record.level());
+    let file = file_name(record.file());
     write!(line, "[{time}] [{level}] [{file}:{}] [", record.line())?;
     // The message is always quoted, like in TiKV's own logs.
     write_quoted(line, &record.msg().to_string())?;
@@ -87,7 +88,8 @@ fn write_json(
     record: &Record<'_>,
     fields: impl Iterator<Item = (String, Value)>,
 ) -> fmt::Result {
-    let (level, file) = (level_name(record.level()), file_name(record.file()));
+    let level = level_name(record.level());
+    let file = file_name(record.file());
     write!(line, r#"{{"time":"{time}","level":"{level}","caller":"{file}:{}","message":"#, record.line())?;
     write_quoted(line, &record.msg().to_string())?;
     for (key, value) in fields {

@@ -49,7 +49,9 @@ mod tests {
     #[test]
     fn every_day_follows_the_one_before() {
         const MONTHS: [u64; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-        let (mut year, mut month, mut day) = (1970, 1, 1);
+        let mut year = 1970;
+        let mut month = 1;
+        let mut day = 1;
         for days in 0..200_000 {
             assert_eq!(super::day(Duration::from_secs(days * 86_400)), format!("{year}-{month:02}-{day:02}"));
             let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);

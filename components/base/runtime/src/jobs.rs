@@ -191,7 +191,9 @@ mod tests {
 
     /// A thread that tells of each of its jobs, and waits for leave to end it.
     fn thread(jobs: &Arc<Jobs<u32>>, began: &Sender<u32>, go_on: &Receiver<()>) -> Thread {
-        let (jobs, began, go_on) = (Arc::clone(jobs), began.clone(), go_on.clone());
+        let jobs = Arc::clone(jobs);
+        let began = began.clone();
+        let go_on = go_on.clone();
         let work = move |job| {
             began.send(job).unwrap();
             go_on.recv().unwrap();
@@ -215,7 +217,9 @@ mod tests {
 
     #[test]
     fn a_job_that_takes_long_holds_up_none_behind_it() {
-        let (jobs, (began, begun), (go_on, leave)) = (jobs(10), bounded(10), bounded(10));
+        let jobs = jobs(10);
+        let (began, begun) = bounded(10);
+        let (go_on, leave) = bounded(10);
         let threads = [(); 2].map(|()| thread(&jobs, &began, &leave));
         // A burst wakes one thread, which wakes the other one.
         (1..=3).for_each(|job| jobs.push(job).unwrap());
@@ -231,7 +235,9 @@ mod tests {
 
     #[test]
     fn a_stopped_queue_ends_its_jobs_and_drops_the_rest() {
-        let (jobs, (began, begun), (go_on, leave)) = (jobs(10), bounded(10), bounded(10));
+        let jobs = jobs(10);
+        let (began, begun) = bounded(10);
+        let (go_on, leave) = bounded(10);
         let thread = thread(&jobs, &began, &leave);
         jobs.push(1).unwrap();
         assert_eq!(begun.recv(), Ok(1));

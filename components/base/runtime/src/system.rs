@@ -437,7 +437,9 @@ impl<'a, A: Actor> Round<'a, A> {
             return false;
         }
         handler.begin();
-        let (mut inbox, mut known, mut passes) = (Vec::new(), 0, 1);
+        let mut inbox = Vec::new();
+        let mut known = 0;
+        let mut passes = 1;
         while self.pass(handler, &mut inbox, known) && passes < MOST_PASSES && handler.wants_more() {
             (known, passes) = (self.actors.len(), passes + 1);
             self.take(self.system.run_queue.lock(), pick);

@@ -40,7 +40,8 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_the_bound_and_begin_again() {
-        let (min, max) = (Duration::from_millis(10), Duration::from_millis(80));
+        let min = Duration::from_millis(10);
+        let max = Duration::from_millis(80);
         let mut backoff = Backoff::new(min, max, 7);
         for window in [10, 20, 40, 80, 80, 80].map(Duration::from_millis) {
             let pause = backoff.pause();

@@ -219,7 +219,8 @@ impl<'a> Reader<'a> {
         let count = self.u32()?;
         let mut peers = Vec::new();
         for _ in 0..count {
-            let (id, store_id) = (self.u64()?.into(), self.u64()?.into());
+            let id = self.u64()?.into();
+            let store_id = self.u64()?.into();
             let role = self.u8()?;
             let role = PeerRole::from_number(u32::from(role)).ok_or_else(|| self.impossible("role", role.into()))?;
             peers.push(Peer { id, store_id, role });
@@ -236,7 +237,8 @@ impl<'a> Reader<'a> {
         }
         let mut ended = Vec::new();
         for _ in 0..self.u32()? {
-            let (region, last) = (self.u64()?.into(), self.u64()?.into());
+            let region = self.u64()?.into();
+            let last = self.u64()?.into();
             ended.push(EndedRegion { region, last, last_term: self.u64()?.into(), version: self.u64()? });
         }
         RangeChanges::checked(changes, ended).ok_or_else(|| self.impossible("range changes", count.into()))

@@ -47,7 +47,8 @@ impl KeyGroups {
     /// The reason, for people.
     pub fn check_border(&self, border: &[u8]) -> Result<(), String> {
         let Some(group) = self.parted_by(border) else { return Ok(()) };
-        let (border, prefix) = (border.escape_ascii(), group.start.escape_ascii());
+        let border = border.escape_ascii();
+        let prefix = group.start.escape_ascii();
         Err(format!("a split at \"{border}\" would part keys that are kept together: split at \"{prefix}\""))
     }
 
@@ -102,7 +103,8 @@ mod tests {
 
     #[test]
     fn rules_have_bounds() {
-        let (mut many, mut long) = (groups(), groups());
+        let mut many = groups();
+        let mut long = groups();
         (0..MAX_RULES).for_each(|number| many.add(number.to_be_bytes(), None));
         long.add([0; MAX_KEY_BYTES + 1], None);
         assert_eq!([groups(), many, long].map(|groups| groups.check(true, &[]).is_ok()), [true, false, false]);

@@ -110,7 +110,9 @@ mod tests {
 
     #[test]
     fn a_set_equals_its_model() {
-        let (mut chance, mut set, mut model) = (Rng::new(1), KeySet::default(), 0);
+        let mut chance = Rng::new(1);
+        let mut set = KeySet::default();
+        let mut model = 0;
         for _ in 0..5000 {
             let range = KeyRange::new(key(chance.next_u64() % 8), key(chance.next_u64() % 8));
             assert_eq!(set.within(&range).map(|part| bits(&part)).sum::<u16>(), model & bits(&range));

@@ -46,7 +46,8 @@ impl FrozenRegion {
     /// When the freeze is the log's first entry: a region's log begins behind entry 5.
     pub fn ended(&self, neighbour: &RegionDescriptor) -> EndedRegion {
         let last = self.freeze.0.checked_sub(1).expect("no log begins with a freeze");
-        let (region, last_term) = (self.descriptor.id, self.last_term);
+        let region = self.descriptor.id;
+        let last_term = self.last_term;
         EndedRegion { region, last: LogIndex(last), last_term, version: neighbour.epoch.version }
     }
 }
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn the_target_is_newer_than_both_and_keeps_its_members() {
-        let (left, right) = (region(1, "", "m", 7, &[1, 2]), region(2, "m", "", 9, &[2, 1]));
+        let left = region(1, "", "m", 7, &[1, 2]);
+        let right = region(2, "m", "", 9, &[2, 1]);
         for (target, source) in [(&left, &right), (&right, &left)] {
             let merged = target.absorb(source).unwrap();
             assert_eq!((merged.range, merged.epoch.version), (KeyRange::all(), 10));
@@ -181,7 +183,8 @@ mod tests {
             assert!(error.contains(reason), "{source:?}: {error}");
         }
         // The last region's end and the first one's start are both empty, and no border.
-        let (first, last) = (region(1, "", "d", 7, &[1]), region(2, "m", "", 7, &[1]));
+        let first = region(1, "", "d", 7, &[1]);
+        let last = region(2, "m", "", 7, &[1]);
         assert!(first.absorb(&last).is_err() && last.absorb(&first).is_err());
         assert!(target.freeze(RegionId(1)).is_err() && target.freeze(RegionId(0)).is_err());
     }

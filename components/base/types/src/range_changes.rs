@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn regions_that_end_through_others_are_known_too() {
-        let (mut second, mut third) = (RangeChanges::default(), RangeChanges::default());
+        let mut second = RangeChanges::default();
+        let mut third = RangeChanges::default();
         second.push_ended(ended(1, 5), &RangeChanges::default(), MAX_ENDED_REGIONS);
         third.push_ended(ended(9, 3), &RangeChanges::default(), MAX_ENDED_REGIONS);
         third.push_ended(ended(2, 7), &second, MAX_ENDED_REGIONS);

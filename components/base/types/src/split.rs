@@ -102,7 +102,8 @@ impl RegionDescriptor {
             }
             before = &new.key;
             if new.peers.len() != self.peers.len() {
-                let (given, members) = (new.peers.len(), self.peers.len());
+                let given = new.peers.len();
+                let members = self.peers.len();
                 return invalid(format!("region {} has {given} peer ids for {members} members", new.id));
             }
             regions.push(new.id);

@@ -27,7 +27,8 @@ pub fn milliseconds(text: &str) -> Option<u64> {
 
 /// A duration: the sum of numbers that each have a unit, from `ms` to `d`.
 pub fn duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut sum) = (text.trim(), Duration::ZERO);
+    let mut rest = text.trim();
+    let mut sum = Duration::ZERO;
     loop {
         let (number, behind) = Number::split(rest)?;
         let behind = behind.trim_start();
@@ -72,7 +73,8 @@ impl Number {
     /// So many units, rounded down. `None` when a part of the smallest unit is asked for, and when something would become nothing:
     /// zero often means "never".
     fn times(&self, unit: u64) -> Option<u64> {
-        let (product, parts) = (self.digits.checked_mul(unit.into())?, 10_u128.checked_pow(self.decimals)?);
+        let product = self.digits.checked_mul(unit.into())?;
+        let parts = 10_u128.checked_pow(self.decimals)?;
         let rounded = product / parts;
         let is_lost = (unit == 1 && product % parts > 0) || (rounded == 0 && product > 0);
         u64::try_from(rounded).ok().filter(|_| !is_lost)

@@ -61,7 +61,8 @@ pub(crate) struct ChunkWriter {
 
 impl ChunkWriter {
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
-        let (used, needed) = (self.plain.len(), LENGTH_BYTES + key.len() + value.len());
+        let used = self.plain.len();
+        let needed = LENGTH_BYTES + key.len() + value.len();
         // The last pair must not double a full buffer.
         if used + needed > self.plain.capacity() {
             self.plain.reserve_exact(needed.max(used.min(FULL_BYTES.saturating_sub(used))));
@@ -82,7 +83,8 @@ impl ChunkWriter {
     pub(crate) fn pack(self, number: u64) -> (Chunk, Bytes) {
         let mut packed = Vec::with_capacity(zstd_safe::compress_bound(self.plain.len()));
         zstd_safe::compress(&mut packed, &self.plain, LEVEL).expect("the buffer is large enough for any input");
-        let (plain_bytes, packed_bytes) = (self.plain.len() as u64, packed.len() as u64);
+        let plain_bytes = self.plain.len() as u64;
+        let packed_bytes = packed.len() as u64;
         (Chunk { number, pairs: self.pairs, plain_bytes, packed_bytes, sha256: sha256(&packed) }, packed.into())
     }
 }
@@ -114,7 +116,8 @@ impl Chunk {
 
 /// Counts the pairs, and checks each of them.
 fn check(mut plain: &[u8], range: &KeyRange, limits: Limits) -> Result<u64, String> {
-    let (mut pairs, mut last) = (0, None);
+    let mut pairs = 0;
+    let mut last = None;
     while !plain.is_empty() {
         let (key, value) = first(plain).ok_or("it ends in the middle of a pair")?;
         if key.len() > limits.key || value.len() > limits.value {
@@ -131,7 +134,8 @@ fn check(mut plain: &[u8], range: &KeyRange, limits: Limits) -> Result<u64, Stri
 
 /// The first pair, if it is whole.
 fn first(mut plain: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (key, value) = (plain.try_get_u16().ok()?, plain.try_get_u32().ok()?);
+    let key = plain.try_get_u16().ok()?;
+    let value = plain.try_get_u32().ok()?;
     let (key, rest) = plain.split_at_checked(key.into())?;
     Some((key, rest.get(..value as usize)?))
 }

@@ -105,7 +105,8 @@ pub(crate) async fn create_with<'a>(
 
 /// Cuts a range at the present borders of the regions.
 async fn parts(cluster: &ClusterAccess, range: &KeyRange) -> Result<Vec<KeyRange>> {
-    let (mut parts, mut rest) = (Vec::new(), Some(range.clone()));
+    let mut parts = Vec::new();
+    let mut rest = Some(range.clone());
     while let Some(range) = rest {
         let part = range.intersect(&cluster.range_at(&range.start).await?);
         rest = behind_part(&range, &part);
@@ -232,9 +233,12 @@ impl Copying<'_> {
 
     /// `None` when the store has lost the moment. The files so far then stay outside of the manifest (K1).
     async fn at_one_moment(&self, wanted: &KeyRange) -> Result<Option<(KeyRange, Vec<Entry>)>> {
-        let (mut range, mut at, mut entries) = (None, None, Vec::new());
+        let mut range = None;
+        let mut at = None;
+        let mut entries = Vec::new();
         for family in ColumnFamily::ALL {
-            let (mut series, mut rest) = (None, Some(range.clone().unwrap_or_else(|| wanted.clone())));
+            let mut series = None;
+            let mut rest = Some(range.clone().unwrap_or_else(|| wanted.clone()));
             while let Some(KeyRange { start, end }) = rest {
                 let export = Export { column_family: family as u32, start, end, at };
                 let ask = || self.cluster.regions.export(wanted.start.clone(), export.clone());

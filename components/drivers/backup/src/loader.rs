@@ -44,7 +44,8 @@ impl Loader<'_> {
         let mut pairs = pairs.peekable();
         let next = || {
             let first = pairs.next()?;
-            let (mut bytes, mut batch) = (size(&first), vec![first]);
+            let mut bytes = size(&first);
+            let mut batch = vec![first];
             while batch.len() < limits.pairs
                 && let Some(pair) = pairs.next_if(|pair| bytes + size(pair) <= limits.bytes)
             {
@@ -62,7 +63,8 @@ impl Loader<'_> {
     }
 
     async fn write_batch(&self, mut rest: Batch<'_>) -> Result<()> {
-        let (mut unknown, mut most) = (0, usize::MAX);
+        let mut unknown = 0;
+        let mut most = usize::MAX;
         while !rest.pairs.is_empty() {
             let batch = Batch { pairs: &rest.pairs[..most.min(rest.pairs.len())], ..rest };
             match self.cluster.write(batch).await {
@@ -78,7 +80,8 @@ impl Loader<'_> {
                 Err(Failure::TooLarge(_)) if batch.pairs.len() > 1 => most = batch.pairs.len() / 2,
                 Err(Failure::TooLarge(cause)) => {
                     let pair = &batch.pairs[0];
-                    let (key, bytes) = (HexKey(&pair.0), size(pair));
+                    let key = HexKey(&pair.0);
+                    let bytes = size(pair);
                     return Err(BackupError::Refused(format!(
                         "the pair of key {key} (hex), with {bytes} bytes: {cause}"
                     )));
@@ -99,8 +102,8 @@ impl Loader<'_> {
         // No longer key is allowed behind a start of the greatest length.
         let raised = [KeyRange::prefix(start).end];
         let is_inside = |key: &Bytes| *key > region.start && region.is_below_end(key) && key.len() <= MAX_KEY_BYTES;
-        let (mut keys, groups) =
-            (middle.into_iter().chain(longer).chain(raised).filter(is_inside), self.cluster.regions.groups());
+        let mut keys = middle.into_iter().chain(longer).chain(raised).filter(is_inside);
+        let groups = self.cluster.regions.groups();
         let Some(key) = keys.find_map(|key| groups.border_near(key, region)) else { return Ok(false) };
         self.cluster.split(&key).await.map(|_| true)
     }

@@ -192,7 +192,8 @@ impl Manifest {
     }
 
     fn check_cover(&self) -> Result<(), String> {
-        let (whole, mut entries) = (&self.header.range, self.entries.iter());
+        let whole = &self.header.range;
+        let mut entries = self.entries.iter();
         for family in self.header.families() {
             let mut from = &whole.start;
             loop {
@@ -253,7 +254,8 @@ fn header(line: &[u8]) -> Result<Header, String> {
         ("txn", Some(_)) => ClusterKind::TXN,
         _ => return Err("`kind` is neither raw without a timestamp, nor txn with one".to_owned()),
     };
-    let (id, timestamp) = (u64::from_be_bytes(id), timestamp.map(Timestamp));
+    let id = u64::from_be_bytes(id);
+    let timestamp = timestamp.map(Timestamp);
     Ok(Header { id, kind, range: range(&from, &to)?, began_ms, timestamp })
 }
 

@@ -92,7 +92,8 @@ impl<'a> Pace<'a> {
     pub(crate) async fn pass(&self, bytes: u64) {
         let Some(rate) = self.rate else { return };
         let wait = {
-            let (now, mut free_at) = (self.clock.now(), self.free_at.lock());
+            let now = self.clock.now();
+            let mut free_at = self.free_at.lock();
             let start = now.max(*free_at);
             *free_at = start + Duration::from_secs_f64(bytes as f64 / rate as f64);
             start.since(now)

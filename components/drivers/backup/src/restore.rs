@@ -39,7 +39,8 @@ pub struct RestoreOptions {
 /// `WrongKind` and `HasData` change nothing. With `replace`, `Damaged` changes nothing either, unless the files change during the
 /// restore. After any other error, a restore with `replace` goes on.
 pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
-    let (header, progress) = (backup.header(), options.progress.as_ref());
+    let header = backup.header();
+    let progress = options.progress.as_ref();
     if header.kind != cluster.kind() {
         return Err(BackupError::WrongKind { backup: header.kind, cluster: cluster.kind() });
     }
@@ -49,7 +50,8 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
             header.range, options.range
         )));
     };
-    let (entries, pace) = (backup.entries(&range), Pace::new(&*cluster.regions, options.rate)?);
+    let entries = backup.entries(&range);
+    let pace = Pace::new(&*cluster.regions, options.rate)?;
     backup.check_sizes(&entries).await?;
     if options.replace {
         // Before the first delete: a damaged backup must not cost the last copy of any data.
@@ -87,7 +89,9 @@ async fn first_key(
 
 /// For each entry that begins a region, the end of this region (K6).
 fn borders<'a>(entries: &[&'a Entry]) -> Vec<Option<&'a Bytes>> {
-    let (mut borders, mut first, mut bytes) = (vec![None; entries.len()], 0, 0);
+    let mut borders = vec![None; entries.len()];
+    let mut first = 0;
+    let mut bytes = 0;
     for (at, entry) in entries.iter().enumerate() {
         bytes += entry.user_bytes();
         if bytes >= REGION_BYTES {
@@ -129,7 +133,8 @@ impl Restore<'_> {
 
     /// Writes the differences. First it makes a region that ends at `border`, unless the cluster has data there.
     async fn write_entry(&self, entry: &Entry, border: Option<&Bytes>) -> Result<()> {
-        let (cluster, mut scan) = (self.loader.cluster, self.scan(entry).await?);
+        let cluster = self.loader.cluster;
+        let mut scan = self.scan(entry).await?;
         let lengths = 1..=Limits::of(cluster.kind()).key;
         let groups = cluster.regions.groups();
         let border = border.map(|border| groups.parted_by(border).map_or_else(|| border.clone(), |group| group.end));
@@ -156,8 +161,8 @@ impl Restore<'_> {
     /// Makes sure that no write of an interrupted restore still takes effect in a range (K8).
     async fn fence(&self, range: &KeyRange) -> Result<()> {
         let cluster = self.loader.cluster;
-        let (mut fenced, mut rest) =
-            (self.fenced.lock().await, Some(range.clone()).filter(|_| cluster.kind() == ClusterKind::Raw));
+        let mut fenced = self.fenced.lock().await;
+        let mut rest = Some(range.clone()).filter(|_| cluster.kind() == ClusterKind::Raw);
         while let Some(range) = rest {
             let known = fenced.range(..=range.start.clone()).next_back().map(|(_, region)| region.clone());
             let region = match known.filter(|region| region.contains(&range.start)) {

@@ -41,9 +41,11 @@ pub(crate) async fn import_with(
     run_bytes: usize,
 ) -> Result<Contents> {
     let loader = Loader { cluster, pace: Pace::new(&*cluster.regions, None)?, meter };
-    let (mut records, mut contents) = (records.fuse(), Contents::default());
+    let mut records = records.fuse();
+    let mut contents = Contents::default();
     loop {
-        let (mut run, mut bytes) = (Vec::new(), 0);
+        let mut run = Vec::new();
+        let mut bytes = 0;
         while bytes + run.len() * RECORD_BYTES < run_bytes
             && let Some(record) = records.next().transpose()?
         {

@@ -162,12 +162,14 @@ impl StaticNode {
 
     /// The operations of a store that is open already. The node does not join the network.
     pub fn attach(store: StoreHandle, network: Arc<dyn Network>, timers: Timers, timeout: Duration) -> Self {
-        let (status, distant) = (MemberStatus::default(), layer::SharedRegionCache::default());
+        let status = MemberStatus::default();
+        let distant = layer::SharedRegionCache::default();
         Self::new(Routing { store, network, status, distant, timers, timeout, replica_read: false })
     }
 
     fn new(routing: Routing) -> Self {
-        let (reader, replica) = (Reader::new(&routing, false), Reader::new(&routing, true));
+        let reader = Reader::new(&routing, false);
+        let replica = Reader::new(&routing, true);
         Self { reader, replica, writer: Writer::new(&routing), routing, host: None, tasks: None, coordination: None }
     }
 
@@ -188,7 +190,8 @@ impl StaticNode {
     /// `Config`, when the member has another layer, or none.
     pub fn host<L: Layer>(&self) -> Result<Host<L>, Error> {
         self.host.as_ref().and_then(|host| host.downcast_ref::<Host<L>>()).cloned().ok_or_else(|| {
-            let (wanted, has) = (std::any::type_name::<L>(), layer_in_words(self.store().kind()));
+            let wanted = std::any::type_name::<L>();
+            let has = layer_in_words(self.store().kind());
             Error::Config(format!("the store has {has}, and no host for {wanted}: give that type to Config::layer"))
         })
     }

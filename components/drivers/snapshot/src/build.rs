@@ -183,7 +183,8 @@ impl Builder {
 
     /// The whole region; `None` when it has more bytes than the limit.
     fn read_inline(&self, limit: usize) -> Result<Option<Vec<InlinePair>>, BuildError> {
-        let (mut pairs, mut bytes) = (Vec::new(), 0);
+        let mut pairs = Vec::new();
+        let mut bytes = 0;
         for family in ColumnFamily::ALL {
             let mut iter = self.source.data.iter(family.into(), long_scan(self.source.region.range.clone()))?;
             let mut on_key = iter.seek_to_first()?;
@@ -192,7 +193,8 @@ impl Builder {
                 if bytes > limit {
                     return Ok(None);
                 }
-                let (key, value) = (Bytes::copy_from_slice(iter.key()), Bytes::copy_from_slice(iter.value()));
+                let key = Bytes::copy_from_slice(iter.key());
+                let value = Bytes::copy_from_slice(iter.value());
                 pairs.push(InlinePair { family, key, value });
                 on_key = iter.next()?;
             }

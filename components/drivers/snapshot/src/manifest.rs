@@ -178,8 +178,10 @@ impl Manifest {
         }
         let (version, mut reader) = Reader::open(RECORD, RECORDS_VERSION, bytes, crc32fast::hash)?;
         let region = reader.descriptor()?;
-        let (index, term) = (reader.u64()?.into(), reader.u64()?.into());
-        let (kind, count) = (reader.u8()?, reader.u32()?);
+        let index = reader.u64()?.into();
+        let term = reader.u64()?.into();
+        let kind = reader.u8()?;
+        let count = reader.u32()?;
         let content = match (version, kind) {
             (MANIFEST_FORMAT_VERSION, INLINE) => Content::Inline(read_many(count, || read_pair(&mut reader))?),
             (MANIFEST_FORMAT_VERSION, FILES) => Content::Files(read_many(count, || read_file(&mut reader))?),

@@ -121,7 +121,9 @@ fn parse_key(key: &str) -> Option<SnapshotKey> {
     let direction = fields.next()?;
     let direction = Direction::ALL.into_iter().find(|known| known.name() == direction)?;
     let mut number = || fields.next()?.parse::<u64>().ok();
-    let (region, index, number) = (number()?, number()?, number()?);
+    let region = number()?;
+    let index = number()?;
+    let number = number()?;
     fields.next().is_none().then(|| SnapshotKey { direction, region: region.into(), index: index.into(), number })
 }
 

@@ -66,7 +66,8 @@ mod tests {
     #[test]
     fn what_passes_keeps_to_the_rate() {
         let limiter = RateLimiter::new(1000);
-        let (mut now, mut passed) = (at(1000), 0);
+        let mut now = at(1000);
+        let mut passed = 0;
         while now < at(11_000) {
             limiter.take(now, 70);
             passed += 70;

@@ -153,7 +153,8 @@ impl Receptions {
         let begun = transfers.begin(Direction::Incoming, region, offer.from_store, now);
         let transfer = begun.inspect_err(|refused| self.supersede(refused, region))?;
         let key = numbers.key(Direction::Incoming, region, index);
-        let (engine, files) = (Arc::clone(engine), Arc::clone(files));
+        let engine = Arc::clone(engine);
+        let files = Arc::clone(files);
         let receiver = Receiver::accept(engine, files, key, &offer.announced, &offer.manifest, config.receive)?;
         receiver.check_space(offer.free_bytes)?;
         let bytes = receiver.manifest().file_bytes();

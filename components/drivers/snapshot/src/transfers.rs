@@ -161,7 +161,9 @@ impl Transfers {
         }
         flights.last_id += 1;
         let id = flights.last_id;
-        let (bytes_done, bytes_total, cancelled) = (0, 0, None);
+        let bytes_done = 0;
+        let bytes_total = 0;
+        let cancelled = None;
         let status =
             TransferStatus { direction, region, peer_store, phase, bytes_done, bytes_total, since: now, cancelled };
         flights.by_id.insert(id, status);

@@ -84,7 +84,8 @@ impl Upkeep {
 
     fn flush(&mut self) -> Result<(), StoreError> {
         // Before the flush: the flush fence waits only for rounds that are written by now (D4).
-        let (written, log_bytes) = (self.watermark.written(), self.env.engines.log.statistics().bytes_written);
+        let written = self.watermark.written();
+        let log_bytes = self.env.engines.log.statistics().bytes_written;
         let started = self.env.clock.now();
         fail_point!("upkeep-begun");
         flush_fence(&*self.env.engines.state, &written)?;

@@ -156,7 +156,8 @@ impl Client {
     pub async fn locks(&self, range: KeyRange, min_age: Duration, limit: usize) -> Result<Vec<HeldLock>, Error> {
         let cluster = self.cluster.in_background();
         let now = cluster.timestamp().await?;
-        let (mut locks, mut old_locks) = (Vec::<LockInfo>::new(), OldLocks::new(&cluster, range, now.minus(min_age)));
+        let mut locks = Vec::<LockInfo>::new();
+        let mut old_locks = OldLocks::new(&cluster, range, now.minus(min_age));
         while let Some(page) = old_locks.next(limit - locks.len()).await? {
             locks.extend(page);
         }

@@ -200,7 +200,8 @@ impl ClusterSession {
 
     /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the key at an index.
     pub async fn batches(&self, keys: &[Bytes], bytes: Build<'_, usize, usize>) -> Result<Vec<Range<usize>>, Error> {
-        let (mut batches, mut start) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut start = 0;
         while start < keys.len() {
             let mut end = start + 1;
             if end < keys.len() {

@@ -23,7 +23,8 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
     if points.txn <= points.gc {
         return Ok(points);
     }
-    let (mut old_locks, mut requests) = (OldLocks::new(cluster, KeyRange::all(), points.txn), 0_u64);
+    let mut old_locks = OldLocks::new(cluster, KeyRange::all(), points.txn);
+    let mut requests = 0_u64;
     while let Some(locks) = old_locks.next(usize::MAX).await? {
         if let Some(live) = resolve_at(cluster, locks, Timestamp::ZERO, Timestamp::MAX).await?.first() {
             return Err(Error::locked(&live.lock));
@@ -53,7 +54,8 @@ impl<'a> OldLocks<'a> {
     /// The next page, which may be empty. `None` at the end of the range, or if no lock is wanted.
     pub async fn next(&mut self, wanted: usize) -> Result<Option<Vec<LockInfo>>, Error> {
         while let Some(range) = self.rest.clone().filter(|range| !range.is_empty() && wanted > 0) {
-            let (limit, max_version) = (self.page.at_most(wanted), self.at.get());
+            let limit = self.page.at_most(wanted);
+            let max_version = self.at.get();
             let request = |part: KeyRange| ScanLockRequest {
                 max_version,
                 start_key: part.start,

@@ -70,7 +70,8 @@ pub fn resolve_at(
     // Pessimistic locks of one transaction may name different primary keys.
     let mut groups: BTreeMap<(u64, Bytes, bool), (LockInfo, Vec<Bytes>)> = BTreeMap::new();
     for lock in locks {
-        let (group, key) = ((lock.lock_version, lock.primary_lock.clone(), is_pessimistic(&lock)), lock.key.clone());
+        let group = (lock.lock_version, lock.primary_lock.clone(), is_pessimistic(&lock));
+        let key = lock.key.clone();
         groups.entry(group).or_insert((lock, Vec::new())).1.push(key);
     }
     let groups = groups.into_values().map(|(lock, keys)| resolve_group(cluster, lock, keys, reader, now).boxed());
@@ -190,7 +191,8 @@ impl TxnResolver<'_> {
     pub async fn decide_by(&self, keys: &[Bytes], floor: Timestamp) -> Result<Option<Outcome>, Error> {
         let start_version = self.start_ts.get();
         let check = |keys: Vec<Bytes>| CheckSecondaryLocksRequest { keys, start_version, ..Default::default() };
-        let (mut locks, mut committed) = (Vec::<LockInfo>::new(), None);
+        let mut locks = Vec::<LockInfo>::new();
+        let mut committed = None;
         for response in self.cluster.call_all::<CheckSecondaryLocksRequest>(keys, &check).await? {
             Error::check(response.error)?;
             committed = committed.or((response.commit_ts != 0).then_some(Timestamp(response.commit_ts)));
@@ -234,7 +236,8 @@ impl TxnResolver<'_> {
 
     /// Removes the transaction's pessimistic locks from these sorted keys.
     pub async fn unlock(&self, keys: &[Bytes]) -> Result<(), Error> {
-        let (start_version, for_update_ts) = (self.start_ts.get(), Timestamp::MAX.get());
+        let start_version = self.start_ts.get();
+        let for_update_ts = Timestamp::MAX.get();
         let request =
             |keys: Vec<Bytes>| PessimisticRollbackRequest { keys, start_version, for_update_ts, ..Default::default() };
         let responses = self.cluster.call_all::<PessimisticRollbackRequest>(keys, &request).await?;

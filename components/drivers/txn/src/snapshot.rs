@@ -198,7 +198,8 @@ impl Snapshot {
     ) -> ScanRequest {
         let reverse = direction == Direction::Backward;
         let (start_key, end_key) = if reverse { (part.end, part.start) } else { (part.start, part.end) };
-        let (limit, version) = (limit as u32, self.timestamp.get());
+        let limit = limit as u32;
+        let version = self.timestamp.get();
         ScanRequest { context, start_key, end_key, limit, version, reverse, ..Default::default() }
     }
 }
@@ -206,7 +207,8 @@ impl Snapshot {
 /// The pairs of a page before its first lock, and all its locks. The pairs behind a lock are read again after it.
 /// Nothing behind the `wanted` pairs counts.
 fn until_lock(page: Vec<KvPair>, wanted: usize) -> Result<(Pairs, Vec<LockInfo>), Error> {
-    let (mut pairs, mut locks) = (Vec::new(), Vec::new());
+    let mut pairs = Vec::new();
+    let mut locks = Vec::new();
     for pair in page {
         match pair.error {
             _ if pairs.len() == wanted => break,

@@ -66,7 +66,8 @@ impl Store {
         &self,
         records: impl IntoIterator<Item = Record, IntoIter: Send + 'a>,
     ) -> BackupOperation<'a, Contents> {
-        let (cluster, mut records) = (self.whole_cluster(), records.into_iter().map(Ok));
+        let cluster = self.whole_cluster();
+        let mut records = records.into_iter().map(Ok);
         operation(async move { backup::import(&cluster?, &mut records, 0, None).await })
     }
 
@@ -81,7 +82,8 @@ impl Store {
     }
 
     fn whole_cluster(&self) -> Result<ClusterAccess, BackupError> {
-        let (kind, transactions) = (self.handle().kind(), self.0.transactions.as_ref());
+        let kind = self.handle().kind();
+        let transactions = self.0.transactions.as_ref();
         if kind != ClusterKind::Raw && transactions.is_none() {
             return Err(BackupError::Usage(format!(
                 "the layer {kind} has rows of its own, and must copy them by its own requests"
@@ -124,7 +126,8 @@ fn other_answer() -> Failure {
 
 impl Regions for MemberRegions {
     fn range_at(&self, key: Bytes) -> Served<'_, KeyRange> {
-        let (family, range) = (ColumnFamily::Default, KeyRange::new(key.clone(), successor(&key)));
+        let family = ColumnFamily::Default;
+        let range = KeyRange::new(key.clone(), successor(&key));
         let scan = RegionRequest::Scan { family, range, limit: 1, reverse: false, key_only: true };
         Box::pin(async move { Ok(self.ask(key, &|_| scan.clone()).await?.0) })
     }

@@ -20,7 +20,8 @@ pub(crate) struct JobThread {
 
 impl JobThread {
     pub(crate) fn start(store: StoreId) -> Result<Self, StoreError> {
-        let ((jobs, waiting), (stop, stopped)) = (unbounded::<Job>(), bounded::<()>(0));
+        let (jobs, waiting) = unbounded::<Job>();
+        let (stop, stopped) = bounded::<()>(0);
         let work = move || {
             while let Ok(job) = select! { recv(stopped) -> _ => Err(()), recv(waiting) -> job => job.map_err(drop) } {
                 job();

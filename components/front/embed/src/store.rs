@@ -161,7 +161,9 @@ impl Store {
             store.start(&ThreadSpawner)
         })?;
         upgraded::keep(&node, &member.data_dir, &logger);
-        let (tasks, node, running) = (node.take_tasks(), Arc::new(node), Some(running));
+        let tasks = node.take_tasks();
+        let node = Arc::new(node);
+        let running = Some(running);
         let transactions = unstarted.map(|unstarted| unstarted.start(&node, &cluster, config.timeout, &logger));
         // Before the next step that can fail: a dropped `Store` leaves the network.
         let threads = Mutex::new(Threads { tasks: None, jobs, running });
@@ -402,7 +404,8 @@ impl Store {
 
 impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ident, counts) = (self.handle().ident(), self.handle().counts());
+        let ident = self.handle().ident();
+        let counts = self.handle().counts();
         f.debug_struct("Store")
             .field("id", &ident.store.0)
             .field("cluster", &ident.cluster.0)
@@ -422,7 +425,8 @@ impl Drop for Inner {
 /// Calls a program's callback on a thread of its own, where it may block, and open and close stores.
 fn on_own_thread(on_failure: OnFailure) -> OnFailure {
     Arc::new(move |failure| {
-        let (callback, cause) = (Arc::clone(&on_failure), failure.clone());
+        let callback = Arc::clone(&on_failure);
+        let cause = failure.clone();
         if ThreadSpawner.spawn("failure", Box::new(move || callback(&cause))).is_err() {
             on_failure(failure);
         }

@@ -153,7 +153,8 @@ async fn exchange(address: &str, socket: Connection, request: Request<Full<Bytes
         let body = body.map_err(|error| broken(address, &*error))?.to_bytes();
         Ok(Answer { status, body })
     };
-    let (mut answer, mut connection) = (std::pin::pin!(answer), std::pin::pin!(connection));
+    let mut answer = std::pin::pin!(answer);
+    let mut connection = std::pin::pin!(connection);
     tokio::select! {
         answer = &mut answer => answer,
         // The connection may end before the answer is read out of it.

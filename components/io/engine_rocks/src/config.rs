@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn small_disks_get_small_memtables() {
-        let (log, state) = (LogEngineConfig::default(), StateEngineConfig::default());
+        let log = LogEngineConfig::default();
+        let state = StateEngineConfig::default();
         assert_eq!((log.for_disk(32 << 30), state.for_disk(32 << 30)), (log.clone(), state.clone()));
         assert_eq!((log.for_disk(4 << 30).memtable_bytes, state.for_disk(4 << 30).memtable_bytes), (8 << 20, 4 << 20));
         assert_eq!((log.for_disk(4 << 30).background_jobs, state.for_disk(4 << 30).background_jobs), (2, 2));

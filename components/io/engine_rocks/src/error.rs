@@ -22,7 +22,9 @@ impl Engine {
 
     /// What a failed operation of RocksDB means.
     pub(crate) fn error(self, operation: &'static str, error: Error) -> EngineError {
-        let (engine, kind, cause) = (self.name(), error.kind(), error.into_string());
+        let engine = self.name();
+        let kind = error.kind();
+        let cause = error.into_string();
         if is_disk_full(&cause) {
             return EngineError::DiskFull { engine, operation, cause };
         }

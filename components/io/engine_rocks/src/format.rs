@@ -65,7 +65,8 @@ pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<()> {
 
 /// Gives a claimed directory the newest version, durably.
 pub(crate) fn raise(engine: Engine, directory: &Path) -> Result<()> {
-    let (path, newest) = (directory.join(FILE), encode(engine, engine.format()));
+    let path = directory.join(FILE);
+    let newest = encode(engine, engine.format());
     let raised = fs::read(&path).and_then(|found| if found == newest { Ok(()) } else { write(directory, &newest) });
     raised.map_err(|error| engine.file_error("write", &path, error))
 }

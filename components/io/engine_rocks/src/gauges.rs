@@ -40,7 +40,8 @@ pub(crate) fn level_bytes(db: &DB, family: &ColumnFamily, levels: impl RangeBoun
     let table = db.property_value_cf(family, properties::LEVELSTATS).ok().flatten().unwrap_or_default();
     let bytes_of = |row: &str| {
         let mut numbers = row.split_whitespace().map(|number| number.parse::<u64>().ok());
-        let (level, mebibytes) = (numbers.next()??, numbers.nth(1)??);
+        let level = numbers.next()??;
+        let mebibytes = numbers.nth(1)??;
         levels.contains(&level).then_some(mebibytes << 20)
     };
     table.lines().filter_map(bytes_of).sum()

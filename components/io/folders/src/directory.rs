@@ -27,7 +27,8 @@ impl Directory {
             if self.0.as_os_str().is_empty() {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "the directory has no name: give a path"));
             }
-            let (path, (sender, receiver)) = (self.0.clone(), oneshot::channel());
+            let path = self.0.clone();
+            let (sender, receiver) = oneshot::channel();
             // The caller may have left.
             ThreadSpawner.spawn("backup-io", Box::new(move || drop(sender.send(work(&path)))))?;
             receiver.await.map_err(io::Error::other)?

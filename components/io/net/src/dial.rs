@@ -128,7 +128,8 @@ pub async fn connect(
 /// Tries the addresses in their order. A silent address does not hold up the next one: all have begun within half of `limit`.
 async fn first_to_answer(addresses: &[SocketAddr], limit: Duration) -> io::Result<TcpStream> {
     let delay = limits::ATTEMPT_DELAY.min(limit.div_f64(2.0 * addresses.len().max(1) as f64));
-    let (mut waiting, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+    let mut waiting = addresses.iter();
+    let mut attempts = FuturesUnordered::new();
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
         attempts.extend(waiting.next().map(|address| TcpStream::connect(*address)));
@@ -158,7 +159,8 @@ async fn encrypt(
     config.alpn_protocols = protocol.names();
     let encrypted = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     let stream = encrypted.map_err(|error| {
-        let (address, cause) = (address.to_owned(), explain::tls(&error, &certificates.files));
+        let address = address.to_owned();
+        let cause = explain::tls(&error, &certificates.files);
         match explain::verdict(&error) {
             Some(_) => DialError::Distrusted { address, cause },
             None => DialError::Unanswered { address, cause },
@@ -178,12 +180,14 @@ mod tests {
     #[tokio::test]
     async fn silent_and_refusing_addresses_do_not_hide_a_good_one() {
         // Linux does not answer for a listener whose queue is full.
-        let (full, closed) = (TcpSocket::new_v4().unwrap(), TcpSocket::new_v4().unwrap());
+        let full = TcpSocket::new_v4().unwrap();
+        let closed = TcpSocket::new_v4().unwrap();
         for socket in [&full, &closed] {
             socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         }
         let full = full.listen(0).unwrap();
-        let (silent, refusing) = (full.local_addr().unwrap(), closed.local_addr().unwrap());
+        let silent = full.local_addr().unwrap();
+        let refusing = closed.local_addr().unwrap();
         let mut queued = Vec::new();
         while let Ok(stream) = timeout(limits::ATTEMPT_DELAY, TcpStream::connect(silent)).await {
             queued.push(stream.unwrap());

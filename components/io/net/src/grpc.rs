@@ -24,7 +24,8 @@ use crate::security::Security;
 pub async fn connect(address: &str, limit: Duration, security: &Security) -> Result<Channel, DialError> {
     let endpoint = endpoint(address).ok_or_else(|| DialError::Address(address.to_owned()))?;
     endpoint.connect_with_connector(connector(address, limit, security)).await.map_err(|error| {
-        let (address, cause) = (address.to_owned(), with_causes(&error));
+        let address = address.to_owned();
+        let cause = with_causes(&error);
         dial_error(&error).unwrap_or(DialError::Unreachable { address, cause })
     })
 }

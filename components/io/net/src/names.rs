@@ -68,7 +68,9 @@ impl Names {
             hosts.entry(host.to_owned()).or_default().clone()
         };
         if state.send_if_modified(|host| !std::mem::replace(&mut host.is_looked_up, true)) {
-            let (lookup, host, shared) = (Arc::clone(&self.lookup), host.to_owned(), state.clone());
+            let lookup = Arc::clone(&self.lookup);
+            let host = host.to_owned();
+            let shared = state.clone();
             let thread = std::thread::Builder::new().name("lookup".to_owned());
             #[expect(
                 clippy::disallowed_methods,

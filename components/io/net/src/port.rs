@@ -67,7 +67,8 @@ impl Bounds {
     pub fn clients() -> Self {
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let connections = (files / 4).clamp(128, 16 << 10) as usize;
-        let (first_silence, silence) = (limits::FIRST_SILENCE, Some(limits::SILENCE));
+        let first_silence = limits::FIRST_SILENCE;
+        let silence = Some(limits::SILENCE);
         Self { connections, first_silence, silence, strict: true }
     }
 }

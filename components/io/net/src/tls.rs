@@ -39,7 +39,8 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
     for authority in &authorities {
         roots.add(authority.clone()).map_err(|error| wrong(&files.ca, error.to_string()))?;
     }
-    let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
+    let roots = Arc::new(roots);
+    let provider = Arc::new(provider());
     let chain = read_certificates(&files.cert)?;
     let key = PrivateKeyDer::from_pem_file(&files.key);
     let key = key.map_err(|error| wrong(&files.key, explain::pem(&error, "a private key")))?;
@@ -102,7 +103,8 @@ fn verify_as_server(
     roots: &RootCertStore,
     provider: &CryptoProvider,
 ) -> Result<(), rustls::Error> {
-    let (own, algorithms) = (ParsedCertificate::try_from(&chain[0])?, provider.signature_verification_algorithms.all);
+    let own = ParsedCertificate::try_from(&chain[0])?;
+    let algorithms = provider.signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], UnixTime::now(), algorithms)?;
     verify_server_name(&own, name)
 }

@@ -170,7 +170,8 @@ impl Answer {
 pub(crate) async fn answer(context: &TransportContext, mut frames: Frames, from: StoreIdentity) {
     // As many as there are questions, which are bounded.
     let (answers, mut given) = mpsc::unbounded_channel();
-    let (mut open, mut waiting) = (0, VecDeque::new());
+    let mut open = 0;
+    let mut waiting = VecDeque::new();
     loop {
         while open < MAX_CALLS && frames.waiting_bytes() < MAX_WAITING_BYTES {
             let Some(Call { number, body }) = waiting.pop_front() else { break };

@@ -50,7 +50,8 @@ impl Handshakes {
         first: impl Future<Output = Result<Option<Hello>, Status>>,
     ) -> Result<StoreIdentity, Status> {
         let hello = self.shake_hands(first).await.map_err(|refused| self.refuse(remote, refused))?;
-        let (cluster, store) = (hello.cluster_id.into(), hello.from_store.into());
+        let cluster = hello.cluster_id.into();
+        let store = hello.from_store.into();
         Ok(StoreIdentity { cluster, store, instance: hello.from_instance.into() })
     }
 

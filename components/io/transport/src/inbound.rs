@@ -99,7 +99,8 @@ impl StoreTransport for Inbound {
         };
         let from = self.handshakes.begin(&remote, first).await?;
         let welcome = self.handshakes.welcome();
-        let (session, context) = (self.begin(from, &remote)?, Arc::clone(&self.context));
+        let session = self.begin(from, &remote)?;
+        let context = Arc::clone(&self.context);
         // Runs inside the stream of answers: when the connection goes, so does this.
         let rest = async move { take_stream(&context, from, &mut incoming, session).await };
         let answers =
@@ -203,7 +204,8 @@ fn take_batch(context: &TransportContext, from: StoreId, batch: Incoming) -> Res
         context.metrics.count_refused("blocked");
         return Ok(());
     }
-    let (to, take) = (context.identity.store, |message| take_message(context, from, message));
+    let to = context.identity.store;
+    let take = |message| take_message(context, from, message);
     match batch {
         Incoming::Batch(mut batch) => {
             for signal in signals::take(&mut batch) {

@@ -113,10 +113,12 @@ impl Link {
     /// A store may be away for days: the 1st, 2nd, 4th, 8th failure and so on are worth a warning.
     fn tell_failure(&self, error: &DialError, failures: u64, pause: Duration) {
         if matches!(error, DialError::Ended(status) if status.message().ends_with(IS_BANNED)) {
-            let (receiver, by) = (Arc::clone(&self.context.collaborators.receiver), self.store);
+            let receiver = Arc::clone(&self.context.collaborators.receiver);
+            let by = self.store;
             tokio::task::spawn_blocking(move || receiver.banned_by(by));
         }
-        let (to_store, next_try_in_ms) = (self.store.0, pause.as_millis() as u64);
+        let to_store = self.store.0;
+        let next_try_in_ms = pause.as_millis() as u64;
         if failures.is_power_of_two() {
             slog::warn!(self.context.logger, "store cannot be reached"; "to_store" => to_store, "cause" => %error,
                 "failures" => failures, "next_try_in_ms" => next_try_in_ms);
@@ -173,8 +175,10 @@ impl Link {
 
     /// Opens the urgent connection, and again whenever it ends.
     async fn keep_urgent_open(&self) -> Infallible {
-        let (dial, metrics) = (Dial { context: &self.context, store: self.store }, &self.context.metrics);
-        let (mut backoff, mut failures) = (self.context.backoff(self.store), 0_u64);
+        let dial = Dial { context: &self.context, store: self.store };
+        let metrics = &self.context.metrics;
+        let mut backoff = self.context.backoff(self.store);
+        let mut failures = 0_u64;
         loop {
             match dial.begin_frames(Purpose::Urgent).await {
                 Ok(frames) => {

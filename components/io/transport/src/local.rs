@@ -103,7 +103,8 @@ impl SnapshotCarrier for Transport {
     fn carry(&self, shipment: Shipment) {
         let to = shipment.to;
         let (message, delivery, outcome) = shipment.into_parts();
-        let (region, logger) = (message.region.0, self.logger().clone());
+        let region = message.region.0;
+        let logger = self.logger().clone();
         info!(logger, "a snapshot is sent"; "region_id" => region, "to_store" => to.0);
         self.send_snapshot(to, &message, delivery, move |sent| {
             match &sent {

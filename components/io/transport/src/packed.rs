@@ -97,7 +97,8 @@ mod tests {
         let [append, acknowledgement] = plain();
         let other = RegionMessage { is_disk_full: true, ..append.clone() };
         for last in [append.clone(), acknowledgement, other] {
-            let (first, whole) = (RECORDS[0].len(), packed(&[append.clone(), last]));
+            let first = RECORDS[0].len();
+            let whole = packed(&[append.clone(), last]);
             for end in first + 1..whole.len() {
                 assert_eq!(unpacked(whole.slice(..end)), [Ok(append.clone()), Err(MessageError::Packed(end - first))]);
             }
@@ -108,7 +109,8 @@ mod tests {
     fn damaged_records_name_no_other_store_and_travel_on_unchanged() {
         let [append, acknowledgement] = plain();
         let whole = packed(&[RegionMessage { is_disk_full: true, ..append.clone() }, append, acknowledgement]);
-        let (mut rng, mut taken) = (Rng::new(1), 0);
+        let mut rng = Rng::new(1);
+        let mut taken = 0;
         for _ in 0..20_000 {
             let mut bytes = whole.to_vec();
             for _ in 0..=rng.below(4) {

@@ -139,7 +139,8 @@ impl SendQueue {
     /// The next frame; empty when nothing waits.
     pub(crate) fn take_frame(&self) -> Vec<RegionMessage> {
         let mut waiting = self.waiting.lock();
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for (_, size) in waiting.messages.iter().take(self.frame_messages) {
             if bytes >= self.frame_bytes {
                 break;

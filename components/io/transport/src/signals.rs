@@ -22,7 +22,8 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
         SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials }) => {
             let encode =
                 |Denial { region, term, still_leads }| wire::Denial { region_id: region.0, term: term.0, still_leads };
-            let (lasts_nanos, denials) = (lasts.as_nanos() as u64, denials.into_iter().map(encode).collect());
+            let lasts_nanos = lasts.as_nanos() as u64;
+            let denials = denials.into_iter().map(encode).collect();
             batch.echo = Some(wire::Echo { life: life.0, sent: sent.0, number: number.get(), lasts_nanos, denials });
         }
     }
@@ -57,7 +58,8 @@ fn decode_response(wire::Echo { life, sent, number, lasts_nanos, denials }: wire
         still_leads,
     };
     let denials = (denials.len() <= MAX_QUESTIONS).then(|| denials.into_iter().map(decode).collect())?;
-    let (number, lasts) = (PromiseNumber::new(number)?, Duration::from_nanos(lasts_nanos));
+    let number = PromiseNumber::new(number)?;
+    let lasts = Duration::from_nanos(lasts_nanos);
     Some(SignalKind::Response(LivenessResponse { life: Life(life), sent: Instant(sent), number, lasts, denials }))
 }
 
@@ -70,11 +72,15 @@ mod tests {
     use super::*;
 
     fn draw(rng: &mut Rng, count: usize) -> [SignalKind; 2] {
-        let (life, sent) = (Life(rng.next_u64()), Instant(rng.next_u64()));
-        let (region, term, asker) = (rng.next_u64().into(), rng.next_u64().into(), rng.next_u64().into());
+        let life = Life(rng.next_u64());
+        let sent = Instant(rng.next_u64());
+        let region = rng.next_u64().into();
+        let term = rng.next_u64().into();
+        let asker = rng.next_u64().into();
         let questions = vec![Question { region, term, asker, wants_heartbeat: rng.one_in(2) }; count];
         let denials = vec![Denial { region, term, still_leads: rng.one_in(2) }; count];
-        let (number, lasts) = (PromiseNumber::MIN | rng.next_u64(), Duration::from_nanos(rng.next_u64()));
+        let number = PromiseNumber::MIN | rng.next_u64();
+        let lasts = Duration::from_nanos(rng.next_u64());
         [
             SignalKind::Heartbeat(LivenessHeartbeat {
                 life,
@@ -97,7 +103,8 @@ mod tests {
     fn the_newest_signal_of_each_kind_arrives_unchanged() {
         let mut rng = Rng::new(1);
         for count in (0..200).chain([MAX_QUESTIONS]) {
-            let (older, newer) = (draw(&mut rng, 1), draw(&mut rng, count));
+            let older = draw(&mut rng, 1);
+            let newer = draw(&mut rng, count);
             assert_eq!(carry(older.into_iter().chain(newer.clone())), newer.map(Some));
         }
     }

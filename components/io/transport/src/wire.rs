@@ -93,13 +93,15 @@ pub(crate) fn size(message: &RegionMessage) -> usize {
     let told = match &message.note {
         Some(Note::Members(members)) => PEER_BYTES * members.len(),
         Some(Note::Absorb(source)) => {
-            let (range, peers) = (&source.descriptor.range, source.descriptor.peers.len());
+            let range = &source.descriptor.range;
+            let peers = source.descriptor.peers.len();
             OVERHEAD_BYTES + range.start.len() + range.end.len() + PEER_BYTES * peers
         }
         _ => 0,
     };
     let range = message.range.as_ref().map_or(0, |range| range.start.len() + range.end.len() + ENTRY_OVERHEAD_BYTES);
-    let (changes, ended) = (message.range_changes.len(), message.range_changes.ended().len());
+    let changes = message.range_changes.len();
+    let ended = message.range_changes.ended().len();
     let range = range + RANGE_CHANGE_BYTES * changes + ENDED_REGION_BYTES * ended;
     OVERHEAD_BYTES + range + entries + raft.context.len() + snapshot.data.len() + 20 * members + told
 }
@@ -286,16 +288,20 @@ mod tests {
 
     fn range_changes(count: u64) -> RangeChanges {
         let change = |at| (LogIndex(u64::MAX - count + at), Term(u64::MAX));
-        let (region, last, last_term) = (u64::MAX.into(), u64::MAX.into(), u64::MAX.into());
+        let region = u64::MAX.into();
+        let last = u64::MAX.into();
+        let last_term = u64::MAX.into();
         let ended = vec![EndedRegion { region, last, last_term, version: u64::MAX }; MAX_ENDED_REGIONS];
         RangeChanges::checked((1..=count).map(change).collect(), ended).expect("they ascend")
     }
 
     fn notes() -> [Note; 11] {
         let member = Peer { id: u64::MAX.into(), store_id: u64::MAX.into(), role: PeerRole::DemotingVoter };
-        let (index, hash) = (u64::MAX.into(), u64::MAX);
+        let index = u64::MAX.into();
+        let hash = u64::MAX;
         let members = Note::Members(vec![member; 9]);
-        let (range, peers) = (KeyRange::new(vec![1; 900], vec![2; 900]), vec![member; 9]);
+        let range = KeyRange::new(vec![1; 900], vec![2; 900]);
+        let peers = vec![member; 9];
         let descriptor = types::RegionDescriptor { id: u64::MAX.into(), range, peers, epoch: message().epoch };
         [
             Note::Absorb(Box::new(FrozenRegion { descriptor, freeze: index, last_term: Term(u64::MAX) })),
@@ -351,7 +357,8 @@ mod tests {
 
     #[test]
     fn a_damaged_frozen_region_is_refused_or_read() {
-        let (good, mut rng) = (encode_note(&notes()[0]), types::seed::Rng::new(1));
+        let good = encode_note(&notes()[0]);
+        let mut rng = types::seed::Rng::new(1);
         for _ in 0..500 {
             let length = 1 + rng.below(good.absorb.len() as u64 - 1) as usize;
             let cut = wire::Note { absorb: good.absorb.slice(..length), ..good.clone() };

@@ -27,7 +27,8 @@ impl ApplyRound {
         command: AdminCommand,
     ) -> Result<Option<ChangeKind>, ApplyError> {
         let AdminCommand { epoch, kind } = command;
-        let (region, command) = (Arc::clone(&applier.descriptor), kind.command());
+        let region = Arc::clone(&applier.descriptor);
+        let command = kind.command();
         if !region.epoch.admits(command, epoch) {
             let error = RequestError::EpochNotMatch { region: region.id, current: vec![(*region).clone()] };
             return Ok(Some(ChangeKind::Refused(error)));
@@ -93,7 +94,8 @@ impl ApplyRound {
         state: &ApplyState,
         plan: &SplitPlan,
     ) -> Result<ChangeKind, ApplyError> {
-        let (region, index) = (&applier.descriptor, state.applied);
+        let region = &applier.descriptor;
+        let index = state.applied;
         let own = region.peers.iter().position(|peer| peer.id == applier.peer);
         let position = own.expect("nothing is applied behind the entry that removes the peer");
         let SplitRegions { derived, children } = match region.split(plan) {
@@ -107,7 +109,8 @@ impl ApplyRound {
                 descriptor.epoch.version = region.epoch.version;
             }
             let peer = descriptor.peers[position];
-            let (parent, parent_peer) = (derived.id, applier.peer);
+            let parent = derived.id;
+            let parent_peer = applier.peer;
             let created = self.arbiter.claim(Birth { child: &descriptor, peer, parent, parent_peer, index });
             if created {
                 let records = RegionState { descriptor, apply_state: ApplyState::BORN };

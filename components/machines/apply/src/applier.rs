@@ -110,7 +110,9 @@ impl RegionApplier {
     /// # Errors
     /// When the entry does not follow the last applied one.
     pub(crate) fn follow(&self, entry: &Entry) -> Result<ApplyState, ApplyError> {
-        let (region, index, term) = (self.descriptor.id, LogIndex(entry.index), Term(entry.term));
+        let region = self.descriptor.id;
+        let index = LogIndex(entry.index);
+        let term = Term(entry.term);
         let expected = self.apply_state.applied.next();
         if index != expected {
             return Err(ApplyError::Gap { region, expected, got: index });
@@ -130,7 +132,8 @@ impl RegionApplier {
 /// # Errors
 /// When it would forget itself or what follows: only a damaged entry can ask for that.
 pub(crate) fn compact_log(region: RegionId, state: &mut ApplyState, compact: CompactLog) -> Result<bool, ApplyError> {
-    let (truncated, term) = (LogIndex(compact.index), Term(compact.term));
+    let truncated = LogIndex(compact.index);
+    let term = Term(compact.term);
     if truncated <= state.truncated {
         return Ok(false);
     }

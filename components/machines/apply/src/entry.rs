@@ -189,7 +189,8 @@ mod tests {
 
             #[test]
             fn commands_are_seen_behind_any_numbers(version: u32, region_version: u64, count in 0..3_usize, cut in 0..24_usize) {
-                let (commands, admin) = (vec![Command::default(); count], (count == 0).then(Admin::default));
+                let commands = vec![Command::default(); count];
+                let admin = (count == 0).then(Admin::default);
                 let data = EntryBatch { version, region_version, commands, admin }.encode_to_vec();
                 let mut entry = Entry { data: data.into(), ..Entry::default() };
                 prop_assert_eq!(holds_commands(&entry), count > 0);

@@ -103,7 +103,8 @@ impl FamilyOverlay {
             if !end.is_empty() && *end < range.start {
                 break;
             }
-            let (start, end) = (start.clone(), end.clone());
+            let start = start.clone();
+            let end = end.clone();
             self.deleted.remove(&start);
             range.start = range.start.min(start);
             range.end = if range.end.is_empty() || end.is_empty() { Bytes::new() } else { range.end.max(end) };
@@ -131,7 +132,8 @@ mod tests {
 
     #[test]
     fn the_newest_change_counts() {
-        let (mut batch, mut overlay) = (StateBatch::default(), Overlay::default());
+        let mut batch = StateBatch::default();
+        let mut overlay = Overlay::default();
         batch.put(Plain, "c", "1");
         batch.put(Lock, "c", "2");
         batch.put(Family::Meta, "d", "3");
@@ -175,7 +177,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "the overlay holds 1 changes, the batch 0")]
     fn a_rolled_back_change_must_not_have_been_looked_at() {
-        let (mut batch, mut overlay) = (StateBatch::default(), Overlay::default());
+        let mut batch = StateBatch::default();
+        let mut overlay = Overlay::default();
         let before = batch.save_point();
         batch.put(Plain, "c", "1");
         overlay.look_up(batch.ops(), Plain, b"c");

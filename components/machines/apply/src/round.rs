@@ -278,7 +278,8 @@ impl ApplyRound {
         responders: Vec<WriteResponder>,
     ) -> Result<(), ApplyError> {
         let mut responders = responders.into_iter();
-        let (changes, bytes) = (self.pending.batch.ops().len(), self.pending.batch.bytes());
+        let changes = self.pending.batch.ops().len();
+        let bytes = self.pending.batch.bytes();
         for command in commands {
             let result = execute(&mut self.pending, &*self.engine, region, command)?;
             self.outcome.commands += u64::from(result.is_ok());
@@ -356,7 +357,8 @@ impl std::fmt::Debug for ApplyRound {
 /// Checks that an entry has one responder for each command, or none at all.
 fn assert_number(region: RegionId, state: &ApplyState, responders: &Option<Vec<WriteResponder>>, commands: usize) {
     if let Some(responders) = responders {
-        let (index, waiting) = (state.applied, responders.len());
+        let index = state.applied;
+        let waiting = responders.len();
         assert_eq!(waiting, commands, "region {region}, entry {index}: {waiting} wait for {commands} commands");
     }
 }

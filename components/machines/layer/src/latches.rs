@@ -261,9 +261,11 @@ mod tests {
     #[test]
     fn random_writers_never_share_a_row_and_are_served_in_order() {
         for seed in 0..50 {
-            let (mut rng, mut latches) = (Rng::new(seed), Latches::default());
+            let mut rng = Rng::new(seed);
+            let mut latches = Latches::default();
             // Each writer has a set of six rows as bits. All bits stand for the whole region.
-            let (mut holders, mut served) = (Vec::<(Ticket, u64)>::new(), Vec::<(usize, u64)>::new());
+            let mut holders = Vec::<(Ticket, u64)>::new();
+            let mut served = Vec::<(usize, u64)>::new();
             let mut count = 0;
             while count < 200 || !holders.is_empty() {
                 let granted = if count < 200 && (holders.is_empty() || rng.one_in(2)) {

@@ -169,7 +169,8 @@ impl<L: Layer> Sandbox<L> {
     fn evaluate(&self, task: &mut Task<L>) -> Result<Step<L::Answer>, RequestError> {
         let claim = Claim::from(self.layer.declare(&self.memory, &task.request, &mut task.progress));
         claim.check_rows(&self.region)?;
-        let (data, now) = (self.state.snapshot(), Instant(self.now.load(Ordering::SeqCst)));
+        let data = self.state.snapshot();
+        let now = Instant(self.now.load(Ordering::SeqCst));
         let mut slice = Slice {
             now,
             is_background: task.is_background,

@@ -180,7 +180,8 @@ impl Neighbours {
             return None;
         }
         neighbour.silent_ticks = 0;
-        let (number, lasts) = (promise.number, self.timing.promise());
+        let number = promise.number;
+        let lasts = self.timing.promise();
         Some(LivenessResponse { life: heartbeat.life, sent: heartbeat.sent, number, lasts, denials: Vec::new() })
     }
 

@@ -359,7 +359,8 @@ impl Leader {
         let region = report.id();
         // A late report of an earlier leader may lack a voter, whose store would then look empty (C11).
         if report.is_system() && self.admission.is_some() && report.term < self.term {
-            let (reported, known) = (report.term.0, self.term.0);
+            let reported = report.term.0;
+            let known = self.term.0;
             return Err(CoordinatorError::StaleRegion { region, holder: region, what: "term", reported, known });
         }
         let mut take = || self.ids.take_reserved(self.meta.id_bound).map(PeerId);

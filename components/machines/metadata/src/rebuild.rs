@@ -227,7 +227,8 @@ pub fn rebuild(
     surveys.retain(|store, _| !banned.contains(store));
     let regions = newest(surveys.values().flat_map(|survey| &survey.regions));
     let first = surveys.values().next().filter(|_| regions.counts().known > 0).ok_or(RebuildError::Nothing)?;
-    let (cluster, kind) = (first.cluster, kind(&surveys)?);
+    let cluster = first.cluster;
+    let kind = kind(&surveys)?;
     let mut missing = missing(&surveys, &regions);
     let address = |description: &StoreDescription| (description.id, description.address.clone());
     let roll = Roll {
@@ -274,7 +275,8 @@ fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>,
     for survey in surveys {
         let address = survey.description.address.clone();
         if let Some(other) = stores.values().next().filter(|other| other.cluster != survey.cluster) {
-            let (other_address, other) = (other.description.address.clone(), other.cluster);
+            let other_address = other.description.address.clone();
+            let other = other.cluster;
             return Err(RebuildError::OtherCluster { address, cluster: survey.cluster, other_address, other });
         }
         let store = survey.description.id;

@@ -93,7 +93,8 @@ impl<'a> View<'a> {
         if self.is_ready() {
             return None;
         }
-        let (stores, replicas) = (self.stores(true).count(), self.replicas() as usize);
+        let stores = self.stores(true).count();
+        let replicas = self.replicas() as usize;
         if stores < replicas {
             return Some(format!("{stores} of {replicas} stores have joined: start the others with --join"));
         }
@@ -274,7 +275,8 @@ impl<'a> View<'a> {
             let reason = format!("{asked} look-ups are more than {MAX_QUERIES}: ask in parts");
             return Err(CoordinatorError::Invalid { reason });
         }
-        let (mut regions, mut stale_routes) = (BTreeMap::new(), Vec::new());
+        let mut regions = BTreeMap::new();
+        let mut stale_routes = Vec::new();
         let table = self.routes();
         let by_id = ids.iter().filter_map(|id| Some((*id, table.region(*id)?)));
         regions.extend(by_id.filter(|(_, info)| !info.descriptor().is_system()));

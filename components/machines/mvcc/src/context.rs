@@ -112,7 +112,8 @@ impl<'a> Context<'a> {
 
     /// A responder that wakes this request with its answer.
     pub(crate) fn ask<T: Send + 'static>(self) -> (Responder<Option<T>>, oneshot::Receiver<T>) {
-        let ((sender, receiver), waker) = (oneshot::channel(), self.turn.waker());
+        let (sender, receiver) = oneshot::channel();
+        let waker = self.turn.waker();
         let deliver = move |answer: Option<T>| {
             if answer.is_some_and(|answer| sender.send(answer).is_ok()) {
                 waker.wake();

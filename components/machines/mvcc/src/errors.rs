@@ -65,12 +65,15 @@ pub(crate) fn conflict(
     write: ConflictingWrite,
     reason: Reason,
 ) -> KeyError {
-    let (conflict_ts, conflict_commit_ts) = (write.start_ts.0, write.commit_ts.0);
+    let conflict_ts = write.start_ts.0;
+    let conflict_commit_ts = write.commit_ts.0;
     let retryable = format!(
         "WriteConflict: write conflict of transaction {start_ts} with transaction {conflict_ts} at key {}",
         HexKey(key)
     );
-    let (key, primary, start_ts) = (key.clone(), primary.clone(), start_ts.0);
+    let key = key.clone();
+    let primary = primary.clone();
+    let start_ts = start_ts.0;
     let conflict = WriteConflict { start_ts, conflict_ts, key, primary, conflict_commit_ts, reason: reason.into() };
     KeyError { conflict: Some(conflict), retryable, ..KeyError::default() }
 }

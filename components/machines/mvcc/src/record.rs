@@ -141,9 +141,12 @@ impl Lock {
     /// When the bytes are no lock of a known version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (mut reader, kind) = open("lock", bytes)?;
-        let (is_async, start_ts, ttl_ms) = (flag(&mut reader, "async")?, Timestamp(reader.u64()?), reader.u64()?);
-        let (for_update_ts, min_commit_ts, txn_size) =
-            (Timestamp(reader.u64()?), Timestamp(reader.u64()?), reader.u64()?);
+        let is_async = flag(&mut reader, "async")?;
+        let start_ts = Timestamp(reader.u64()?);
+        let ttl_ms = reader.u64()?;
+        let for_update_ts = Timestamp(reader.u64()?);
+        let min_commit_ts = Timestamp(reader.u64()?);
+        let txn_size = reader.u64()?;
         let primary = Bytes::copy_from_slice(reader.bytes()?);
         let secondaries =
             (0..reader.u32()?).map(|_| reader.bytes().map(Bytes::copy_from_slice)).collect::<Result<_, _>>()?;

@@ -61,7 +61,8 @@ impl Memory {
         }
         *asking = Some(vec![waker]);
         drop(asking);
-        let (reads, layer) = (Arc::clone(&self.reads), mvcc.clone());
+        let reads = Arc::clone(&self.reads);
+        let layer = mvcc.clone();
         mvcc.queue(LayerTask::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
             if let Some((timestamp, safe_points)) = answer {
                 layer.learn(safe_points);

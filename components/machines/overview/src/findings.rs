@@ -162,7 +162,8 @@ fn service(poll: &Poll, region: &Region) -> Service {
 
 /// Voters that lag, stores that hang, and stores that do not hear each other.
 fn about_members(poll: &Poll) -> Vec<PendingFinding> {
-    let (probes, mut findings) = (&poll.probes, Vec::new());
+    let probes = &poll.probes;
+    let mut findings = Vec::new();
     for region in &poll.regions {
         // A learner is on its way: regions that are being moved are no problem. A silent store does not catch up.
         let pending = region.pending_peers.iter().filter(|peer| !peer.is("learner")).map(|peer| StoreId(peer.store_id));

@@ -135,7 +135,8 @@ fn join(parts: Vec<Band>, most: usize) -> Vec<Band> {
     parts.iter().for_each(|part| all.add(part, u64::saturating_add));
     // Any two neighbours of the result weigh more than this, so the last keys get their share of the bands too.
     let heaviest = 2.0 * all.weight(&all) / most as f64;
-    let (mut bands, mut weight) = (Vec::<Band>::new(), 0.0);
+    let mut bands = Vec::<Band>::new();
+    let mut weight = 0.0;
     for part in parts {
         weight += part.weight(&all);
         let is_full = bands.len() == most;
@@ -206,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_hot_region_among_100_000_keeps_its_keys() {
-        let (before, after) = (column(100_000, 6, 12_345), column(100_000, 6, 99_000));
+        let before = column(100_000, 6, 12_345);
+        let after = column(100_000, 6, 99_000);
         assert!((100..=MAX_BANDS).contains(&before.bands.len()));
         assert!(before.bands.contains(&region("012345", 9000)));
         assert_eq!(before.bands.iter().map(|band| band.regions).sum::<u64>(), 100_000);

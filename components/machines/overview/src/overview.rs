@@ -143,7 +143,8 @@ impl Overview {
                 flows.get(&store.store.id).copied().unwrap_or_default();
             StoreRow { written_bytes, read_bytes, requests_per_second, ..store_row(poll, store) }
         };
-        let (problems, region_count) = (find(poll, &summary, unix_ms), poll.region_count.max(regions.len()));
+        let problems = find(poll, &summary, unix_ms);
+        let region_count = poll.region_count.max(regions.len());
         Self {
             unix_ms,
             placement_driver: poll.pd_error.is_none(),
@@ -182,7 +183,9 @@ impl Overview {
 }
 
 fn store_row(poll: &Poll, store: &Store) -> StoreRow {
-    let (probes, identity, status) = (&poll.probes, &store.store, &store.status);
+    let probes = &poll.probes;
+    let identity = &store.store;
+    let status = &store.status;
     let now = probes.answers.get(&store.id());
     let is_silent = probes.silent.contains(&store.id());
     let state = match identity.state_name.as_str() {
@@ -213,7 +216,8 @@ fn store_row(poll: &Poll, store: &Store) -> StoreRow {
 }
 
 fn region_row(poll: &Poll, summary: &RegionSummary, region: &Region) -> RegionRow {
-    let (probes, has_quorum) = (&poll.probes, !summary.lost.contains_key(&region.id));
+    let probes = &poll.probes;
+    let has_quorum = !summary.lost.contains_key(&region.id);
     // The last report of a silent store would stay for ever.
     let is_current = has_quorum && !region.leader_store().is_some_and(|store| probes.silent.contains(&store));
     let member = |peer: &crate::answers::Peer| {

@@ -101,7 +101,8 @@ impl Poll {
         }
         let mut covered = Bytes::new();
         for region in &self.regions {
-            let (start, end) = (&region.start_key.0, &region.end_key.0);
+            let start = &region.start_key.0;
+            let end = &region.end_key.0;
             if *start > covered {
                 gaps.push(KeyRange::new(covered.clone(), start.clone()));
             }

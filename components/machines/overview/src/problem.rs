@@ -196,7 +196,8 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     for (what, cause) in &poll.unanswered {
         problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
     }
-    let (checked, all) = (poll.regions.len(), poll.region_count);
+    let checked = poll.regions.len();
+    let all = poll.region_count;
     if checked < all {
         problems
             .push(Problem::new(Kind::NotChecked, format!("Only the first {checked} of {all} regions were examined.")));

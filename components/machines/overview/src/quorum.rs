@@ -85,7 +85,8 @@ impl Probes {
         // While members are replaced, the old and the new voters must both agree.
         for leaves_out in ["incomingvoter", "demotingvoter"] {
             let voters = region.peers.iter().filter(|peer| !peer.is(leaves_out) && !peer.is("learner"));
-            let (count, missing) = (voters.clone().count(), voters.filter(is_silent).count());
+            let count = voters.clone().count();
+            let missing = voters.filter(is_silent).count();
             if missing > 0 && count - missing <= count / 2 {
                 let mut silent: Vec<StoreId> =
                     region.peers.iter().filter(is_silent).map(|peer| StoreId(peer.store_id)).collect();

@@ -22,7 +22,8 @@ pub(crate) struct RegionSummary {
 
 impl RegionSummary {
     pub(crate) fn of(poll: &Poll) -> Self {
-        let (mut summary, probes) = (Self::default(), &poll.probes);
+        let mut summary = Self::default();
+        let probes = &poll.probes;
         let locations = Locations::of(poll);
         for region in &poll.regions {
             let is_unled = poll.lasting.contains(&PendingFinding::Unserved(region.id))

@@ -23,7 +23,8 @@ pub(crate) fn suffices_for_checkers(cluster: &ClusterState, now: Instant, age: D
 
 /// Whether balancers may act, so long after the start: the reports cover 99 % of the peers that connected stores count.
 pub(crate) fn suffices_for_balancers(cluster: &ClusterState, now: Instant, age: Duration) -> bool {
-    let (mut reported, mut counted) = (0, 0);
+    let mut reported = 0;
+    let mut counted = 0;
     for store in cluster.stores().filter(|store| store.is_connected(now)) {
         let Some(load) = store.load else { return false };
         reported += u128::from(cluster.peers(store.id).min(load.region_count));

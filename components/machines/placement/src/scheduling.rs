@@ -47,7 +47,8 @@ impl Placement {
 
     /// How many regions would have no quorum of healthy voters without a store. Reads all regions of the store.
     pub fn needed_by(&self, now: Instant, store: StoreId) -> u64 {
-        let (context, cluster) = (self.context(now), self.cluster());
+        let context = self.context(now);
+        let cluster = self.cluster();
         let stops = |store| cluster.store(store).and_then(|known| known.load).is_some_and(|load| load.is_stopping);
         let needs = |region: &&RegionReport| {
             let stays =

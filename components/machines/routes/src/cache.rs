@@ -76,7 +76,8 @@ impl RegionCache {
     pub fn learn(&mut self, region: RegionDescriptor, leader: Option<Peer>) -> Option<Route> {
         let peer = leader.or_else(|| voters(&region).next())?;
         let route = Route { region: Arc::new(region), peer };
-        let (regions, region) = (&mut self.regions, &route.region);
+        let regions = &mut self.regions;
+        let region = &route.region;
         let overlapping = overlapping(regions, &region.range);
         let is_newer = |known: &Cached| !known.is_stale && known.route.region.epoch.version > region.epoch.version;
         if !overlapping.iter().any(|start| is_newer(&regions[start])) {

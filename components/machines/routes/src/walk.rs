@@ -62,7 +62,8 @@ mod tests {
     const KEYS: [&str; 6] = ["", "a", "b", "c", "d", "e"];
 
     fn regions(borders: &[&'static str]) -> Vec<KeyRange> {
-        let (starts, ends) = ([""].iter().chain(borders), borders.iter().chain([&""]));
+        let starts = [""].iter().chain(borders);
+        let ends = borders.iter().chain([&""]);
         starts.zip(ends).map(|(start, end)| KeyRange::new(*start, *end)).collect()
     }
 
@@ -73,7 +74,8 @@ mod tests {
 
     /// Scans in pages. The layouts of the regions take turns, one for each page.
     fn scan(range: KeyRange, reverse: bool, page: usize, layouts: [&[KeyRange]; 2]) -> Vec<Bytes> {
-        let (mut walk, mut found) = (RangeWalk::new(range, reverse), Vec::new());
+        let mut walk = RangeWalk::new(range, reverse);
+        let mut found = Vec::new();
         for layout in layouts.iter().cycle().take(100) {
             let Some(seek) = walk.seek() else { return found };
             let region = layout.iter().find(|region| seek.fits(region)).expect("the regions cover all keys");

@@ -53,12 +53,15 @@ pub(crate) fn run_all(crew: &Crew) -> io::Result<Summary> {
     let (outcomes, ended) = bounded(crew.jobs as usize);
     let mut threads = Vec::new();
     for number in 0..crew.jobs {
-        let (seeds, is_over, outcomes) = (Arc::clone(&crew.seeds), Arc::clone(&is_over), outcomes.clone());
+        let seeds = Arc::clone(&crew.seeds);
+        let is_over = Arc::clone(&is_over);
+        let outcomes = outcomes.clone();
         let work = move || work(&seeds, &is_over, &outcomes);
         threads.push(ThreadSpawner.spawn(&format!("cluster-{number}"), Box::new(work))?);
     }
     drop(outcomes);
-    let (mut summary, mut told) = (Summary::default(), began);
+    let mut summary = Summary::default();
+    let mut told = began;
     loop {
         match ended.recv_timeout(PROGRESS_INTERVAL) {
             Ok(Ok(report)) => summary.add(&report),

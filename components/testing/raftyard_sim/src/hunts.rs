@@ -21,7 +21,9 @@ pub(crate) fn choose_seeds(file: &Path, jobs: u64) -> io::Result<bool> {
     let next = Arc::new(AtomicUsize::new(0));
     let (sender, outcomes) = unbounded();
     for number in 0..jobs {
-        let (old, next, sender) = (Arc::clone(&old), Arc::clone(&next), sender.clone());
+        let old = Arc::clone(&old);
+        let next = Arc::clone(&next);
+        let sender = sender.clone();
         let work = move || {
             let places = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
             for place in places.take_while(|place| *place < HUNTS.len()) {
@@ -33,7 +35,8 @@ pub(crate) fn choose_seeds(file: &Path, jobs: u64) -> io::Result<bool> {
     }
     drop(sender);
     let mut seeds: Vec<Option<u64>> = HUNTS.iter().map(|hunt| hunt.seed_in(&old)).collect();
-    let (mut found, mut changed) = (0, 0);
+    let mut found = 0;
+    let mut changed = 0;
     for (place, outcome) in outcomes {
         match outcome {
             Ok(seed) => {

@@ -82,7 +82,8 @@ pub(crate) fn caught(
         Ok(Err(wrong)) => wrong,
         Err(payload) => format!("panic: {}", words(&*payload)),
     };
-    let (events, peers) = (simulation.world.recorder.read(), simulation.world.stores_watch.ledger().describe_peers());
+    let events = simulation.world.recorder.read();
+    let peers = simulation.world.stores_watch.ledger().describe_peers();
     let trace = format!("{settings:?}\n{:#?}\n{events}{peers}{what}\n", simulation.world.shape);
     let failure = Failure { settings: *settings, what, at: simulation.world.now, trace };
     // Its parts may be half changed by a panic: nothing of it is dropped, so that no destructor runs into that.

@@ -54,7 +54,8 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
 }
 
 fn prepare_cluster(settings: &Settings) -> Simulation {
-    let (seed, is_disaster) = (settings.seed, settings.profile == Profile::Disaster);
+    let seed = settings.seed;
+    let is_disaster = settings.profile == Profile::Disaster;
     let mut fate = Dice::fork(seed, "disaster", 0);
     let is_static = settings.profile == Profile::Static || is_disaster && fate.one_in(4);
     // With more stores than replicas, some regions keep their quorum, and others lose all replicas.

@@ -108,7 +108,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_wait_does_not_spin() {
-        let (began, mut checks) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut checks = 0;
         eventually("200 ms are over", || {
             checks += 1;
             began.elapsed() > Duration::from_millis(200)

@@ -201,7 +201,8 @@ fn random_batch(state: &dyn StateEngine, rng: &mut Rng, model: &mut StateModel) 
                 batch.delete(family, key);
             }
             _ => {
-                let (key, value) = (random_key(rng), rng.next_u64().to_string().into_bytes());
+                let key = random_key(rng);
+                let value = rng.next_u64().to_string().into_bytes();
                 pairs.insert(key.clone(), value.clone());
                 batch.put(family, key, value);
             }

@@ -23,7 +23,8 @@ fn fill(state: &dyn StateEngine, files: &Path) {
 fn versions(read: &dyn StateRead, row: char, from: u32) -> String {
     let range = KeyRange::new(format!("{row}-"), format!("{row}."));
     let mut iter = read.iter(WRITE, IterRange { is_one_row: true, ..IterRange::new(range) }).unwrap();
-    let (mut values, mut is_on_key) = (Vec::new(), iter.seek(format!("{row}-{from:09}").as_bytes()).unwrap());
+    let mut values = Vec::new();
+    let mut is_on_key = iter.seek(format!("{row}-{from:09}").as_bytes()).unwrap();
     while is_on_key {
         values.push(String::from_utf8(iter.value().to_vec()).unwrap());
         is_on_key = iter.next().unwrap();

@@ -300,7 +300,8 @@ fn iterator_is_still(state: &dyn StateEngine, _: &Path) {
 /// An engine without dead entries never gives up.
 fn iterator_gives_up(state: &dyn StateEngine, _: &Path) {
     put_all(state, DATA, &[("a", "1"), ("z", "2")]);
-    let (mut puts, mut deletes) = (StateBatch::default(), StateBatch::default());
+    let mut puts = StateBatch::default();
+    let mut deletes = StateBatch::default();
     for key in (0..1000).map(|number| format!("dead{number:04}")) {
         puts.put(DATA, key.clone(), "3");
         deletes.delete(DATA, key);
@@ -357,7 +358,8 @@ fn snapshot_outlives(state: &dyn StateEngine, _: &Path) {
 }
 
 fn rounds(state: &dyn StateEngine, _: &Path) {
-    let (one, two) = (WriterId::Apply(0), WriterId::Apply(1));
+    let one = WriterId::Apply(0);
+    let two = WriterId::Apply(1);
     let persisted = |writer| state.persisted_round(writer).unwrap();
     batch(state, |batch| {
         batch.put(DATA, "a", "1");
@@ -459,7 +461,8 @@ fn look_into_file(state: &dyn StateEngine, files: &Path) {
     writer.finish().unwrap();
 
     let mut reader = state.read_file(&file).unwrap();
-    let (mut seen, mut pages) = (Vec::new(), 0);
+    let mut seen = Vec::new();
+    let mut pages = 0;
     loop {
         let page = reader.next_keys(1000).unwrap();
         assert!(page.len() <= 18, "a page has no more keys than asked for: {}", page.len());

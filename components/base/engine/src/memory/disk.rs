@@ -143,7 +143,8 @@ impl MemDisk {
 
     /// Ends the process that has the engines open, at a chosen point.
     pub fn crash_at(&self, point: CrashPoint) {
-        let (mut log, mut state) = (self.shared.log.lock(), self.shared.state.lock());
+        let mut log = self.shared.log.lock();
+        let mut state = self.shared.state.lock();
         self.shared.crashes.fetch_add(1, Ordering::AcqRel);
         log.crash(point, &self.shared.space);
         state.fall_back(point.state_batches, &self.shared.space);

@@ -140,7 +140,8 @@ impl Faults {
 
     fn due(&self, point: FaultPoint) -> Vec<Fault> {
         let mut armed = self.armed.lock();
-        let (mut due, mut left) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut left = Vec::new();
         for mut one in armed.drain(..) {
             if one.point == point {
                 one.calls_left -= 1;

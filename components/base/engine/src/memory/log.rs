@@ -127,7 +127,8 @@ impl LogDisk {
     fn write_unsynced(&mut self, batch: LogBatch, bytes: u64, max_unsynced: usize) -> u64 {
         self.written += 1;
         self.statistics.bytes_written += bytes;
-        let (mut undo, write) = (Undo::default(), UnsyncedWrite { ops: batch.ops.clone(), bytes });
+        let mut undo = Undo::default();
+        let write = UnsyncedWrite { ops: batch.ops.clone(), bytes };
         self.content.apply(batch.ops, Some(&mut undo));
         self.unsynced.push_back(Unsynced { number: self.written, write, undo });
         while self.unsynced.len() > max_unsynced {

@@ -395,7 +395,8 @@ fn check_peer(region: RegionId, requested: PeerId, actual: Option<PeerId>) -> Re
 /// The bounds that the log has behind an append.
 fn check_entries(region: RegionId, entries: &[Entry], bounds: Option<(u64, u64)>) -> Option<(u64, u64)> {
     let Some((head, tail)) = entries.first().zip(entries.last()) else { return bounds };
-    let (low, high) = (head.index, tail.index);
+    let low = head.index;
+    let high = tail.index;
     let consecutive = entries.windows(2).all(|pair| pair[0].index.checked_add(1) == Some(pair[1].index));
     assert!(consecutive, "region {region}: the entries from {low} to {high} that are appended have a gap");
     if let Some((first, last)) = bounds {

@@ -53,7 +53,8 @@ impl Space {
 
     /// Refuses when so many more bytes do not fit.
     pub(super) fn check(&self, point: FaultPoint, more: u64) -> Result<()> {
-        let (used, capacity) = (self.used() + self.reserved(), self.capacity.load(Ordering::Acquire));
+        let used = self.used() + self.reserved();
+        let capacity = self.capacity.load(Ordering::Acquire);
         if used.saturating_add(more) > capacity {
             return Err(point.disk_full(format!("{used} of {capacity} bytes are taken, {more} more are needed")));
         }

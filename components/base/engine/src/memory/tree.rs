@@ -97,7 +97,8 @@ impl Tree {
     }
 
     fn amount_below(&self, key: &[u8]) -> Amount {
-        let (mut link, mut sum) = (&self.root, Amount::default());
+        let mut link = &self.root;
+        let mut sum = Amount::default();
         while let Some(node) = link {
             if key <= &node.key[..] {
                 link = &node.left;
@@ -124,7 +125,8 @@ impl Tree {
 
     /// The lowest pair from a bound on.
     pub(super) fn first_from(&self, from: Bound<&[u8]>) -> Option<&Arc<Node>> {
-        let (mut link, mut best) = (&self.root, None);
+        let mut link = &self.root;
+        let mut best = None;
         while let Some(node) = link {
             let inside = match from {
                 Bound::Included(key) => &node.key[..] >= key,
@@ -143,7 +145,8 @@ impl Tree {
 
     /// The highest pair up to a bound.
     pub(super) fn last_to(&self, to: Bound<&[u8]>) -> Option<&Arc<Node>> {
-        let (mut link, mut best) = (&self.root, None);
+        let mut link = &self.root;
+        let mut best = None;
         while let Some(node) = link {
             let inside = match to {
                 Bound::Included(key) => &node.key[..] <= key,
@@ -286,7 +289,8 @@ mod tests {
     #[test]
     fn agrees_with_a_map_and_copies_stay() {
         let mut rng = Rng::new(7);
-        let (mut tree, mut model) = (Tree::default(), Model::new());
+        let mut tree = Tree::default();
+        let mut model = Model::new();
         let mut copies = Vec::new();
         for step in 0..20_000_u64 {
             let key = rng.below(500).to_string().into_bytes();

@@ -450,7 +450,8 @@ fn nothing_is_kept_when_actors_come_and_go() {
     let pool = Pool::start(&system, [Sink, Sink], &ThreadSpawner).unwrap();
     std::thread::scope(|scope| {
         for thread in 0..3u64 {
-            let (system, alive) = (&system, &alive);
+            let system = &system;
+            let alive = &alive;
             scope.spawn(move || {
                 for round in 0..ROUNDS {
                     let id = (thread + round as u64) % 4;

@@ -17,7 +17,8 @@ type Files = BTreeMap<String, Bytes>;
 
 /// The verdict of `verify`. A restore with `replace` must come to the same one, and change nothing.
 fn refusal(files: Files) -> BackupError {
-    let (folder, target) = (MemoryFolder::from(files), Model::with(numbered(30, "precious"), &[]));
+    let folder = MemoryFolder::from(files);
+    let target = Model::with(numbered(30, "precious"), &[]);
     let verdict = block_on(async { Backup::open(&folder).await?.verify(None).await }).unwrap_err();
     assert_eq!(target.restore(&folder, replacing()).unwrap_err(), verdict);
     assert_eq!(target.data(), numbered(30, "precious"));
@@ -36,7 +37,8 @@ fn any_damage_of_any_file_is_refused_with_the_name_of_the_file() {
             .map_or(FILE, |name| name)
             .to_owned();
         let whole = files.remove(&name).unwrap();
-        let (mut content, at) = (whole.to_vec(), rng.below(whole.len() as u64) as usize);
+        let mut content = whole.to_vec();
+        let at = rng.below(whole.len() as u64) as usize;
         match rng.below(5) {
             0 => content[at] ^= 1 << rng.below(8),
             1 => content.truncate(at),
@@ -134,7 +136,8 @@ fn no_manifest_with_a_right_hash_makes_the_reader_panic() {
     let body = &text[..text.rfind('{').unwrap()];
     let mut accepted = 0;
     for seed in 0..3000 {
-        let (rng, mut body) = (&mut Rng::new(seed), body.to_owned());
+        let rng = &mut Rng::new(seed);
+        let mut body = body.to_owned();
         let at = rng.below(body.len() as u64 - 2) as usize;
         let words = ["", "0", "9", "18446744073709551615", "-1", "null", "\"", "\n", "../", "FF", "{"];
         body.replace_range(at..at + rng.below(3) as usize, words[rng.below(words.len() as u64) as usize]);

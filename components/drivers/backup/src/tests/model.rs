@@ -153,8 +153,8 @@ impl Regions for Model {
             };
             let family = ColumnFamily::from_number(export.column_family).unwrap();
             let pairs = page(data, family, &range.intersect(&KeyRange::new(export.start, export.end)));
-            let (has_more, pairs) =
-                (pairs.len() == PAGE_PAIRS, pairs.into_iter().map(|(key, value)| backup::Pair { key, value }));
+            let has_more = pairs.len() == PAGE_PAIRS;
+            let pairs = pairs.into_iter().map(|(key, value)| backup::Pair { key, value });
             let mut page = Page { at: Some(at), pairs: pairs.collect(), has_more, is_lost: false };
             state.spoil.iter().for_each(|spoil| spoil(&mut page));
             Ok((region, page))
@@ -171,7 +171,8 @@ impl Regions for Model {
 
     fn write<'a>(&'a self, batch: Batch<'a>) -> Served<'a, KeyRange> {
         self.serve(|state| {
-            let (Batch { family, is_delete, .. }, region) = (batch, state.region(&batch.pairs[0].0));
+            let Batch { family, is_delete, .. } = batch;
+            let region = state.region(&batch.pairs[0].0);
             let write = Write { region: region.clone(), family, pairs: batch.within(&region).to_vec(), is_delete };
             if state.entry_pairs.is_some_and(|most| write.pairs.len() > most) {
                 return Err(Failure::TooLarge("the entry is too large".to_owned()));

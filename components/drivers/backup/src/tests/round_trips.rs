@@ -32,7 +32,8 @@ fn some_range(rng: &mut Rng) -> KeyRange {
 
 /// From now on regions split and merge between requests, and some requests are not served.
 fn disturb(model: &Model, seed: u64) {
-    let (mut rng, mut has_failed) = (Rng::new(seed), false);
+    let mut rng = Rng::new(seed);
+    let mut has_failed = false;
     model.state().hook = Some(Box::new(move |state| {
         let border = some_bytes(&mut rng);
         if !state.borders.remove(&border) && !border.is_empty() && rng.one_in(8) {
@@ -47,8 +48,11 @@ fn disturb(model: &Model, seed: u64) {
 fn any_range_of_any_backup_replaces_any_data() {
     for seed in 0..300 {
         let rng = &mut Rng::new(seed);
-        let (source, target, folder) = (some_model(rng), some_model(rng), MemoryFolder::default());
-        let (saved, wanted) = (some_range(rng), some_range(rng));
+        let source = some_model(rng);
+        let target = some_model(rng);
+        let folder = MemoryFolder::default();
+        let saved = some_range(rng);
+        let wanted = some_range(rng);
         disturb(&source, seed);
         disturb(&target, seed + 1);
         source.backup_into(&folder, &BackupOptions { range: saved.clone(), ..BackupOptions::default() }).unwrap();
@@ -110,7 +114,8 @@ fn a_region_is_one_moment_also_when_its_snapshot_is_lost() {
 
 #[test]
 fn a_region_that_always_loses_its_snapshot_ends_the_backup_without_a_manifest() {
-    let (source, folder) = (Model::with(numbered(20, "0"), &[]), MemoryFolder::default());
+    let source = Model::with(numbered(20, "0"), &[]);
+    let folder = MemoryFolder::default();
     source.state().hook = Some(Box::new(|state| {
         state.moments.fill(None);
         None
@@ -148,7 +153,8 @@ impl Folder for Rotting {
 
 #[test]
 fn a_backup_needs_an_empty_folder_and_gets_its_manifest_only_after_the_read_back() {
-    let (source, folder) = (Model::with(numbered(20, "0"), &[]), Rotting(MemoryFolder::default()));
+    let source = Model::with(numbered(20, "0"), &[]);
+    let folder = Rotting(MemoryFolder::default());
     assert!(matches!(source.backup_into(&folder, &BackupOptions::default()), Err(BackupError::Damaged { .. })));
     assert_eq!(block_on(folder.size("manifest.jsonl")).unwrap_err().kind(), io::ErrorKind::NotFound);
     assert!(matches!(source.backup_into(&folder.0, &BackupOptions::default()), Err(BackupError::NotEmpty(_))));
@@ -157,7 +163,8 @@ fn a_backup_needs_an_empty_folder_and_gets_its_manifest_only_after_the_read_back
 #[test]
 fn a_range_with_data_is_refused_and_equal_data_are_not_written() {
     let source = Model::with(numbered(20, "0"), &["a10"]);
-    let (folder, stray) = (source.backup(), (ColumnFamily::Write, Bytes::from("z")));
+    let folder = source.backup();
+    let stray = (ColumnFamily::Write, Bytes::from("z"));
     let target = Model::with([(stray.clone(), Bytes::new())].into(), &[]);
     let refusal = target.restore(&folder, RestoreOptions::default());
     assert_eq!((refusal, target.state().writes), (Err(BackupError::HasData { family: stray.0, key: stray.1 }), 0));
@@ -220,7 +227,8 @@ fn a_write_of_an_interrupted_restore_never_comes_after_the_next_one() {
 
 #[test]
 fn a_region_that_starts_at_a_key_of_the_greatest_length_is_fenced() {
-    let (target, start) = (Model::default(), Bytes::from(vec![b'a'; MAX_KEY_BYTES]));
+    let target = Model::default();
+    let start = Bytes::from(vec![b'a'; MAX_KEY_BYTES]);
     target.state().borders.insert(start.clone());
     target.state().delays = 1;
     block_on(import(&target.cluster(), &mut [Ok(Record::new(start, "1"))].into_iter(), 0, None)).unwrap();
@@ -269,7 +277,9 @@ fn a_write_that_cannot_be_fenced_is_not_repeated() {
 fn a_restore_makes_regions_and_keeps_its_rate_and_tells_its_progress() {
     let value = Bytes::from(vec![0; 4 << 20]);
     let source = Model::with(numbered(25, "").into_keys().map(|key| (key, value.clone())).collect(), &[]);
-    let (folder, target, told) = (source.backup(), Model::default(), Arc::new(Mutex::new(Vec::<Progress>::new())));
+    let folder = source.backup();
+    let target = Model::default();
+    let told = Arc::new(Mutex::new(Vec::<Progress>::new()));
     // The first page of each takes no time.
     assert_eq!(source.state().now.since(Instant::default()).as_secs(), 3);
     let listener = Arc::clone(&told);
@@ -292,11 +302,13 @@ fn the_last_record_of_a_key_wins() {
             key: some_bytes(rng),
             value: some_bytes(rng),
         };
-        let (target, records) = (some_model(rng), (0..200).map(|_| record(rng)).collect::<Vec<_>>());
+        let target = some_model(rng);
+        let records = (0..200).map(|_| record(rng)).collect::<Vec<_>>();
         let mut expected = target.data();
         expected.extend(records.iter().cloned().map(|record| ((record.family, record.key), record.value)));
         disturb(&target, seed);
-        let (meter, run_bytes) = (Meter::begin(Stage::Writing, 0, None), 1 + rng.below(20_000) as usize);
+        let meter = Meter::begin(Stage::Writing, 0, None);
+        let run_bytes = 1 + rng.below(20_000) as usize;
         let contents = block_on(import_with(&target.cluster(), &mut records.into_iter().map(Ok), meter, run_bytes));
         assert_eq!((contents.unwrap().pairs, target.data()), (200, expected), "seed {seed}");
     }

@@ -215,8 +215,8 @@ fn some_text(rng: &mut Rng, most: u64) -> String {
 fn any_table_comes_back_in_any_dialect_and_encoding() {
     for seed in 0..2000 {
         let rng = &mut Rng::new(seed);
-        let (separator, end) =
-            ([",", ";", "\t", "|"][rng.below(4) as usize], ["\n", "\r\n", "\r"][rng.below(3) as usize]);
+        let separator = [",", ";", "\t", "|"][rng.below(4) as usize];
+        let end = ["\n", "\r\n", "\r"][rng.below(3) as usize];
         let mut pairs: Vec<_> = (0..rng.below(6)).map(|_| (some_text(rng, 5), some_text(rng, 5))).collect();
         // Such a row is the header of a joined file.
         pairs.retain(|(key, value)| !matches!((key.trim(), value.trim()), ("key", "value") | ("value", "key")));
@@ -260,7 +260,9 @@ fn no_text_makes_the_reader_panic() {
 fn any_export_is_imported() {
     for seed in 0..100 {
         let rng = &mut Rng::new(seed);
-        let (source, target, mut text) = (some_model(rng), Model::default(), Vec::new());
+        let source = some_model(rng);
+        let target = Model::default();
+        let mut text = Vec::new();
         let pair =
             |rng: &mut Rng| ((ColumnFamily::Lock, Bytes::from(some_text(rng, 5))), Bytes::from(some_text(rng, 9)));
         source.state().data.extend((0..20).map(|_| pair(rng)));

@@ -254,7 +254,9 @@ impl Dialect {
         if first.text.len() > MAX_ROW_BYTES {
             return Err(first.fault(format!("it is longer than {MAX_ROW_BYTES} bytes: give one pair in each line")));
         }
-        let (mut row, mut at, mut cells) = (first.text.clone(), 0, Vec::new());
+        let mut row = first.text.clone();
+        let mut at = 0;
+        let mut cells = Vec::new();
         while cells.len() < MAX_CELLS {
             at += self.padding(&row[at..]);
             let cell = if row[at..].starts_with('"') {

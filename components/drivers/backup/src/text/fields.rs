@@ -70,7 +70,8 @@ impl Fields {
     }
 
     pub(super) fn into_record(self) -> Result<Record, String> {
-        let (key, value) = (self.key.ok_or("it has no key")?, self.value.ok_or("it has no value")?);
+        let key = self.key.ok_or("it has no key")?;
+        let value = self.value.ok_or("it has no value")?;
         Ok(Record { family: self.family.unwrap_or_default(), key, value })
     }
 }

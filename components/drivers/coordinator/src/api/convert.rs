@@ -170,7 +170,8 @@ pub fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionRepo
 
 /// The traffic of a report, as merges and as schedulers weigh it; `None` if the report is about too short a time.
 fn traffic(message: &pdpb::RegionHeartbeatRequest) -> Option<(RegionLoad, Sample)> {
-    let (interval, queries) = (message.interval?, message.query_stats.as_ref()?);
+    let interval = message.interval?;
+    let queries = message.query_stats.as_ref()?;
     let seconds = interval.end_timestamp.saturating_sub(interval.start_timestamp);
     let reads = queries.get.saturating_add(queries.scan);
     let writes = queries.put.saturating_add(queries.delete).saturating_add(queries.delete_range);

@@ -211,7 +211,8 @@ fn regions<'a>(infos: impl IntoIterator<Item = &'a RegionInfo>) -> Response {
 
 fn stores(view: View<'_>) -> Response {
     let store = |store: StoreView<'_>| {
-        let (counts, described) = (view.store_counts(store.record.description.id), convert::store(&store));
+        let counts = view.store_counts(store.record.description.id);
+        let described = convert::store(&store);
         remote::Store {
             id: described.id,
             address: described.address,

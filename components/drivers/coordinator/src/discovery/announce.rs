@@ -57,7 +57,9 @@ struct Recorded {
 
 /// Gossips with the stores that may not know this leader or its membership list. Runs until it is dropped.
 async fn announce(discovery: &Discovery, coordinator: &Coordinator) {
-    let (mut recorded, mut digests, mut cursor) = (Recorded::default(), BTreeMap::new(), StoreId(0));
+    let mut recorded = Recorded::default();
+    let mut digests = BTreeMap::new();
+    let mut cursor = StoreId(0);
     let mut exchanges = FuturesUnordered::new();
     loop {
         let (id, membership, digest) = discovery

@@ -98,7 +98,8 @@ async fn read(
 ) -> bool {
     let machine = &discovery.env.machine;
     // The wall clock first: a pause between both readings must not put the cluster's clock ahead.
-    let (own, now) = (machine.wall_clock.unix_ms(), machine.clock.now());
+    let own = machine.wall_clock.unix_ms();
+    let now = machine.clock.now();
     let at_start = |(unix_ms, at): (u64, Instant)| unix_ms.saturating_sub(at.since(now).as_millis() as u64);
     let mut clocks = Clocks::from([(id, own)]);
     let others = membership.voters().filter(|voter| *voter != id);

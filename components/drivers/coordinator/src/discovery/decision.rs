@@ -98,7 +98,8 @@ async fn deliver_to(
     decision: &Decision,
     logger: &Logger,
 ) -> (Leader, MembershipList) {
-    let (to, cluster) = (Destination::in_membership_list(&decision.membership, voter), decision.membership.cluster);
+    let to = Destination::in_membership_list(&decision.membership, voter);
+    let cluster = decision.membership.cluster;
     let mut retry = Retry::endless(executor, PAUSES);
     let mut last_cause = String::new();
     loop {

@@ -133,7 +133,8 @@ async fn exchange(discovery: &Discovery, to: &Destination) -> Result<GossipResul
     if ![0, own.cluster_id].contains(&theirs.cluster_id) || has_differed && !is_ours {
         return Err(format!("the store there belongs to another cluster, with the id {}", theirs.cluster_id));
     }
-    let (store, mut digest) = (StoreId(theirs.store_id), theirs.digest);
+    let store = StoreId(theirs.store_id);
+    let mut digest = theirs.digest;
     if has_differed || own.membership.is_some() && (is_for_seed || theirs.cluster_id != 0) {
         digest = call(discovery, to, own).await?.digest;
     }
@@ -166,7 +167,8 @@ async fn gossip_regularly(discovery: &Discovery) {
 async fn search(discovery: &Discovery) {
     let mut retry = Retry::endless(discovery.executor(), PAUSES);
     // The voters and the seeds come first. Any other store may know where they have gone.
-    let (mut others, mut cursor) = (0, StoreId(0));
+    let mut others = 0;
+    let mut cursor = StoreId(0);
     loop {
         let mut stores = Vec::new();
         if let Some(membership) = discovery.read(|state| state.known.membership_list().cloned()) {

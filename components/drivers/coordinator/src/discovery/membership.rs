@@ -207,7 +207,8 @@ mod tests {
 
     /// Each store's disk has the number of the store.
     fn membership_list(version: u64, live: &[u64], removed: &[u64], banned: &[u64]) -> MembershipList {
-        let (epoch, peers) = (RegionEpoch { conf_ver: 1, version }, vec![Peer::voter(9.into(), 1.into())]);
+        let epoch = RegionEpoch { conf_ver: 1, version };
+        let peers = vec![Peer::voter(9.into(), 1.into())];
         let system = RegionDescriptor { id: version.into(), range: KeyRange::system(), epoch, peers };
         let live = live.iter().map(|id| (*id, Entry { instance: InstanceId(*id), ..Entry::default() }));
         let gone = removed.iter().chain(banned).map(|id| (*id, Entry::removed(banned.contains(id))));
@@ -217,7 +218,8 @@ mod tests {
 
     #[test]
     fn the_membership_list_of_a_recovery_replaces_all_earlier_ones() {
-        let (old, new) = (membership_list(1, &[2, 3, 4], &[1], &[]), membership_list(RECOVERED, &[1], &[], &[2, 3]));
+        let old = membership_list(1, &[2, 3, 4], &[1], &[]);
+        let new = membership_list(RECOVERED, &[1], &[], &[2, 3]);
         for (mut own, other) in [(old.clone(), &new), (new.clone(), &old)] {
             own.merge(other);
             assert_eq!(own, new);

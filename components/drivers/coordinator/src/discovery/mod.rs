@@ -134,7 +134,8 @@ impl Hosted {
 
     /// Founds a cluster. When the result is `Ok`, the store's bootstrap is durable. The founding goes on if the future is dropped.
     pub fn found(&self, founding: Founding) -> BoxFuture<'static, Result<StoreIdent, HostedError>> {
-        let (discovery, (done, result)) = (Arc::clone(&self.0), oneshot::channel());
+        let discovery = Arc::clone(&self.0);
+        let (done, result) = oneshot::channel();
         self.0.executor().spawn(Box::pin(async move { drop(done.send(founding::found(&discovery, founding).await)) }));
         let address = self.0.env.address.clone();
         Box::pin(async move { result.await.unwrap_or(Err(HostedError::Founding { address })) })
@@ -271,7 +272,8 @@ impl Hosted {
     }
 
     fn answer_recovery(&self, request: recovery::Request) -> Reply<Answer> {
-        let (store, wall_clock) = (self.0.store(), Arc::clone(&self.0.env.machine.wall_clock));
+        let store = self.0.store();
+        let wall_clock = Arc::clone(&self.0.env.machine.wall_clock);
         // A store that starts has not failed (U1).
         if store.is_none() && self.ident().is_some_and(|ident| ident.store.0 == request.store_id) {
             return Box::pin(ready(Ok(refusal(Code::Busy, "it is starting"))));

@@ -86,7 +86,8 @@ impl Discovery {
     /// Changes the state, and wakes all tasks that wait.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
-        let (result, waiting) = (change(&mut state), std::mem::take(&mut state.waiting));
+        let result = change(&mut state);
+        let waiting = std::mem::take(&mut state.waiting);
         drop(state);
         drop(waiting);
         result

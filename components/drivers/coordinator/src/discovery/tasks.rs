@@ -115,7 +115,8 @@ fn write(store: &StoreHandle, membership: &MembershipList) -> Result<(), StoreEr
 async fn host(discovery: &Arc<Discovery>) {
     discovery.until(&|state| state.store.as_ref().and(state.known.membership_list()).map(drop)).await;
     let Some(journal) = discovery.store().map(SystemJournal::new) else { return };
-    let (env, weak) = (&discovery.env, Arc::downgrade(discovery));
+    let env = &discovery.env;
+    let weak = Arc::downgrade(discovery);
     let hand_over = Box::new(move |cause: HandOver| {
         if let Some(discovery) = weak.upgrade() {
             warn!(discovery.logger(), "the coordinator asks for another leader"; "cause" => %cause);

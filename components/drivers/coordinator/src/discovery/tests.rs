@@ -153,7 +153,8 @@ fn a_store_raises_its_start_number_only_above_entries_that_it_has_not_written() 
 #[test]
 fn a_store_does_not_enter_a_membership_list_by_itself() {
     for stores in [vec![], vec![(1, entry(6, 1, "old:1"))]] {
-        let (mut known, membership) = (member(), membership_list(stores));
+        let mut known = member();
+        let membership = membership_list(stores);
         known.hear(&from(2), Some(&membership));
         assert_eq!(known.membership_list(), None);
         known.searches = true;
@@ -177,7 +178,8 @@ fn an_empty_store_takes_a_membership_list_only_as_the_seed_of_a_member() {
 fn a_cluster_with_the_same_id_and_other_disks_gives_neither_stores_nor_a_leader() {
     let mut known = member();
     known.merge(&membership_list([(1, entry(5, 0, "new:1"))]));
-    let (before, other) = (known.digest(), membership_list([(1, entry(6, 9, "a:1")), (2, entry(7, 9, "b:1"))]));
+    let before = known.digest();
+    let other = membership_list([(1, entry(6, 9, "a:1")), (2, entry(7, 9, "b:1"))]);
     let leader = Some(cluster::Leader { store_id: 2, term: 99, is_doubted: false });
     for sent in [None, Some(&other)] {
         assert!(!known.hear(&Gossip { leader, digest: Some(other.digest()), ..from(2) }, sent));
@@ -216,7 +218,8 @@ fn a_joint_configuration_needs_no_more_clocks_than_votes() {
 
 #[test]
 fn a_jump_of_the_own_clock_between_two_readings_is_not_believed() {
-    let (monotonic, own) = (ManualClock::new(), ManualWallClock::new(104_000));
+    let monotonic = ManualClock::new();
+    let own = ManualWallClock::new(104_000);
     let clock = ClusterClock::new(Arc::new(monotonic.clone()), Arc::new(own.clone()));
     clock.set(100_000, monotonic.now());
     assert_eq!(clock.unix_ms(), 104_000);

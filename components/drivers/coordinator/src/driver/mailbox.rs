@@ -164,7 +164,9 @@ impl Mailbox {
     /// Returns all that waited. It must be dropped without the lock, because dropped replies call their callers.
     pub(super) fn lose_machine(&mut self) -> Queues {
         let queues = std::mem::take(&mut self.queues);
-        let (life, term, has_task) = (Life(self.life.0 + 1), self.term, self.has_task);
+        let life = Life(self.life.0 + 1);
+        let term = self.term;
+        let has_task = self.has_task;
         *self = Self { life, term, has_task, is_lost: true, sealed: self.sealed.take(), ..Self::default() };
         queues
     }

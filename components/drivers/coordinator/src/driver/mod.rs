@@ -85,13 +85,16 @@ impl Coordinator {
         env: CoordinatorEnv,
         hosting: Hosting,
     ) -> Result<Self, CoordinatorError> {
-        let (machine, journal) = (Machine::hosted(config.clone(), hosting.admission)?, Arc::new(journal));
+        let machine = Machine::hosted(config.clone(), hosting.admission)?;
+        let journal = Arc::new(journal);
         let hosted = HostedParts { hosting, journal: journal.clone(), config };
         Ok(Self::assemble(machine, journal, env, Some(hosted)))
     }
 
     fn assemble(machine: Machine, journal: Arc<dyn Journal>, env: CoordinatorEnv, hosted: Option<HostedParts>) -> Self {
-        let (mailbox, commands, after_ticks) = (Mutex::new(Mailbox::new(machine)), OnceLock::new(), OnceLock::new());
+        let mailbox = Mutex::new(Mailbox::new(machine));
+        let commands = OnceLock::new();
+        let after_ticks = OnceLock::new();
         Self(Arc::new_cyclic(|me| DriverState { mailbox, journal, env, hosted, commands, after_ticks, me: me.clone() }))
     }
 
@@ -186,7 +189,8 @@ impl Coordinator {
 
     fn query_until(&self, deadline: Instant, is_found: Condition, look: Query) {
         let Some(hosted) = &self.0.hosted else { return self.ask(Question::Query(look)) };
-        let (me, executor) = (self.downgrade(), Arc::clone(&hosted.hosting.executor));
+        let me = self.downgrade();
+        let executor = Arc::clone(&hosted.hosting.executor);
         self.query(move |view| match view {
             Ok(view) if view.now() < deadline && !is_found(view) => {
                 let pause = executor.sleep_until(executor.now() + QUERY_PAUSE);
@@ -204,7 +208,8 @@ impl Coordinator {
     /// For checkers: looks at the state at once, without a confirmation and without a step. So the state may be that of a deposed
     /// leader. While a thread steps the machine, the view is `NotLeader`. `look` must not call the coordinator.
     pub fn peek<T>(&self, look: impl FnOnce(Result<View<'_>, CoordinatorError>) -> T) -> T {
-        let (at, mailbox) = (self.0.moment(), self.0.mailbox.lock());
+        let at = self.0.moment();
+        let mailbox = self.0.mailbox.lock();
         look(mailbox.machine.as_ref().map_or(Err(CoordinatorError::NotLeader), |machine| machine.view(at)))
     }
 

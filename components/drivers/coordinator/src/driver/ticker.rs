@@ -47,7 +47,8 @@ pub(super) async fn lead(me: Weak<DriverState>, executor: Arc<dyn Executor>, ter
 }
 
 fn reason_to_hand_over(driver: &DriverState) -> Option<HandOver> {
-    let (now, mailbox) = (driver.env.clock.now(), driver.mailbox.lock());
+    let now = driver.env.clock.now();
+    let mailbox = driver.mailbox.lock();
     if mailbox.is_lost || mailbox.has_failed {
         return Some(HandOver::Failed);
     }

@@ -45,7 +45,8 @@ impl DriverState {
 
     /// Steps the machine on this thread, unless another thread already does.
     pub(super) fn run(&self, mut mailbox: MutexGuard<'_, Mailbox>) {
-        let (machine, life) = (mailbox.machine.take(), mailbox.life);
+        let machine = mailbox.machine.take();
+        let life = mailbox.life;
         drop(mailbox);
         if machine.is_some() {
             Turn { driver: self, machine, life, effects: Vec::new() }.run();
@@ -163,7 +164,8 @@ impl DriverState {
 
     /// Notes that a write or a load begins. The result takes its end.
     fn begin_task(&self, life: Life) -> impl FnOnce(Input) + Send + use<> {
-        let (me, now) = (self.me.clone(), self.env.clock.now());
+        let me = self.me.clone();
+        let now = self.env.clock.now();
         self.mailbox.lock().task_began = Some(now);
         move |end| Self::answered(&me, life, |mailbox| mailbox.task_ended(end))
     }
@@ -204,7 +206,8 @@ impl Turn<'_> {
     fn confirm(&self) {
         let hosted = self.driver.hosted.as_ref().expect("only the questions to a hosted coordinator wait for that");
         let term = self.machine.as_ref().expect("it is given back with the last letter").leadership();
-        let (me, life) = (self.driver.me.clone(), self.life);
+        let me = self.driver.me.clone();
+        let life = self.life;
         let end = move |pass| DriverState::answered(&me, life, |mailbox| mailbox.confirmation_ended(pass));
         let Some(term) = term else { return end(Pass::Refused) };
         let done = ConfirmDone::new(move |result| end(result.map_or(Pass::Refused, |()| Pass::Confirmed(term))));

@@ -36,7 +36,8 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) async fn drive(mut agent: Agent, link: Arc<Link>, jobs: Jobs) {
     let (mut reports, waiting) = mpsc::channel(MAX_WAITING_REPORTS);
     link.executor.spawn(Box::pin(report(Arc::clone(&link), waiting)));
-    let (mut input, mut out) = (Input::Wake, Vec::new());
+    let mut input = Input::Wake;
+    let mut out = Vec::new();
     loop {
         agent.step(link.executor.now(), input, &mut out);
         for output in out.drain(..) {
@@ -125,7 +126,8 @@ pub(super) struct Orders {
 
 impl CommandSink for Orders {
     fn command(&self, command: RegionCommand) {
-        let (to, orders) = (command.leader.store_id, vec![convert::region_command(command)]);
+        let to = command.leader.store_id;
+        let orders = vec![convert::region_command(command)];
         if to == self.wire.ident.store {
             self.mailbox.post_orders(orders);
         } else {

@@ -88,7 +88,8 @@ impl ClusterHandle {
     pub fn routes(&self) -> Operation<Vec<RouteInfo>> {
         let cluster = self.clone();
         Operation::new(async move {
-            let (mut routes, mut next) = (Vec::<RouteInfo>::new(), Bytes::new());
+            let mut routes = Vec::<RouteInfo>::new();
+            let mut next = Bytes::new();
             loop {
                 let page = regions(cluster.retry(Request::RoutesFrom(next)).await?).map_err(refused)?;
                 next = page.last().ok_or_else(unexpected_response).map_err(refused)?.0.range.end.clone();
@@ -109,7 +110,8 @@ impl ClusterHandle {
     /// # Errors
     /// `Refused` for an unknown name or a wrong value, with the valid ones.
     pub fn set(&self, name: impl Into<String>, value: impl std::fmt::Display) -> Operation<()> {
-        let (cluster, setting) = (self.clone(), remote::Setting { name: name.into(), value: value.to_string() });
+        let cluster = self.clone();
+        let setting = remote::Setting { name: name.into(), value: value.to_string() };
         Operation::new(async move { cluster.retry(Request::Set(setting)).await.map(drop) })
     }
 
@@ -124,7 +126,8 @@ impl ClusterHandle {
     pub fn remove(&self, store: StoreId) -> Operation<()> {
         let cluster = self.clone();
         Operation::new(async move {
-            let (mut held, mut deadline) = (None, None);
+            let mut held = None;
+            let mut deadline = None;
             loop {
                 // Each time, because this request also removes a leaving member that has become empty.
                 cluster.retry(Request::RemoveStore(store.0)).await?;

@@ -50,7 +50,8 @@ impl Life {
             return;
         }
         // C8: only now, because the member takes part as soon as it remembers its own disk.
-        let ((admitted, is_admitted), guest) = (oneshot::channel::<()>(), member.clone());
+        let (admitted, is_admitted) = oneshot::channel::<()>();
+        let guest = member.clone();
         (self.jobs)(Box::new(move || {
             guest.admit();
             drop(admitted);
@@ -106,10 +107,12 @@ impl Life {
 
     /// Refuses a guest that the answers of its seeds rule out.
     async fn check_seeds(&self) {
-        let (survey, own) = (self.link.survey(self.seeds.clone()).await, self.link.wire.ident);
+        let survey = self.link.survey(self.seeds.clone()).await;
+        let own = self.link.wire.ident;
         for (&seed, standing) in &survey.standings {
             let kind = ClusterKind::from_name(&standing.kind).unwrap_or(ClusterKind::Open);
-            let (cluster, instance) = (standing.cluster_id.into(), standing.instance.into());
+            let cluster = standing.cluster_id.into();
+            let instance = standing.instance.into();
             self.member.compare_seed(StoreIdent { cluster, store: seed, instance, kind });
             let had_other_disk =
                 standing.met.iter().any(|disk| disk.store_id == own.store.0 && disk.instance != own.instance.0);

@@ -97,7 +97,8 @@ impl Link {
     }
 
     pub(super) fn standing(&self, member: &Member) -> Standing {
-        let (store, ident) = (member.store(), self.wire.ident);
+        let store = member.store();
+        let ident = self.wire.ident;
         let met = store.instances().into_iter().chain([(ident.store, ident.instance)]);
         Standing {
             cluster_id: ident.cluster.0,

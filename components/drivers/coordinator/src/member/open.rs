@@ -133,7 +133,8 @@ fn prepare(
     let wire = Arc::new(MemberWire { network: Arc::clone(network), ident, store: OnceLock::new() });
     let address = network.own_address(ident.store).unwrap_or_default();
     let seeds: Vec<_> = config.members.iter().copied().filter(|other| *other != ident.store).collect();
-    let (kind, fresh) = (ident.kind, CoordinatorConfig::new(ident.cluster));
+    let kind = ident.kind;
+    let fresh = CoordinatorConfig::new(ident.cluster);
     let coordinator = CoordinatorConfig { kind, replicas: count, expected_stores: count, placement, ..fresh };
     let machine = crate::CoordinatorEnv {
         clock: Arc::clone(&environment.clock),
@@ -181,7 +182,8 @@ fn prepare(
     let cluster = ClusterHandle { link: Some(Arc::downgrade(&link)), timeout: environment.timeout };
 
     let agent_config = agent_config(&replicas, store_config);
-    let (store_metrics, coordination) = (Arc::clone(&environment.metrics), link.clone());
+    let store_metrics = Arc::clone(&environment.metrics);
+    let coordination = link.clone();
     let opened = move |member: node::members::Member, writer, ids| {
         let store = member.store().clone();
         link.wire.store.get_or_init(|| store.downgrade());

@@ -35,7 +35,8 @@ pub(super) async fn clean_up(stores: &Stores, survey: &Survey, newcomers: &[Memb
     if changes.is_empty() && stores.directory().is_none() {
         changes = missing_voters(survey, &served);
     }
-    let (mut has_changed, mut failure) = (false, None);
+    let mut has_changed = false;
+    let mut failure = None;
     for batch in changes.chunks(PARALLEL_CHANGES) {
         stores.tell("giving the regions their members");
         for answer in join_all(batch.iter().map(|(leader, change)| stores.ask(*leader, change.clone()))).await {

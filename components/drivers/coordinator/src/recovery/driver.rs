@@ -73,7 +73,8 @@ impl Driver {
             return Err(RecoverError::Usage("name the failed stores by their ids".to_owned()));
         }
         self.stores.tell("asking the stores");
-        let (mut idle, mut last) = (0, RecoverError::Unfinished("each survey finds more work".to_owned()));
+        let mut idle = 0;
+        let mut last = RecoverError::Unfinished("each survey finds more work".to_owned());
         for _ in 0..MAX_ROUNDS {
             match self.round().await {
                 Ok(Some(recovery)) => return Ok(recovery),
@@ -223,7 +224,8 @@ impl Driver {
     }
 
     fn describe(&self, survey: &Survey, parts: &[Part]) -> Recovery {
-        let (kind, survivors) = (survey.kind(), survey.reports.len());
+        let kind = survey.kind();
+        let survivors = survey.reports.len();
         let mut lost = worst_losses(parts);
         let coordinator = lost.extract_if(.., |lost| lost.range.is_system()).last().map(|lost| lost.source);
         lost.dedup_by(|next, last| {
@@ -270,7 +272,8 @@ fn is_cut_off(survey: &Survey, version: u64, keys: &KeySet) -> bool {
 fn worst_losses(parts: &[Part]) -> Vec<LostRange> {
     let mut parts: Vec<&Part> = parts.iter().collect();
     parts.sort_by_key(|part| part.loss);
-    let (mut left, mut lost) = (KeySet::from_iter([KeyRange::all(), KeyRange::system()]), Vec::new());
+    let mut left = KeySet::from_iter([KeyRange::all(), KeyRange::system()]);
+    let mut lost = Vec::new();
     for part in parts.into_iter().rev() {
         for range in &part.ranges {
             lost.extend(left.within(range).map(|range| LostRange { range, source: part.source() }));

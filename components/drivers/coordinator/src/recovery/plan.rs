@@ -40,7 +40,9 @@ pub(super) fn plan(lost: &KeySet, replicas: &[Replica], mut known: Vec<&RegionDe
     known.sort_by_key(|region| (region.epoch.version, region.epoch.conf_ver));
     let newest: BTreeMap<_, _> = known.iter().map(|region| (region.id, *region)).collect();
 
-    let (mut left, mut moved_on, mut parts) = (lost.clone(), KeySet::default(), Vec::new());
+    let mut left = lost.clone();
+    let mut moved_on = KeySet::default();
+    let mut parts = Vec::new();
     for replica in replicas {
         let Replica { region, reported, .. } = replica;
         while let Some(later) = known.pop_if(|later| later.epoch.version > region.epoch.version) {

@@ -30,13 +30,16 @@ pub(super) fn renew(
     stores: &Stores,
     survey: &Survey,
 ) -> Result<Vec<RawRecord>, RecoverError> {
-    let (id, unix_ms) = (survey.largest(|report| report.cluster_id).into(), survey.unix_ms());
+    let id = survey.largest(|report| report.cluster_id).into();
+    let unix_ms = survey.unix_ms();
     // Too many replicas cost space, and too few lose data.
     let least = if survey.shows_replicas() { 1 } else { CoordinatorConfig::new(id).replicas };
     let replicas = survey.voters().unwrap_or(0).max(least) as u32;
     let mut cluster = ClusterRecord { id, replicas, created_unix_ms: unix_ms, kind: ClusterKind::Open };
-    let (mut old_bound_ms, mut safe_points) = (0, SafePoints::default());
-    let (mut members, mut records) = (BTreeMap::new(), Vec::new());
+    let mut old_bound_ms = 0;
+    let mut safe_points = SafePoints::default();
+    let mut members = BTreeMap::new();
+    let mut records = Vec::new();
     for record in old {
         match record {
             Record::Cluster(known) => cluster = known,

@@ -117,7 +117,8 @@ impl Stores {
 
     /// Learns the stores from the seeds, and from a coordinator that has no part in the recovery.
     pub(super) async fn find(&mut self) -> Result<(), RecoverError> {
-        let (mut cause, mut running) = ("no address was given".to_owned(), None);
+        let mut cause = "no address was given".to_owned();
+        let mut running = None;
         if self.survivors().next().is_none() {
             let seeds = self.env.seeds.clone();
             for (seed, answer) in seeds.iter().zip(join_all(seeds.iter().map(|seed| self.greet(seed))).await) {
@@ -189,7 +190,8 @@ impl Stores {
     }
 
     fn learn(&mut self, report: &Report) -> Result<(), RecoverError> {
-        let (store, cluster) = (StoreId(report.store_id), report.cluster_id);
+        let store = StoreId(report.store_id);
+        let cluster = report.cluster_id;
         let membership = report.membership.as_deref().map(MembershipList::decode).transpose();
         let membership = membership.map_err(|error| RecoverError::Survivor { store, cause: error.to_string() })?;
         if ![0, cluster].contains(&self.cluster_id)
@@ -228,7 +230,8 @@ impl Stores {
     }
 
     async fn report(&self, store: StoreId, keys: &KeySet) -> Result<Report, RecoverError> {
-        let (to, limit) = (self.destination(store), self.env.timing.timeout);
+        let to = self.destination(store);
+        let limit = self.env.timing.timeout;
         let survey = Survey { keys: keys.ranges().map(Into::into).collect(), ..Survey::default() };
         let mut report = self.page(&to, survey.clone(), limit).await?;
         while let Some(from) = report.next.take() {
@@ -259,7 +262,8 @@ impl Stores {
     }
 
     async fn call(&self, to: &Destination, kind: Kind, limit: Duration) -> Result<Response, RecoverError> {
-        let (store, cluster_id) = (to.store.unwrap_or_default(), self.cluster_id);
+        let store = to.store.unwrap_or_default();
+        let cluster_id = self.cluster_id;
         let request = Request { cluster_id, store_id: store.0, kind: Some(kind) };
         let reply = self.env.wire.ask(to, Question { cluster_id, kind: Some(question::Kind::Recovery(request)) });
         let cause = match strict_timeout(&*self.env.executor, limit, reply)
@@ -288,7 +292,8 @@ impl Stores {
         call: impl Fn() -> F,
     ) -> Result<T, RecoverError> {
         let Timing { timeout, pause, .. } = self.env.timing;
-        let (deadline, mut paused) = (self.env.executor.now() + timeout, Duration::ZERO);
+        let deadline = self.env.executor.now() + timeout;
+        let mut paused = Duration::ZERO;
         loop {
             let cause = match call().await {
                 Ok(result) => return Ok(result),

@@ -67,7 +67,8 @@ pub(super) async fn start_successors(
     }
     give_up_stores(stores).await?;
 
-    let (needed, mut ids) = (2 * parts.iter().map(|part| part.ranges.len()).sum::<usize>(), Vec::new());
+    let needed = 2 * parts.iter().map(|part| part.ranges.len()).sum::<usize>();
+    let mut ids = Vec::new();
     while ids.len() < needed {
         let count = (needed - ids.len()).min(2 * BATCH) as u32;
         let from_counter = || {
@@ -189,7 +190,8 @@ async fn send_to(
     mut left: Vec<Order>,
 ) -> Result<(), RecoverError> {
     while !left.is_empty() {
-        let (mut orders, mut bytes) = (Vec::new(), 0);
+        let mut orders = Vec::new();
+        let mut bytes = 0;
         while let Some(order) = left.pop_if(|_| orders.len() < BATCH && bytes < BATCH_BYTES) {
             bytes += order.encoded_len();
             orders.push(order);

@@ -39,7 +39,8 @@ impl Executor for Fake {
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        let (now, mut has_waited) = (Arc::clone(&self.now), false);
+        let now = Arc::clone(&self.now);
+        let mut has_waited = false;
         Box::pin(poll_fn(move |context| {
             if std::mem::replace(&mut has_waited, true) {
                 now.fetch_max(at.0, Ordering::Relaxed);

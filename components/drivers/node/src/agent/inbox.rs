@@ -144,9 +144,11 @@ mod tests {
 
     #[test]
     fn a_closed_inbox_answers_requests_for_ids() {
-        let (inbox, answers) = (Inbox::new(|| {}), Arc::new(Mutex::new(Vec::new())));
+        let inbox = Inbox::new(|| {});
+        let answers = Arc::new(Mutex::new(Vec::new()));
         let ask = || {
-            let (again, answers) = (inbox.clone(), Arc::clone(&answers));
+            let again = inbox.clone();
+            let answers = Arc::clone(&answers);
             let responder = Responder::new(move |ids| {
                 again.post(Event::Remembered);
                 answers.lock().push(ids);

@@ -103,7 +103,8 @@ impl Agent {
             self.take_event(now, event, out);
         }
         // After the answers and events: a part that they have freed begins its next work in this step.
-        let (env, coordinator) = (&self.env, self.store_reports.coordinator());
+        let env = &self.env;
+        let coordinator = self.store_reports.coordinator();
         self.registration.advance(now, out);
         for message in self.kind.advance(now, env, out) {
             self.operators.begin(env, &message, out);

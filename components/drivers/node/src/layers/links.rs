@@ -32,7 +32,9 @@ impl<L: Layer> MemberLinks<L> {
         status: &MemberStatus,
         executor: &Arc<dyn Executor>,
     ) -> Self {
-        let (network, status, executor) = (Arc::clone(network), status.clone(), Arc::clone(executor));
+        let network = Arc::clone(network);
+        let status = status.clone();
+        let executor = Arc::clone(executor);
         Self { store: store.downgrade(), local: store.attach_layer(layer), network, status, executor }
     }
 

@@ -49,7 +49,8 @@ impl AnyLayer {
     pub fn check(&self, split_keys: &[Bytes]) -> Result<(), Error> {
         self.kind()?;
         let Some(key) = split_keys.iter().find(|key| (self.row)(key) != Some(&key[..])) else { return Ok(()) };
-        let (key, name) = (key.escape_ascii(), self.name);
+        let key = key.escape_ascii();
+        let name = self.name;
         Err(Error::Config(format!("the split key \"{key}\" is not a row of the layer {name}: give whole rows")))
     }
 }

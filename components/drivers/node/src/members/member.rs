@@ -457,7 +457,8 @@ impl Member {
         let is_stranger = guest.joins && !guest.has_begun && self.0.store.instance_of(guest.ident.store).is_none();
         let comes_here = guest.ident.cluster == self.0.store.ident().cluster && guest.knows(self.id());
         (is_stranger && comes_here && self.0.status.coordinator().is_some()).then(|| {
-            let (guest, own) = (guest.ident.store, self.id());
+            let guest = guest.ident.store;
+            let own = self.id();
             format!("store {guest} would stay empty: the cluster of store {own} has replicas; add Config::replicas")
         })
     }

@@ -50,7 +50,8 @@ pub(super) enum State {
 
 impl MemberStatus {
     pub(crate) fn new(coordination: Option<&Arc<dyn Coordination>>) -> Self {
-        let (coordination, upgrades) = (coordination.map(Arc::downgrade), Some(Arc::default()));
+        let coordination = coordination.map(Arc::downgrade);
+        let upgrades = Some(Arc::default());
         Self(Arc::new(RwLock::new(Inner { coordination, upgrades, ..Inner::default() })))
     }
 

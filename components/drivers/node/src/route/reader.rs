@@ -66,7 +66,8 @@ impl Reader {
 
     /// The value of a key.
     pub fn get_from(&self, family: ColumnFamily, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
-        let (routing, key) = (self.routing.clone(), key.into());
+        let routing = self.routing.clone();
+        let key = key.into();
         Operation::new(async move {
             if let Some(value) = routing.store.get_leased(family, &key) {
                 share_thread().await;
@@ -85,8 +86,9 @@ impl Reader {
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
         let routing = self.routing.clone();
         Operation::new(async move {
-            let (deadline, mut pairs, mut walk) =
-                (routing.deadline(), Vec::new(), RangeWalk::new(range, options.reverse));
+            let deadline = routing.deadline();
+            let mut pairs = Vec::new();
+            let mut walk = RangeWalk::new(range, options.reverse);
             while walk.rest().is_some() && pairs.len() < options.limit {
                 let limit = SCAN_PIECE.min(options.limit - pairs.len());
                 pairs.extend(next_piece(&routing, &mut walk, ScanOptions { limit, ..options }, deadline).await?);
@@ -120,7 +122,8 @@ impl Reader {
     /// The values of keys, in the order of the keys. The keys of one region are read at one moment.
     #[doc(hidden)]
     pub fn get_many(&self, family: ColumnFamily, keys: impl Iterator<Item = Bytes>) -> Operation<Vec<Option<Bytes>>> {
-        let (routing, keys) = (self.routing.clone(), Vec::from_iter(keys.take(MAX_GET_KEYS + 1)));
+        let routing = self.routing.clone();
+        let keys = Vec::from_iter(keys.take(MAX_GET_KEYS + 1));
         Operation::new(async move {
             if keys.len() > MAX_GET_KEYS || keys.iter().map(Bytes::len).sum::<usize>() > MAX_ENTRY_BYTES {
                 return Err(invalid(format!(
@@ -130,7 +133,9 @@ impl Reader {
             let mut sorted = keys.clone();
             sorted.sort_unstable();
             sorted.dedup();
-            let (deadline, mut found, mut left) = (routing.deadline(), BTreeMap::new(), &sorted[..]);
+            let deadline = routing.deadline();
+            let mut found = BTreeMap::new();
+            let mut left = &sorted[..];
             while let Some(first) = left.first() {
                 let inside = |region: &RegionDescriptor| left.partition_point(|key| region.range.is_below_end(key));
                 let build = |region: &RegionDescriptor| {
@@ -148,7 +153,8 @@ impl Reader {
 
     /// A linearizable snapshot of the region that holds a key.
     pub fn snapshot(&self, key: impl Into<Bytes>) -> Operation<Snapshot> {
-        let (routing, key) = (self.routing.clone(), key.into());
+        let routing = self.routing.clone();
+        let key = key.into();
         Operation::new(async move { Ok(Snapshot(routing.snapshot(&key, routing.deadline()).await?)) })
     }
 }

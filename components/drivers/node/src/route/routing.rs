@@ -86,7 +86,9 @@ impl Routing {
         build: impl Fn(&RegionDescriptor) -> Result<RegionRequest, Error>,
     ) -> Result<(Arc<RegionDescriptor>, RegionResponse), Error> {
         let ask = |route: &Route, responder| {
-            let (leader, header, request) = (route.peer, route.header(), build(&route.region)?);
+            let leader = route.peer;
+            let header = route.header();
+            let request = build(&route.region)?;
             self.check_upgraded(&route.region, &request)?;
             if leader.store_id == self.store.ident().store {
                 let mut call = Call { replica_read: self.replica_read, ..Call::new(header, request.into()) };

@@ -46,7 +46,8 @@ impl Snapshot {
     /// # Errors
     /// When the scan begins in another region, the limit is 0, or reading fails.
     pub fn page(&self, range: impl Into<KeyRange>, options: ScanOptions) -> Result<ScanPage, Error> {
-        let (range, own) = (range.into(), &self.region().range);
+        let range = range.into();
+        let own = &self.region().range;
         let walk = RangeWalk::new(range.clone(), options.reverse);
         if walk.seek().is_some_and(|seek| !seek.fits(own)) {
             return Err(invalid(format!(

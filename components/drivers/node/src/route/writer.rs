@@ -145,7 +145,8 @@ impl Writer {
     pub fn delete_range(&self, family: ColumnFamily, range: KeyRange) -> Operation<()> {
         let routing = self.routing.clone();
         Operation::new(async move {
-            let (deadline, mut walk) = (routing.deadline(), RangeWalk::new(range, false));
+            let deadline = routing.deadline();
+            let mut walk = RangeWalk::new(range, false);
             while let Some(seek) = walk.seek() {
                 let build = |region: &RegionDescriptor| {
                     let delete = apply::build::delete_range(family, walk.piece(&region.range));
@@ -161,7 +162,8 @@ impl Writer {
 
     /// Splits regions, so that one begins at each of the keys. May be repeated.
     pub fn split<K: Into<Bytes>>(&self, keys: impl IntoIterator<Item = K>) -> Operation<()> {
-        let (routing, mut left) = (self.routing.clone(), BTreeSet::from_iter(keys.into_iter().map(Into::into)));
+        let routing = self.routing.clone();
+        let mut left = BTreeSet::from_iter(keys.into_iter().map(Into::into));
         Operation::new(async move {
             let deadline = routing.deadline();
             // The key space begins at the empty key, and so does a region.

@@ -143,7 +143,8 @@ impl From<RegionRequest> for Request {
             RegionRequest::Write(command) => Self::Write(command),
             RegionRequest::Get { family, key } => Self::Read(Query::Get { family, key }),
             RegionRequest::Scan { family, range, limit, reverse, key_only } => {
-                let (ranges, max_bytes) = (vec![range], MAX_SCAN_BYTES);
+                let ranges = vec![range];
+                let max_bytes = MAX_SCAN_BYTES;
                 Self::Read(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
             }
             RegionRequest::GetMany { family, keys } => Self::Read(Query::MultiGet { family, keys }),

@@ -100,7 +100,8 @@ impl StoreConfig {
     /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region.
     /// Returns a warning if a size was larger. Such a size is not refused, because earlier releases started with it.
     pub fn fit_to_transport(&mut self) -> Option<String> {
-        let (region, most) = (&mut self.region, MAX_APPEND_BYTES as u64);
+        let region = &mut self.region;
+        let most = MAX_APPEND_BYTES as u64;
         let sizes =
             [("max-entry-bytes", &mut region.max_entry_bytes), ("max_message_bytes", &mut region.max_message_bytes)];
         let lowered: Vec<String> = sizes

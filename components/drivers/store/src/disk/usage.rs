@@ -75,9 +75,12 @@ fn spend(amount: &AtomicU64, bytes: u64) -> u64 {
 
 impl DiskWatch {
     pub(crate) fn new(env: &Arc<Env>, liveness: &Arc<Liveness>) -> Self {
-        let (found, allowance) = (AtomicU8::new(DiskUsage::Ample as u8), AtomicU64::new(0));
-        let (free, for_entries) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
-        let (env, liveness) = (Arc::clone(env), Arc::clone(liveness));
+        let found = AtomicU8::new(DiskUsage::Ample as u8);
+        let allowance = AtomicU64::new(0);
+        let free = AtomicU64::new(u64::MAX);
+        let for_entries = AtomicU64::new(0);
+        let env = Arc::clone(env);
+        let liveness = Arc::clone(liveness);
         Self { env, liveness, found, allowance, free, for_entries, last: Mutex::default() }
     }
 
@@ -137,7 +140,8 @@ impl DiskWatch {
 
     /// Measures the free space and the engines' backlog of compactions, and adjusts the reserve.
     fn measure(&self) {
-        let (engines, reserve) = (&self.env.engines, &self.env.config.reserve);
+        let engines = &self.env.engines;
+        let reserve = &self.env.config.reserve;
         // One thread at a time. Another thread skips the check and uses this thread's result.
         let Some(mut last) = self.last.try_lock() else { return };
         let Some(DiskSpace { capacity, available }) = engines.disk.space() else {
@@ -148,7 +152,8 @@ impl DiskWatch {
         };
         // A compaction that has begun cannot be held back, so new data must leave its space free.
         let backlog = engines.log.compaction_bytes().saturating_add(engines.state.compaction_bytes());
-        let (real, reserved) = (reserve.real(capacity), engines.disk.reserved());
+        let real = reserve.real(capacity);
+        let reserved = engines.disk.reserved();
         let for_start = if real == 0 { 0 } else { engines.state.start_compaction_bytes() };
         let kept_back = reserve.with_backlog(capacity, backlog);
         // A running store cannot use the bytes for its next start, so they count like data.

@@ -57,7 +57,8 @@ impl Store {
     /// When a thread cannot be started, or the state engine fails.
     pub fn start(self, spawner: &dyn Spawner) -> Result<RunningStore, StoreError> {
         let parts = self.parts;
-        let (store, config) = (parts.env.ident.store, &parts.env.config);
+        let store = parts.env.ident.store;
+        let config = &parts.env.config;
         let (stop, stopped) = bounded(0);
         let mut others = Vec::new();
         let (log, writer) = LogWriter::new(&parts);
@@ -87,21 +88,26 @@ impl Store {
             move || _ = supervisor.check(catch(&tick).map(Ok), RegionId(0))
         })?);
         others.push(spawn(spawner, &format!("lifecycle-{store}"), {
-            let (worker, supervisor) = (LifecycleWorker::new(&parts.lifecycle)?, Arc::clone(&parts.supervisor));
+            let worker = LifecycleWorker::new(&parts.lifecycle)?;
+            let supervisor = Arc::clone(&parts.supervisor);
             let stopped = stopped.clone();
             move || run_lifecycle(worker, &supervisor, &stopped)
         })?);
         others.push(spawn(spawner, &format!("snapshot-{store}"), {
-            let (worker, supervisor) = (SnapshotWorker::new(&parts.snapshots), Arc::clone(&parts.supervisor));
-            let (discarded, stopped) = (worker.take_discards(), stopped.clone());
+            let worker = SnapshotWorker::new(&parts.snapshots);
+            let supervisor = Arc::clone(&parts.supervisor);
+            let discarded = worker.take_discards();
+            let stopped = stopped.clone();
             move || run_snapshots(worker, &supervisor, &discarded, &stopped)
         })?);
         others.push(spawn_periodic(spawner, format!("upkeep-{store}"), config.upkeep_interval, stopped.clone(), {
-            let (mut upkeep, supervisor) = (Upkeep::new(&parts), Arc::clone(&parts.supervisor));
+            let mut upkeep = Upkeep::new(&parts);
+            let supervisor = Arc::clone(&parts.supervisor);
             move || _ = supervisor.guard(|| upkeep.run())
         })?);
         others.push(spawn_periodic(spawner, format!("split-{store}"), config.split.check_interval, stopped, {
-            let (mut checker, supervisor) = (SplitChecker::new(&parts), Arc::clone(&parts.supervisor));
+            let mut checker = SplitChecker::new(&parts);
+            let supervisor = Arc::clone(&parts.supervisor);
             move || _ = supervisor.guard(|| checker.run())
         })?);
         Ok(RunningStore { parts, raft: Some(raft), apply: Some(apply), stop: Some(stop), others })

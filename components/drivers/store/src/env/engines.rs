@@ -29,7 +29,8 @@ impl Engines {
         // A disk in memory fails only for lack of space, and this call needs no space.
         let _ = make_room(disk);
         let files = Arc::new(MemoryFiles::open(disk));
-        let (log, state) = (Arc::new(disk.open_log()?), Arc::new(disk.open_state()?));
+        let log = Arc::new(disk.open_log()?);
+        let state = Arc::new(disk.open_state()?);
         Ok(Self { log, state, files, disk: Arc::new(disk.clone()) })
     }
 }

@@ -83,7 +83,8 @@ pub(crate) fn role_changed(
     campaigning: &mut Option<Instant>,
     now: Instant,
 ) {
-    let (was_leader, is_leader) = (before.role == Role::Leader, change.role == Role::Leader);
+    let was_leader = before.role == Role::Leader;
+    let is_leader = change.role == Role::Leader;
     metrics.leaders.add(i64::from(is_leader) - i64::from(was_leader));
     match change.role {
         Role::PreCandidate | Role::Candidate => {

@@ -64,7 +64,8 @@ impl Env {
     ) -> Self {
         let StoreEnv { outbox, observer, carrier, clock, metrics, logger } = outside;
         let logger = logger.new(o!("store_id" => ident.store.0));
-        let (status, split_ids) = (Status::new(replaying, Arc::clone(&metrics), logger.clone()), RwLock::new(None));
+        let status = Status::new(replaying, Arc::clone(&metrics), logger.clone());
+        let split_ids = RwLock::new(None);
         Self {
             ident,
             config,

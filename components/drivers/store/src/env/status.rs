@@ -102,7 +102,8 @@ impl Status {
             replaying.remove(&region);
         }
         if replaying.is_empty() {
-            let (starting, serving) = (StoreState::Starting as u8, StoreState::Serving as u8);
+            let starting = StoreState::Starting as u8;
+            let serving = StoreState::Serving as u8;
             let changed = self.state.compare_exchange(starting, serving, Ordering::AcqRel, Ordering::Acquire);
             if changed.is_ok() {
                 self.metrics.set_state(state_label(StoreState::Serving));

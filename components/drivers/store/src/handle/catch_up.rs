@@ -170,7 +170,8 @@ impl CatchUp {
     }
 
     fn ask(&self, view: &RegionView) -> Arc<Mutex<Question>> {
-        let (region, question) = (view.descriptor.id, Arc::<Mutex<Question>>::default());
+        let region = view.descriptor.id;
+        let question = Arc::<Mutex<Question>>::default();
         let noted = Arc::clone(&question);
         let inspected = move |status: Option<RegionStatus>| {
             noted.lock().never_grants = status.is_some_and(|status| status.freeze.is_some() || status.quarantined);

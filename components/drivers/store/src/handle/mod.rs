@@ -104,8 +104,10 @@ impl StoreHandle {
 
     /// What it holds.
     pub fn counts(&self) -> StoreCounts {
-        let (regions, leaders) = (self.parts.regions.table().len(), self.parts.regions.table().leaders());
-        let (peers, replaying) = (self.parts.router.raft().len(), self.parts.env.status.replaying());
+        let regions = self.parts.regions.table().len();
+        let leaders = self.parts.regions.table().leaders();
+        let peers = self.parts.router.raft().len();
+        let replaying = self.parts.env.status.replaying();
         StoreCounts { regions, leaders, peers, replaying }
     }
 
@@ -354,7 +356,8 @@ impl StoreHandle {
         kind: ProposalKind,
         responder: Responder<Result<T, RequestError>>,
     ) -> Responder<Result<T, RequestError>> {
-        let (metrics, clock) = (Arc::clone(&self.parts.env.metrics), Arc::clone(&self.parts.env.clock));
+        let metrics = Arc::clone(&self.parts.env.metrics);
+        let clock = Arc::clone(&self.parts.env.clock);
         metrics.proposals[kind].inc();
         let started = clock.now();
         Responder::new(move |result| {

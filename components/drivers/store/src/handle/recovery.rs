@@ -32,7 +32,8 @@ impl StoreHandle {
     /// Answers a request of a recovery's driver. After any error the request may have had a part of its effect.
     #[doc(hidden)]
     pub fn answer_recovery(&self, request: Request, responder: Responder<Result<Response, RequestError>>) {
-        let (ident, lifecycle) = (self.ident(), &self.parts.lifecycle);
+        let ident = self.ident();
+        let lifecycle = &self.parts.lifecycle;
         let fits = |named, own| named == own || named == 0 && matches!(request.kind, Some(Kind::Survey(_)));
         if !fits(request.cluster_id, ident.cluster.0) || !fits(request.store_id, ident.store.0) {
             return responder
@@ -44,7 +45,8 @@ impl StoreHandle {
         match request.kind {
             Some(Kind::Survey(survey)) => self.survey(survey, responder),
             Some(Kind::Ban(Ban { stores })) if !stores.contains(&ident.store.0) => {
-                let (env, instances) = (Arc::clone(&self.parts.env), Arc::clone(&self.parts.instances));
+                let env = Arc::clone(&self.parts.env);
+                let instances = Arc::clone(&self.parts.instances);
                 self.run_job(responder, move || {
                     warn!(env.logger, "a recovery bans stores for ever"; "stores" => ?stores);
                     instances.ban(&stores.into_iter().map(StoreId).collect::<Vec<_>>(), &*env.engines.log)?;
@@ -149,7 +151,9 @@ impl StoreHandle {
 
     /// Adds what the store knows of its cluster to the report about its peers.
     fn complete(&self, report: Report) -> Result<Report, StoreError> {
-        let (ident, hosts, neighbours) = (self.ident(), self.hosts(), self.parts.liveness.neighbours());
+        let ident = self.ident();
+        let hosts = self.hosts();
+        let neighbours = self.parts.liveness.neighbours();
         let neighbour = |store: StoreId| Neighbour {
             store_id: store.0,
             is_host: hosts.contains(&store),
@@ -194,7 +198,8 @@ impl StoreHandle {
     }
 
     fn change_member(&self, member: Member, is_new: bool, responder: RecoveryResponder) {
-        let (region, store) = (RegionId(member.region_id), StoreId(member.store_id));
+        let region = RegionId(member.region_id);
+        let store = StoreId(member.store_id);
         let Some(view) = self.region(region) else {
             return responder.respond(Err(RequestError::RegionNotFound { region }));
         };

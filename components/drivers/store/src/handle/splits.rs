@@ -113,7 +113,8 @@ impl StoreHandle {
         keys.sort_unstable();
         keys.dedup();
         if let Some(key) = keys.iter().find(|key| !range.contains(key)) {
-            let (key, range) = (key.clone(), range.clone());
+            let key = key.clone();
+            let range = range.clone();
             return responder.respond(Err(RequestError::KeyNotInRegion { key, region, range }));
         }
         if keys.is_empty() {
@@ -134,7 +135,9 @@ impl StoreHandle {
         keys: Vec<Bytes>,
         responder: SplitResponder,
     ) {
-        let (count, id, epoch) = (keys.len(), region.id, region.epoch);
+        let count = keys.len();
+        let id = region.id;
+        let epoch = region.epoch;
         debug!(self.parts.env.logger, "ids asked for"; "region_id" => id.0, "keys" => count);
         // The source of ids may keep the responder for long. A weak handle does not keep the store open.
         let store = self.downgrade();

@@ -58,7 +58,9 @@ impl StoreHandle {
             Ok(header) => RequestHeader { term: Some(term), ..header },
             Err(error) => return responder.respond(Err(error)),
         };
-        let (command, keys, growth) = (apply::build::records(changes), KeyRange::system(), Growth::Grows);
+        let command = apply::build::records(changes);
+        let keys = KeyRange::system();
+        let growth = Growth::Grows;
         let proposal = Proposal { header, command, keys, deadline: None, tenure: None, growth, responder };
         self.request(header.region_id, Request::Write(proposal));
     }

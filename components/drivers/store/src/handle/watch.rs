@@ -91,7 +91,9 @@ impl RegionWatch {
 }
 
 fn differences(before: Option<&RegionView>, now: &RegionView) -> [Option<RegionEvent>; 2] {
-    let (region, range, term) = (now.descriptor.id, &now.descriptor.range, now.term);
+    let region = now.descriptor.id;
+    let range = &now.descriptor.range;
+    let term = now.term;
     let leadership = |view: &RegionView| view.leader.map(|leader| (leader.id, view.term));
     let leader = now.leader.map(|leader| leader.store_id);
     let has_new_range = before.is_none_or(|before| before.descriptor.range != *range);

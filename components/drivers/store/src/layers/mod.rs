@@ -111,7 +111,8 @@ impl Layers {
         if self.row_of().is_none() || self.env.kind.get() == ClusterKind::Open {
             return Err(RequestError::ServerIsBusy { reason: "the store does not know yet which keys may be borders" });
         }
-        let (key, kind) = (HexKey(key), self.env.kind.get());
+        let key = HexKey(key);
+        let kind = self.env.kind.get();
         Err(RequestError::Invalid { reason: format!("key {key} is no row of the layer `{kind}`: split at a row") })
     }
 
@@ -139,7 +140,8 @@ impl Layers {
 
     /// Those of the next tenures, in a round over all, that have ended.
     fn next_ended(&self) -> Vec<Arc<TenureState>> {
-        let (tenures, mut cursor) = (self.tenures.read(), self.cursor.lock());
+        let tenures = self.tenures.read();
+        let mut cursor = self.cursor.lock();
         let mut next = tenures.range(*cursor..);
         let ended = next.by_ref().take(TENURES_PER_TICK).filter(|(_, state)| state.tenure.has_ended());
         let ended = ended.map(|(_, state)| Arc::clone(state)).collect();

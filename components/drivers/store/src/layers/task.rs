@@ -75,7 +75,8 @@ impl Layers {
                 return work.finish(Err(error));
             }
         };
-        let (layers, since) = (self.this.clone(), self.env.clock.now());
+        let layers = self.this.clone();
+        let since = self.env.clock.now();
         let answer = AnswerSize { room: RefCell::new(room), keys: Cell::new(0) };
         let task = Task {
             layers,
@@ -142,8 +143,8 @@ impl Task {
     }
 
     fn finish(self, layers: &Layers, result: Result<(), RequestError>) {
-        let (metrics, kind) =
-            (&layers.env.metrics, if self.has_written { ProposalKind::Write } else { ProposalKind::Read });
+        let metrics = &layers.env.metrics;
+        let kind = if self.has_written { ProposalKind::Write } else { ProposalKind::Read };
         if !self.is_background {
             metrics.proposals[kind].inc();
             metrics.request_duration[kind].observe(layers.env.clock.now().since(self.since).as_secs_f64());
@@ -268,13 +269,16 @@ impl Holding {
         if checked.is_ok() && batch.is_empty() {
             return self.go_on(layers, is_last);
         }
-        let (growth, command) = (batch.growth, build::batch(batch.mutations.into_iter().map(operation).collect()));
+        let growth = batch.growth;
+        let command = build::batch(batch.mutations.into_iter().map(operation).collect());
         let keys = match checked.and_then(|()| Ok(apply::check_command(&command)?)) {
             Ok(keys) => keys,
             Err(error) => return self.release(layers).task.finish(layers, Err(error)),
         };
         let Running { task, tenure, .. } = &self.running;
-        let (header, deadline, tenure) = (task.header, task.deadline, Some(tenure.tenure.clone()));
+        let header = task.header;
+        let deadline = task.deadline;
+        let tenure = Some(tenure.tenure.clone());
         let responder = WriteResponder::new(move |result| {
             if let Some(layers) = self.running.task.layers.upgrade() {
                 self.settle(&layers, result, is_last);

@@ -315,7 +315,8 @@ impl Claims {
         if range.is_system() {
             return BTreeSet::new();
         }
-        let (inner, own) = (self.inner.lock(), with_ended(region, ended));
+        let inner = self.inner.lock();
+        let own = with_ended(region, ended);
         let inside = inner.starts.range((range.start.clone(), RegionId(0))..);
         let inside = inside.take_while(|((start, _), _)| range.is_below_end(start)).map(|((_, owner), _)| *owner);
         let at_start = inner.holder(&KeyRange::new(range.start.clone(), successor(&range.start)), &own);
@@ -452,7 +453,8 @@ impl Claims {
     /// Otherwise the regions whose peers must still end.
     pub(super) fn drained_peers(&self, ended: &[EndedRegion]) -> Result<Vec<(RegionId, PeerId)>, Vec<EndedRegion>> {
         let inner = self.inner.lock();
-        let (mut drained, mut waiting) = (Vec::new(), Vec::new());
+        let mut drained = Vec::new();
+        let mut waiting = Vec::new();
         for ended in ended {
             let Some(claim) = inner.regions.get(&ended.region) else { continue };
             match (&claim.state, claim.peer) {

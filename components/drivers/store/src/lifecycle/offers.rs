@@ -75,7 +75,8 @@ impl Lifecycle {
         if self.claims.holding(region).is_none_or(|holding| holding.state != PeerState::Live || holding.is_stranded) {
             return Ok(false);
         }
-        let (log, state) = (self.env.engines.log.region(region)?, meta::read_region(&*self.env.engines.state, region)?);
+        let log = self.env.engines.log.region(region)?;
+        let state = meta::read_region(&*self.env.engines.state, region)?;
         let Some((log, state)) = log.zip(state) else { return Ok(false) };
         let written = log.state.map_or(LogIndex(0), |state| state.hard_state.commit);
         Ok(state.apply_state.applied < written.max(log.commit_floor))

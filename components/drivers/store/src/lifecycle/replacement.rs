@@ -43,7 +43,8 @@ pub(super) struct Replacement {
 
 impl Replacement {
     pub(super) fn new(apply: ApplySnapshot, lifecycle: &Lifecycle) -> Self {
-        let (region, listed) = (&apply.descriptor, apply.range_changes.ended());
+        let region = &apply.descriptor;
+        let listed = apply.range_changes.ended();
         let sources = Sources::new(lifecycle.claims.sources(region.id, region.epoch.version, listed));
         Self { apply, stage: ReplacementStep::Reserve, arrived: None, marker: None, sources, absorbed: Vec::new() }
     }
@@ -61,7 +62,8 @@ impl Replacement {
 
     /// The ranges to clear: the new one, and the old one if the new one does not enclose it.
     fn ranges(&self) -> Vec<KeyRange> {
-        let (old, new) = (&self.apply.old, &self.apply.descriptor.range);
+        let old = &self.apply.old;
+        let new = &self.apply.descriptor.range;
         if planted!("snapshot-clears-new-range") {
             return vec![new.clone()];
         }
@@ -72,7 +74,8 @@ impl Replacement {
     }
 
     fn reserve(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
-        let (lifecycle, region) = (context.lifecycle, self.apply.descriptor.id);
+        let lifecycle = context.lifecycle;
+        let region = self.apply.descriptor.id;
         let recovery_fences = lifecycle.recovery_fences();
         let is_covered = recovery_fences.cover(&self.apply.old) || recovery_fences.cover(&self.apply.descriptor);
         let must_give_up = if is_covered { true } else { self.sources.spare_recovery_fenced(lifecycle)? };
@@ -92,7 +95,8 @@ impl Replacement {
         if has_pending_children {
             return Ok(Step::Blocked);
         }
-        let (from, index) = (self.apply.from.id, self.apply.apply_state.applied);
+        let from = self.apply.from.id;
+        let index = self.apply.apply_state.applied;
         self.arrived = lifecycle.snapshots.take(region, from, index);
         let reserved = self.arrived.is_some()
             && lifecycle.claims.reserve(
@@ -126,7 +130,8 @@ impl Replacement {
 
     /// Ends the operation before it has changed anything. Dropping the operation deletes the received files.
     fn give_up(&self, lifecycle: &Lifecycle, reason: &str) -> Step {
-        let (region, index) = (self.apply.descriptor.id, self.apply.apply_state.applied);
+        let region = self.apply.descriptor.id;
+        let index = self.apply.apply_state.applied;
         warn!(lifecycle.env.logger, "snapshot given up: {reason}"; "region_id" => region.0, "index" => index.0);
         // The send fails if the region is gone, which then needs no new machine.
         lifecycle.router.force_send(region, RaftMessage::Renew(self.apply.generation));
@@ -138,7 +143,8 @@ impl Replacement {
         // Before the marker is written: once L has the marker, a restart needs the files (D10).
         received.keep();
         let ApplySnapshot { peer, descriptor, apply_state, hard_state, range_changes, .. } = &self.apply;
-        let (region, log) = (descriptor.id, &context.lifecycle.env.engines.log);
+        let region = descriptor.id;
+        let log = &context.lifecycle.env.engines.log;
         let known = log.region(region)?.and_then(|log| log.lifecycle);
         let next_peer = PeerId(peer.id.0 + 1).max(known.map_or(PeerId(0), |known| known.next_peer));
         let birth = known.map_or(Birth::Message, |known| known.birth);
@@ -194,7 +200,8 @@ impl Replacement {
 
     fn unmark(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let ApplySnapshot { peer, descriptor, apply_state, .. } = &self.apply;
-        let (lifecycle, region) = (context.lifecycle, descriptor.id);
+        let lifecycle = context.lifecycle;
+        let region = descriptor.id;
         // After the second flush fence: without the marker, nothing would repeat an installation that a crash has undone in S
         // (D10).
         let batch = LogBatch { ops: vec![LogOp::DropMarker { region }] };

@@ -54,7 +54,8 @@ impl PendingSplit {
         for child in self.children.iter().filter(|child| child.created) {
             let region = child.descriptor.id;
             if lifecycle.claims.making(region) == Some(How::Anew) {
-                let (peer, hard_state) = (child.peer.id, HardState::BORN);
+                let peer = child.peer.id;
+                let hard_state = HardState::BORN;
                 if !planted!("child-record-late") {
                     ops.push(LogOp::PutLifecycle { region, lifecycle: self.record(child) });
                 }

@@ -83,7 +83,9 @@ impl Lifecycle {
         fortification: Option<Fortification>,
     ) -> Result<NewPeer, StoreError> {
         let id = restored.descriptor.id;
-        let (peer, apply_state, term) = (restored.peer, restored.apply_state, restored.hard_state.term);
+        let peer = restored.peer;
+        let apply_state = restored.apply_state;
+        let term = restored.hard_state.term;
         let (fenced, freeze) = (restored.fenced, restored.freeze);
         self.claims.inherits(id, restored.range_changes.ended());
         let log = Arc::clone(&self.env.engines.log);

@@ -46,7 +46,8 @@ impl StateWriter {
 
 /// L's records of a peer that is born with its region, and durable in S already (D7).
 pub(crate) fn birth_records(descriptor: &RegionDescriptor, peer: PeerId) -> [LogOp; 2] {
-    let (region, mut hard_state) = (descriptor.id, HardState::BORN);
+    let region = descriptor.id;
+    let mut hard_state = HardState::BORN;
     // Stores order the coordinator's leaders by term, so a successor's terms must lie above those of the lost region (U7).
     if descriptor.is_system() {
         hard_state.term = hard_state.term.max(Term(descriptor.epoch.version));

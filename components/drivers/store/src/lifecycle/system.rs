@@ -25,7 +25,8 @@ impl Lifecycle {
         descriptor: RegionDescriptor,
         records: &[(Bytes, Bytes)],
     ) -> Result<(), StoreError> {
-        let (region, engines) = (descriptor.id, &self.env.engines);
+        let region = descriptor.id;
+        let engines = &self.env.engines;
         let Some(peer) = descriptor.peer_on(self.env.ident.store).map(|peer| peer.id) else { return Ok(()) };
         // Before the claim: a repetition then returns only when the peer is durable.
         let _one_writer = self.creation.lock();

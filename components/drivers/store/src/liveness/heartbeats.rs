@@ -53,7 +53,8 @@ impl Liveness {
     /// Checks the next few regions. A sleeping follower may have been removed, with all messages about that lost. A sleeping
     /// leader may keep a log for an absent member while the disk gets fuller.
     fn sweep(&self) {
-        let (neighbours, table) = (&self.neighbours, self.regions.table());
+        let neighbours = &self.neighbours;
+        let table = self.regions.table();
         let interval = self.env.config.tick * neighbours.timing().heartbeat_ticks();
         let count = (table.len() as u128 * interval.as_nanos()).div_ceil(SWEEP_PERIOD.as_nanos());
         for view in table.next(&mut self.swept.lock(), count as usize) {

@@ -39,7 +39,8 @@ pub(crate) struct Liveness {
 
 impl Liveness {
     pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
-        let (config, now) = (&env.config.region, env.clock.uptime());
+        let config = &env.config.region;
+        let now = env.clock.uptime();
         // The time is for drivers that give each start the same seed.
         let life = Life(config.seed.hash(&[env.ident.instance.0, now.0]));
         let timing = Timing { tick: env.config.tick, election_ticks: config.election_ticks };
@@ -78,7 +79,8 @@ impl Liveness {
             return;
         }
         // The peers of a young store can only wait (P6). They count the missed ticks later.
-        let (config, raft) = (&self.env.config.region, self.router.raft());
+        let config = &self.env.config.region;
+        let raft = self.router.raft();
         let most_spare = config.capacities.spare_ticks;
         let capacity = if self.neighbours.is_young() { 0 } else { most_spare.saturating_sub(raft.queued()) };
         let due = self.ticks.take(capacity);

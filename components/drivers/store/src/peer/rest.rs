@@ -196,7 +196,9 @@ impl Rest {
     fn adopt(&mut self, change: engine::Change) -> Option<Effect> {
         let effect = match change.kind {
             ChangeKind::Split { derived, children, .. } => {
-                let (region, peer, index) = (self.region, self.peer, change.index);
+                let region = self.region;
+                let peer = self.peer;
+                let index = change.index;
                 Effect::Range(RangeEffect::Split(Split { region, peer, index, derived, children, campaign: false }))
             }
             ChangeKind::Members { descriptor, .. } => {

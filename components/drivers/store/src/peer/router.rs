@@ -30,7 +30,8 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(env: &Arc<Env>) -> Self {
-        let (config, store) = (&env.config, env.ident.store);
+        let config = &env.config;
+        let store = env.ident.store;
         let system = SystemConfig {
             mailbox_capacity: config.mailbox_capacity,
             actors_per_round: config.regions_per_round,

@@ -75,7 +75,8 @@ impl LogWriter {
             return (inline, None);
         }
         let (sender, queue) = bounded(inline.env.config.region.capacities.queued_rounds);
-        let (queued, watched) = (Self { queue: Some(sender), ..inline.clone() }, inline.liveness.watch_raft());
+        let queued = Self { queue: Some(sender), ..inline.clone() };
+        let watched = inline.liveness.watch_raft();
         (queued, Some(RoundWriter { inline, router, supervisor, queue, taken: RaftRound::default(), watched }))
     }
 

@@ -53,7 +53,8 @@ impl Reads {
     #[inline]
     pub(crate) fn finish_fast<K: Borrow<Bytes>>(&self, read: UncheckedRead<K>) -> Option<Option<Bytes>> {
         let (leased, value) = read.value.check()?;
-        let (key, value): (&Bytes, _) = (read.key.borrow(), value.ok()?);
+        let key: &Bytes = read.key.borrow();
+        let value = value.ok()?;
         self.env.metrics.lease_reads.inc();
         let bytes = value.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
         let range = || KeyRange { start: key.clone(), end: successor(key) };

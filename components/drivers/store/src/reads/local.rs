@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn only_a_slow_read_sends_others_to_the_workers() {
-        let (detour, at) = (Detour::default(), |micros| Instant::ORIGIN + Duration::from_micros(micros));
+        let detour = Detour::default();
+        let at = |micros| Instant::ORIGIN + Duration::from_micros(micros);
         detour.note_read(at(0), at(20));
         assert!(detour.is_over(at(20)));
         detour.note_read(at(1000), at(2000));

@@ -107,7 +107,9 @@ impl Reads {
         };
         let quick = Jobs::new(env.config.reads.max_quick, metrics(Queue::QuickRead));
         let long = Jobs::new(env.config.reads.max_long, metrics(Queue::LongRead));
-        let (env, regions, router) = (Arc::clone(env), Arc::clone(regions), Arc::clone(router));
+        let env = Arc::clone(env);
+        let regions = Arc::clone(regions);
+        let router = Arc::clone(router);
         Self {
             env,
             regions,
@@ -137,7 +139,8 @@ impl Reads {
         let grant = leased.read_lease.grant();
         pending.counters = Some(Arc::clone(&leased.counters));
         self.env.metrics.lease_reads.inc();
-        let (detour, began) = (&self.detour, pending.since);
+        let detour = &self.detour;
+        let began = pending.since;
         if self.is_short(&query) && detour.is_over(began) {
             Granted { pending, query, grant }.begin(self);
             detour.note_read(began, self.env.clock.now());

@@ -202,7 +202,8 @@ mod tests {
 
     /// The keys that a scan shows, and how many slices it took.
     fn keys(mut scan: Scanner, region: &RegionSnapshot, slice: Slice) -> (String, usize, bool) {
-        let (mut keys, mut slices) = (Vec::new(), 1);
+        let mut keys = Vec::new();
+        let mut slices = 1;
         let mut visit = |key: &[u8], value: &[u8]| {
             assert_eq!(key, value);
             keys.push(if key.is_empty() { "-".to_owned() } else { String::from_utf8(key.to_vec()).unwrap() });
@@ -241,7 +242,8 @@ mod tests {
     #[test]
     fn whoever_has_enough_ends_the_walk() {
         let region = region(&["a", "b", "c"]);
-        let (mut scan, mut seen) = (scan(&[("", ""), ("", "")], 9, false), 0);
+        let mut scan = scan(&[("", ""), ("", "")], 9, false);
+        let mut seen = 0;
         let visit = |_: &[u8], _: &[u8]| {
             seen += 1;
             Ok(if seen == 2 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })

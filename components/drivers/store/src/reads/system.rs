@@ -30,7 +30,8 @@ impl Reads {
         responder: Responder<Result<(Term, Records), RequestError>>,
     ) {
         // A read that waits must not keep the store open.
-        let (queues, env) = (Arc::clone(&self.queues), Arc::downgrade(&self.env));
+        let queues = Arc::clone(&self.queues);
+        let env = Arc::downgrade(&self.env);
         self.ask_for_tenure(header, move |tenure| match tenure {
             // On a worker, because a poller reads no data (V5).
             Ok(tenure) => queues.quick.force_push(Quick::Layer(Box::new(move || {

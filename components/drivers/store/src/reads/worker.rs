@@ -52,7 +52,8 @@ impl PendingRead {
         replica_read: bool,
         responder: AnswerResponder,
     ) -> Self {
-        let (metrics, clock) = (Arc::clone(&reads.env.metrics), Arc::clone(&reads.env.clock));
+        let metrics = Arc::clone(&reads.env.metrics);
+        let clock = Arc::clone(&reads.env.clock);
         metrics.proposals[ProposalKind::Read].inc();
         let since = clock.now();
         let budget = budget.map_or(AnswerBudget::Own, AnswerBudget::Shared);
@@ -257,7 +258,8 @@ const STOPPED: &str = "the store is stopping";
 impl Reads {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
     pub(super) fn ask_for_grant(&self, pending: PendingRead, query: Query) {
-        let (header, metrics) = (pending.header, Arc::clone(&pending.metrics));
+        let header = pending.header;
+        let metrics = Arc::clone(&pending.metrics);
         let request = if pending.replica_read { Request::ReplicaRead } else { Request::Read };
         metrics.read_index_pending.inc();
         // Not the store itself: a read that waits must not keep it open.

@@ -156,7 +156,8 @@ impl Regions {
     }
 
     fn report_gone(&self, view: &RegionView) {
-        let (region, metrics) = (view.descriptor.id, &self.env.metrics);
+        let region = view.descriptor.id;
+        let metrics = &self.env.metrics;
         self.flows.forget(region);
         metrics.regions.set(self.table.len() as i64);
         metrics.leaders.sub(i64::from(view.role == Role::Leader));

@@ -78,7 +78,8 @@ mod tests {
     #[test]
     fn of_many_requests_each_has_the_same_chance() {
         let mut samples = Samples::new(1);
-        let (mut early, mut total) = (0, 0);
+        let mut early = 0;
+        let mut total = 0;
         for _ in 0..50 {
             (0..100_000).for_each(|n| samples.note(|| key(n)));
             let taken = samples.take();

@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn writes_are_told_apart() {
         let family = ColumnFamily::Default;
-        let (put, delete) = (build::put(family, "a", "b"), build::delete(family, "a"));
+        let put = build::put(family, "a", "b");
+        let delete = build::delete(family, "a");
         let range = build::delete_range(family, KeyRange::all());
         let of = |operations| RequestKind::of_write(&build::batch(operations));
         assert_eq!(of(vec![delete.clone(), put]), Some(RequestKind::Put));

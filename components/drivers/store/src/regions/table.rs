@@ -104,7 +104,8 @@ impl RegionTable {
     ) -> Vec<RegionView> {
         let mut inner = self.inner.write();
         let newest = |view: RegionView| {
-            let (shown, split) = (view.descriptor.epoch, derived.epoch);
+            let shown = view.descriptor.epoch;
+            let split = derived.epoch;
             let is_newer = (shown.version, shown.conf_ver) > (split.version, split.conf_ver);
             if is_newer { view } else { RegionView { descriptor: Arc::clone(derived), ..view } }
         };
@@ -251,7 +252,8 @@ mod tests {
     #[test]
     fn a_split_does_not_take_back_what_came_behind_it() {
         let table = RegionTable::default();
-        let (peer, role) = (Peer::voter(PeerId(11), StoreId(1)), Role::Follower);
+        let peer = Peer::voter(PeerId(11), StoreId(1));
+        let role = Role::Follower;
         table.insert(RegionView { descriptor: region(1, 1, "z"), peer, role, term: Term(6), leader: None });
         table.split(&region(2, 1, "m"), std::iter::empty());
         assert_eq!(table.get(RegionId(1)).map(|view| view.descriptor), Some(region(2, 1, "m")));

@@ -45,7 +45,8 @@ impl Totals {
                 None => self.problems.lock().remove(&region),
             };
         }
-        let (old, new) = (old.condition, new.condition);
+        let old = old.condition;
+        let new = new.condition;
         metrics.lagging_members.add(difference(old.lagging_members.into(), new.lagging_members.into()));
         metrics.missing_entries.add(difference(old.missing_entries, new.missing_entries));
         if old.is_leaderless != new.is_leaderless {

@@ -87,7 +87,8 @@ fn key(marker: &SnapshotMarker) -> SnapshotKey {
 /// The files of a marker, checked. What is wrong with them, if so, as text.
 fn reopen(engines: &Engines, marker: &SnapshotMarker) -> Result<Received, String> {
     let to_text = |error: snapshot::ReceiveError| error.to_string();
-    let (state, files) = (Arc::clone(&engines.state), Arc::clone(&engines.files));
+    let state = Arc::clone(&engines.state);
+    let files = Arc::clone(&engines.files);
     let mut restart = Recovery::open(state, files, key(marker)).map_err(to_text)?;
     loop {
         if let ReceiveStep::Received(received) = restart.step(STEP_BYTES).map_err(to_text)? {

@@ -80,7 +80,8 @@ fn go_on(
     state: meta::RegionState,
 ) -> Result<(Claim, Option<Restored>), StoreError> {
     let restored = initialized(engines, ident, log, state)?;
-    let (peer, range) = (restored.peer.id, restored.descriptor.range.clone());
+    let peer = restored.peer.id;
+    let range = restored.descriptor.range.clone();
     let next_peer = PeerId(peer.0 + 1).max(log.lifecycle.map_or(PeerId(0), |lifecycle| lifecycle.next_peer));
     Ok((Claim::new(PeerState::Live, Some(peer), next_peer, Some(range)), Some(restored)))
 }

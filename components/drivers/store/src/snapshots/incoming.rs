@@ -46,7 +46,8 @@ impl Snapshots {
 
     /// Keeps a verified snapshot, and gives its message to the peer.
     pub(crate) fn arrive(&self, message: RegionMessage, received: Received, transfer: Transfer) {
-        let (region, from) = (message.region, message.from.id);
+        let region = message.region;
+        let from = message.from.id;
         let index = LogIndex(message.raft.get_snapshot().get_metadata().index);
         let replaced = self.incoming.arrived.lock().insert((region, from, index), (received, transfer));
         // Its files are removed without the lock.

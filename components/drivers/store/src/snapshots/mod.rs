@@ -54,7 +54,8 @@ impl Snapshots {
         let transfers = Transfers::new(config.limits, env.metrics.snapshots.clone());
         let numbers = SnapshotNumbers::new(next);
         let limiter = || RateLimiter::new(config.bytes_per_second);
-        let (state, files) = (Arc::clone(&env.engines.state), Arc::clone(&env.engines.files));
+        let state = Arc::clone(&env.engines.state);
+        let files = Arc::clone(&env.engines.files);
         let receptions = Receptions::new(state, files, numbers.clone(), transfers.clone(), limiter(), config.receive);
         Self {
             env: Arc::clone(env),

@@ -83,7 +83,8 @@ impl SnapshotWorker {
     /// Begins a snapshot, as of this moment.
     pub(crate) fn begin(&mut self, request: BuildSnapshot) {
         assert!(self.building.is_none(), "the worker builds one snapshot at a time");
-        let (snapshots, env) = (&self.snapshots, &self.snapshots.env);
+        let snapshots = &self.snapshots;
+        let env = &self.snapshots.env;
         if !snapshots.outgoing.is_wanted(&request) {
             return;
         }
@@ -109,7 +110,8 @@ impl SnapshotWorker {
         let (descriptor, range_changes) = (source.region.clone(), source.range_changes.clone());
         let built = BuiltSnapshot { descriptor, index: source.index, term: source.term, range_changes };
         let key = snapshots.numbers.key(Direction::Outgoing, request.region, source.index);
-        let (state, files) = (Arc::clone(&env.engines.state), Arc::clone(&env.engines.files));
+        let state = Arc::clone(&env.engines.state);
+        let files = Arc::clone(&env.engines.files);
         let builder = Builder::new(state, files, key, source, env.config.snapshots.build);
         self.building = Some(Building { request, builder, transfer, source: built });
     }

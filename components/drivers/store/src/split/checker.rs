@@ -169,7 +169,9 @@ impl SplitChecker {
 
     fn check(&mut self, region: &RegionDescriptor, now: Instant, budget: &mut Budget) -> Result<(), StoreError> {
         let counters = self.regions.flows().open(region.id);
-        let (config, flow, samples) = (&self.env.config.split, counters.flow(), counters.take_samples());
+        let config = &self.env.config.split;
+        let flow = counters.flow();
+        let samples = counters.take_samples();
         let pass = self.pass;
         let watch = self.watches.entry(region.id).or_insert(Watch {
             measured: None,
@@ -179,7 +181,8 @@ impl SplitChecker {
             has_warned: false,
         });
         // The passes that left the region out have seen no traffic.
-        let (time, passed) = (now.since(self.previous), flow.since(watch.seen.1));
+        let time = now.since(self.previous);
+        let passed = flow.since(watch.seen.1);
         if watch.seen.0 + 1 < pass {
             watch.busy = 0;
         }
@@ -250,7 +253,9 @@ impl SplitChecker {
         info!(env.logger, "region is to be split"; "region_id" => region.id.0, "cause" => ?cause, "keys" => keys.len());
         // Before the request: its answer may come at once, and ends the split.
         counters.begin_split(env.clock.now());
-        let (metrics, logger, id) = (Arc::clone(&env.metrics), env.logger.clone(), region.id.0);
+        let metrics = Arc::clone(&env.metrics);
+        let logger = env.logger.clone();
+        let id = region.id.0;
         let done = Responder::new(move |result: Result<Vec<RegionDescriptor>, RequestError>| {
             counters.end_split();
             match result {

@@ -51,7 +51,8 @@ pub(crate) fn split_key(region: &KeyRange, samples: &[KeyRange]) -> Option<Bytes
     for key in starts.iter().chain(&ends).filter(inside) {
         let left = ends.partition_point(|end| end <= key);
         let right = samples.len() - starts.partition_point(|start| start < key);
-        let (lighter, apart) = (left.min(right), left + right);
+        let lighter = left.min(right);
+        let apart = left + right;
         let moves = lighter * LEAST_SHARE >= samples.len();
         let parts = (samples.len() - apart) * MOST_ACROSS_SHARE <= samples.len();
         if moves && parts && best.is_none_or(|(weight, _)| (lighter, apart) > weight) {
@@ -67,8 +68,8 @@ pub(crate) fn split_key(region: &KeyRange, samples: &[KeyRange]) -> Option<Bytes
 fn go_on(samples: &[KeyRange], key: &Bytes) -> bool {
     let (earlier, latest) = samples.split_at(samples.len() / 4 * 3);
     let end = |range: &KeyRange| (!range.end.is_empty()).then(|| range.end.clone());
-    let (mut earlier, latest): (Vec<Bytes>, Vec<Bytes>) =
-        (earlier.iter().filter_map(end).collect(), latest.iter().filter_map(end).collect());
+    let mut earlier: Vec<Bytes> = earlier.iter().filter_map(end).collect();
+    let latest: Vec<Bytes> = latest.iter().filter_map(end).collect();
     earlier.sort_unstable();
     let (left, right) = earlier.split_at(earlier.partition_point(|end| end <= key));
     let (Some(left), Some(right)) = (left.get(left.len() / 2), right.get(right.len() / 2)) else { return false };

@@ -37,7 +37,8 @@ pub(super) struct QuietRegions {
 
 impl QuietRegions {
     pub(super) fn new(store: StoreHandle, env: &Arc<Env>, regions: &Arc<Regions>) -> Self {
-        let (env, regions) = (Arc::clone(env), Arc::clone(regions));
+        let env = Arc::clone(env);
+        let regions = Arc::clone(regions);
         Self { store, env, regions, seen: BTreeMap::new(), cursor: RegionId::default() }
     }
 
@@ -91,14 +92,16 @@ impl QuietRegions {
 
 /// Whether both regions together have less than half of what is split.
 fn is_small(env: &Env, left: &RegionView, right: &RegionView) -> Result<bool, StoreError> {
-    let (left, right) = (measure(env, &left.descriptor)?, measure(env, &right.descriptor)?);
+    let left = measure(env, &left.descriptor)?;
+    let right = measure(env, &right.descriptor)?;
     let config = &env.config.split;
     let fits = |size: u64, limit: u64| limit == 0 || size < limit / 2;
     Ok(fits(left.bytes + right.bytes, config.max_region_bytes) && fits(left.keys + right.keys, config.max_region_keys))
 }
 
 fn begin(store: &StoreHandle, env: &Env, into: RegionId, region: &RegionView) {
-    let (id, logger) = (region.descriptor.id, env.logger.clone());
+    let id = region.descriptor.id;
+    let logger = env.logger.clone();
     info!(logger, "quiet region is to end in its neighbour"; "region_id" => id.0, "target_id" => into.0);
     let done = Responder::new(move |result: Result<_, RequestError>| {
         // The next pass checks the region again.

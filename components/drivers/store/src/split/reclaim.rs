@@ -61,7 +61,8 @@ pub(super) struct Reclaimer {
 
 impl Reclaimer {
     pub(super) fn new(env: &Arc<Env>, regions: &Arc<Regions>, disk: Arc<DiskWatch>) -> Self {
-        let (env, regions) = (Arc::clone(env), Arc::clone(regions));
+        let env = Arc::clone(env);
+        let regions = Arc::clone(regions);
         let (plans, due, cursor, logged) = Default::default();
         Self { env, regions, disk, plans, due, unasked: None, cursor, logged }
     }
@@ -109,7 +110,8 @@ impl Reclaimer {
     /// Plans a check after a delete, and puts the check off while much is written.
     fn note_traffic(&mut self, region: RegionId, pass: u64) {
         let Some(counters) = self.regions.flows().get(region) else { return };
-        let (flow, due) = (counters.flow(), pass + PASSES_BETWEEN_CHECKS);
+        let flow = counters.flow();
+        let due = pass + PASSES_BETWEEN_CHECKS;
         if counters.take_new_deletes()
             && let Some(view) = self.regions.table().get(region)
         {
@@ -131,7 +133,9 @@ impl Reclaimer {
     fn check(&mut self, pass: u64) -> Result<Vec<RegionId>, StoreError> {
         let due = self.due.iter().take_while(|(due, _)| *due <= pass).take(MAX_CHECKS);
         let regions: Vec<RegionId> = due.map(|(_, region)| *region).collect();
-        let (state, mut bytes, mut compacted) = (Arc::clone(&self.env.engines.state), 0, Vec::new());
+        let state = Arc::clone(&self.env.engines.state);
+        let mut bytes = 0;
+        let mut compacted = Vec::new();
         for region in regions {
             if bytes >= BYTES_PER_PASS {
                 break;
@@ -229,7 +233,8 @@ mod tests {
 
     #[test]
     fn the_keys_of_all_families_count() {
-        let (state, mut batch) = (MemDisk::default().open_state().unwrap(), StateBatch::default());
+        let state = MemDisk::default().open_state().unwrap();
+        let mut batch = StateBatch::default();
         for family in ColumnFamily::ALL {
             ["a", "b", "c"].into_iter().for_each(|key| batch.put(family, key, "value"));
         }

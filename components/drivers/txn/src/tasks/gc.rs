@@ -25,7 +25,8 @@ const SLOW_RATE: f64 = (4 << 20) as f64;
 const BYTES_PER_DELETE: u64 = 4 << 10;
 
 pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
-    let (host, mut ledger) = (cluster.host(), Ledger::new(config.lives(1)));
+    let host = cluster.host();
+    let mut ledger = Ledger::new(config.lives(1));
     let haste = GcConfig::default().lives(1).div_duration_f64(config.lives(1));
     let slow_rate = (SLOW_RATE * haste).clamp(SLOW_RATE, FAST_RATE);
     let mut next_round = host.now() + config.look_period();

@@ -281,7 +281,8 @@ mod tests {
 
     #[test]
     fn an_urgent_region_that_fails_lets_the_others_pass_and_is_told_of() {
-        let (mut ledger, now) = (Ledger::new(LIFE), Timestamp(1).plus(LIFE));
+        let mut ledger = Ledger::new(LIFE);
+        let now = Timestamp(1).plus(LIFE);
         let led = |id, keys| {
             let region = RegionDescriptor { id: RegionId(id), ..RegionDescriptor::default() };
             Led { region: Arc::new(region), term: Term(6), keys, written_keys: 0 }

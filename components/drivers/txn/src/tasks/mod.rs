@@ -42,7 +42,8 @@ pub fn start(
     config: GcConfig,
     logger: &Logger,
 ) -> Tasks {
-    let (host, cluster) = (client.host(), client.cluster().in_background());
+    let host = client.host();
+    let cluster = client.cluster().in_background();
     let reports = Arc::new(Reports::new(logger.clone()));
     host.spawn(queue::run(cluster.clone(), queue));
     host.spawn(safe_points::run(cluster.clone(), store, mvcc.clone(), config.clone(), Arc::clone(&reports)));
@@ -81,7 +82,8 @@ impl Tasks {
 
     /// What the store knows of the collection of old versions.
     pub fn gc_status(&self) -> GcStatus {
-        let (safe_points, now) = (self.mvcc.safe_points(), self.client.cluster().oracle().estimate());
+        let safe_points = self.mvcc.safe_points();
+        let now = self.client.cluster().oracle().estimate();
         let last_walk = *self.reports.last_walk.lock();
         GcStatus {
             safe_points,

@@ -39,7 +39,9 @@ impl Slots {
 }
 
 pub async fn run(cluster: ClusterSession, mut queue: TaskQueue) {
-    let (syncs, detects, resolving) = (Slots::default(), Slots::default(), Resolving::default());
+    let syncs = Slots::default();
+    let detects = Slots::default();
+    let resolving = Resolving::default();
     let host = cluster.host();
     while let Some(task) = queue.next().await {
         match task {
@@ -102,7 +104,8 @@ async fn detect(
     if ended.try_recv().is_err() {
         return;
     }
-    let (request, undetermined) = (DetectRequest { edge: Some(edge), withdraw: false }, UndeterminedFlag::default());
+    let request = DetectRequest { edge: Some(edge), withdraw: false };
+    let undetermined = UndeterminedFlag::default();
     let answer = cluster.call_stored(Bytes::new(), &undetermined, request.clone()).await;
     let cycle = answer.ok().map(|(_, response)| response.cycle);
     // The graph does not keep an edge that closes a cycle.

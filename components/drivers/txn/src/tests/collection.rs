@@ -22,7 +22,8 @@ fn old_versions_go_also_across_a_split_and_then_gc_ends() {
     world.shared.split("d");
     world.pass(3 * SECOND);
     assert_eq!(world.mvcc.metrics().swept_keys.get(), 2 * 699);
-    let (before, status) = (gc_requests(&world), world.tasks.gc_status());
+    let before = gc_requests(&world);
+    let status = world.tasks.gc_status();
     assert!(
         status.age.is_some_and(|age| age >= SECOND && age < 3 * SECOND) && status.last_walk.is_some(),
         "{status:?}"
@@ -51,7 +52,8 @@ fn old_locks_are_resolved_before_their_primary_is_collected() {
 fn a_transaction_holds_the_safe_point_while_it_reads() {
     let mut world = world();
     world.put(&["a"], "1");
-    let (txn, idle) = (world.begin(Protocol::OnePhase), world.begin(Protocol::OnePhase));
+    let txn = world.begin(Protocol::OnePhase);
+    let idle = world.begin(Protocol::OnePhase);
     world.put(&["a"], "2");
     for _ in 0..12 {
         assert_eq!(world.run(txn.get("a")), Ok(Some("1".into())));

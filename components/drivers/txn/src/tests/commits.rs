@@ -74,7 +74,8 @@ fn a_snapshot_does_not_show_a_commit_that_was_called_after_its_beginning() {
     for protocol in PROTOCOLS {
         let mut world = World::new(&[]);
         world.put(&["c"], "0");
-        let (txn, reader) = (writer(&mut world, protocol), world.begin(protocol));
+        let txn = writer(&mut world, protocol);
+        let reader = world.begin(protocol);
         world.run(txn.commit()).unwrap();
         assert_eq!(world.run(reader.get("a")), Ok(None));
     }
@@ -84,7 +85,8 @@ fn a_snapshot_does_not_show_a_commit_that_was_called_after_its_beginning() {
 fn the_keys_tell_of_a_commit_whose_answers_are_lost() {
     for protocol in PROTOCOLS {
         let mut world = World::new(&[]);
-        let (txn, mut fate) = (writer(&mut world, protocol), Fate::LoseAnswer);
+        let txn = writer(&mut world, protocol);
+        let mut fate = Fate::LoseAnswer;
         world.rule(move |request| match request {
             _ if decides(protocol, request) => std::mem::replace(&mut fate, Fate::Refuse),
             _ => Fate::Serve,
@@ -114,7 +116,8 @@ fn a_late_copy_cannot_commit_a_transaction_that_has_failed() {
 fn only_a_lost_answer_makes_a_commit_undetermined() {
     for (protocol, fate) in PROTOCOLS.into_iter().flat_map(|one| [(one, Fate::Refuse), (one, Fate::Delay)]) {
         let mut world = World::new(&[]);
-        let (txn, mut is_cut) = (writer(&mut world, protocol), false);
+        let txn = writer(&mut world, protocol);
+        let mut is_cut = false;
         world.rule(move |request| {
             is_cut |= decides(protocol, request);
             if is_cut { fate } else { Fate::Serve }
@@ -128,7 +131,8 @@ fn below_the_safe_point_a_missing_record_proves_nothing() {
     for protocol in PROTOCOLS {
         let mut world = World::new(&[]);
         let txn = writer(&mut world, protocol);
-        let (shared, start_ts) = (Arc::clone(&world.shared), txn.start_ts().unwrap());
+        let shared = Arc::clone(&world.shared);
+        let start_ts = txn.start_ts().unwrap();
         world.rule(move |request| {
             if !decides(protocol, request) {
                 return Fate::Serve;

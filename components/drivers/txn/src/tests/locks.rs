@@ -62,9 +62,11 @@ fn the_store_resolves_for_clients_that_do_not() {
 #[test]
 fn heartbeats_keep_a_slow_commit_alive_and_readers_pass_it() {
     let mut world = World::new(&["b", "c"]);
-    let (txn, client) = (world.begin(Protocol::TwoPhase), world.client.clone());
+    let txn = world.begin(Protocol::TwoPhase);
+    let client = world.client.clone();
     ["a", "b", "c"].into_iter().for_each(|key| txn.put(key, "1"));
-    let (host, until) = (client.host().clone(), client.host().now() + 8 * SECOND);
+    let host = client.host().clone();
+    let until = client.host().now() + 8 * SECOND;
     world.rule(move |request| match request {
         Request::Prewrite(request) if request.mutations[0].key == "c" && host.now() < until => Fate::Refuse,
         _ => Fate::Serve,
@@ -84,7 +86,8 @@ fn heartbeats_keep_a_slow_commit_alive_and_readers_pass_it() {
 fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
     let mut world = World::new(&["b"]);
     let [holder, waiter, writer] = [(); 3].map(|()| world.begin(Protocol::OnePhase));
-    let (client, waiter_ts) = (world.client.clone(), waiter.start_ts().unwrap());
+    let client = world.client.clone();
+    let waiter_ts = waiter.start_ts().unwrap();
     world.run(join(holder.get_for_update("a"), holder.get_for_update("b"))).1.unwrap();
     let look = client.host().sleep(SECOND / 2).then(|()| client.locks(KeyRange::all(), Duration::ZERO, 9));
     let (result, locks) = world.run(join(waiter.get_for_update("b"), look));
@@ -215,7 +218,8 @@ fn the_locks_of_dead_clients_go_at_full_speed() {
 #[test]
 fn pessimistic_locks_wait_only_for_the_first_dead_lock() {
     let mut world = abandoned(20, 20);
-    let (txn, began) = (world.begin(Protocol::OnePhase), world.client.host().now());
+    let txn = world.begin(Protocol::OnePhase);
+    let began = world.client.host().now();
     (0..20).for_each(|number| assert_eq!(world.run(txn.get_for_update(numbered(number))), Ok(None)));
     assert!(world.client.host().now().since(began) < 2 * SECOND);
 }

@@ -93,7 +93,8 @@ fn a_closure_runs_again_before_it_sees_two_moments() {
     world.run(transfer.get_for_update("b")).unwrap();
     transfer.put("a", "new");
     transfer.put("b", "new");
-    let (client, seen) = (world.client.clone(), &Mutex::new(Vec::new()));
+    let client = world.client.clone();
+    let seen = &Mutex::new(Vec::new());
     let audit = client.transact(|txn| async move {
         let values = [txn.get("a").await?, txn.get_for_update("b").await?];
         seen.lock().push(values.map(Ok));

@@ -13,7 +13,9 @@ use crate::{Error, Protocol};
 #[test]
 fn reads_agree_with_a_map() {
     let key = |number: u64| Bytes::from(format!("{number:03}"));
-    let (mut world, mut rng, mut model) = (World::new(&["100", "1005", "101", "500"]), Rng::new(1), BTreeMap::new());
+    let mut world = World::new(&["100", "1005", "101", "500"]);
+    let mut rng = Rng::new(1);
+    let mut model = BTreeMap::new();
     for (round, writes) in [900, 30, 200, 0].into_iter().enumerate() {
         let txn = world.begin(Protocol::OnePhase);
         for _ in 0..writes {
@@ -28,9 +30,11 @@ fn reads_agree_with_a_map() {
         }
         for _ in 0..30 {
             let [start, end] = [(); 2].map(|()| if rng.one_in(3) { Bytes::new() } else { key(rng.below(600)) });
-            let (range, limit) = (KeyRange::new(start, end), [0, 1, 7, 128, 200, usize::MAX][rng.below(6) as usize]);
+            let range = KeyRange::new(start, end);
+            let limit = [0, 1, 7, 128, 200, usize::MAX][rng.below(6) as usize];
             let inside = || model.clone().into_iter().filter(|(key, _): &(Bytes, Bytes)| range.contains(key));
-            let (forward, backward) = (inside().take(limit).collect(), inside().rev().take(limit).collect());
+            let forward = inside().take(limit).collect();
+            let backward = inside().rev().take(limit).collect();
             assert_eq!(world.run(txn.scan(range.clone(), limit)), Ok(forward), "{range} {limit}");
             assert_eq!(world.run(txn.scan_back(range.clone(), limit)), Ok(backward), "{range} {limit}");
             let keys: Vec<Bytes> = (0..20).map(|_| key(rng.below(600))).collect();

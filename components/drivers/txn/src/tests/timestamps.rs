@@ -30,7 +30,8 @@ fn questions(world: &World) -> u64 {
 fn callers_share_a_question_and_get_distinct_timestamps() {
     let mut world = World::new(&[]);
     world.pass(SECOND);
-    let (client, before) = (world.client.clone(), questions(&world));
+    let client = world.client.clone();
+    let before = questions(&world);
     let timestamps = world.run(join_all((0..1500).map(|_| client.timestamp())));
     assert_eq!(timestamps.into_iter().map(Result::unwrap).collect::<BTreeSet<_>>().len(), 1500);
     assert_eq!(questions(&world) - before, 2);
@@ -39,7 +40,8 @@ fn callers_share_a_question_and_get_distinct_timestamps() {
 #[test]
 fn a_caller_does_not_join_a_question_that_has_left() {
     let mut world = World::new(&[]);
-    let (client, other) = (world.client.clone(), world.shared.client());
+    let client = world.client.clone();
+    let other = world.shared.client();
     let late = async {
         client.host().sleep(Duration::from_micros(100)).await;
         let earlier = other.timestamp();
@@ -52,7 +54,8 @@ fn a_caller_does_not_join_a_question_that_has_left() {
 #[test]
 fn given_timestamps_cost_the_gate_few_questions() {
     let mut world = World::new(&[]);
-    let (client, gate) = (world.client.clone(), world.tasks.gate().clone());
+    let client = world.client.clone();
+    let gate = world.tasks.gate().clone();
     assert!(gate.admits(&read_at(Timestamp::MAX)) && !gate.admits(&read_at(Timestamp(1))));
     let mut asked = 0;
     for _ in 0..700 {
@@ -69,7 +72,8 @@ fn given_timestamps_cost_the_gate_few_questions() {
 #[test]
 fn an_invented_timestamp_waits_or_is_refused() {
     let mut world = World::new(&[]);
-    let (client, gate) = (world.client.clone(), world.tasks.gate().clone());
+    let client = world.client.clone();
+    let gate = world.tasks.gate().clone();
     let now = world.run(client.timestamp()).unwrap();
     let mut admit = |ahead, wait| world.run(gate.admit(&read_at(now.plus(ahead)), client.host().now() + wait));
     let refusal = admit(60 * SECOND, 100 * SECOND).unwrap_err();
@@ -83,7 +87,8 @@ fn an_invented_timestamp_waits_or_is_refused() {
 fn a_stale_read_gets_no_slack() {
     let mut world = World::new(&[]);
     world.pass(SECOND);
-    let (client, gate) = (world.client.clone(), world.tasks.gate().clone());
+    let client = world.client.clone();
+    let gate = world.tasks.gate().clone();
     let soon = world.run(client.timestamp()).unwrap().plus(Duration::from_millis(5));
     let context = Some(Context { stale_read: true, ..Default::default() });
     let stale = GetRequest { context, version: soon.get(), ..Default::default() }.into();
@@ -107,7 +112,8 @@ fn now(world: &mut World) -> Timestamp {
 
 /// Serves a request as a server does, after an estimate that is ahead has let it pass. `write` is the time that the region takes.
 fn enter(world: &World, request: impl Into<Request>, write: Duration) -> Reply<Answer> {
-    let (request, host) = (request.into(), world.client.host().clone());
+    let request = request.into();
+    let host = world.client.host().clone();
     let (sender, answer) = oneshot::channel();
     let responder = Responder::new(|result| drop(sender.send(result)));
     let responder = world.tasks.gate().hold(&request, host.now() + SECOND, responder);
@@ -189,7 +195,8 @@ fn a_second_phase_in_the_future_is_told_when_the_oracle_has_reached_it() {
         let mut world = quiet_world();
         let start_ts = now(&mut world);
         call(&mut world, prewrite("a", start_ts));
-        let (start_version, commit_version) = (start_ts.get(), start_ts.plus(Duration::from_millis(90)).get());
+        let start_version = start_ts.get();
+        let commit_version = start_ts.plus(Duration::from_millis(90)).get();
         let commit = CommitRequest { keys: vec!["a".into()], start_version, commit_version, ..Default::default() };
         if is_asked_by_another {
             world.serve("a", commit);
@@ -206,9 +213,11 @@ fn a_second_phase_in_the_future_is_told_when_the_oracle_has_reached_it() {
 #[test]
 fn commits_share_one_question_that_costs_no_time_and_reads_ask_none() {
     let mut world = quiet_world();
-    let (host, write) = (world.client.host().clone(), Duration::from_millis(2));
+    let host = world.client.host().clone();
+    let write = Duration::from_millis(2);
     let starts: Vec<Timestamp> = (0..100).map(|_| now(&mut world)).collect();
-    let (before, began) = (questions(&world), host.now());
+    let before = questions(&world);
+    let began = host.now();
     call(&mut world, read_at(starts[99]));
     call(&mut world, prewrite("two phases", starts[99]));
     assert_eq!(questions(&world), before);

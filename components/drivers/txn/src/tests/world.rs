@@ -78,7 +78,8 @@ impl World {
     }
 
     pub fn with(borders: &[&str], config: GcConfig) -> Self {
-        let (shared, store) = (Arc::new(WorldState::default()), PEER.store_id);
+        let shared = Arc::new(WorldState::default());
+        let store = PEER.store_id;
         let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), store));
         let epoch = RegionEpoch { conf_ver: 1, version: 1 };
         let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: vec![PEER] };
@@ -105,13 +106,15 @@ impl World {
 
     /// Runs all tasks until the future ends.
     pub fn run<T>(&mut self, future: impl Future<Output = T>) -> T {
-        let (mut future, mut result) = (Box::pin(future), None);
+        let mut future = Box::pin(future);
+        let mut result = None;
         self.run_until(&mut |context| future.poll_unpin(context).map(|done| result = Some(done)).is_ready());
         result.unwrap()
     }
 
     fn run_until(&mut self, is_done: &mut dyn FnMut(&mut Context<'_>) -> bool) {
-        let (waker, end) = (Waker::from(Arc::clone(&self.shared)), self.shared.now() + 600 * SECOND);
+        let waker = Waker::from(Arc::clone(&self.shared));
+        let end = self.shared.now() + 600 * SECOND;
         let mut context = Context::from_waker(&waker);
         while !is_done(&mut context) {
             self.running.extend(std::mem::take(&mut *self.shared.spawned.lock()));
@@ -195,9 +198,11 @@ impl WorldState {
     }
 
     pub fn split(&self, plain: &str) {
-        let (border, mut regions) = (key::encode(plain.as_bytes()), self.regions.lock());
+        let border = key::encode(plain.as_bytes());
+        let mut regions = self.regions.lock();
         let at = regions.iter().position(|region| region.region().range.contains(&border)).unwrap();
-        let (old, mut left) = (Arc::clone(&regions[at]), regions[at].region().clone());
+        let old = Arc::clone(&regions[at]);
+        let mut left = regions[at].region().clone();
         left.epoch.version += 1;
         let mut right = RegionDescriptor { id: RegionId(regions.len() as u64 + 1), ..left.clone() };
         (left.range.end, right.range.start) = (border.clone(), border);
@@ -215,7 +220,8 @@ impl WorldState {
     }
 
     fn step_clock(&self) {
-        let (before, mut timers) = (self.now(), self.timers.lock());
+        let before = self.now();
+        let mut timers = self.timers.lock();
         let now = timers.keys().next().map_or(before + TICK, |next| (*next).clamp(before, before + TICK));
         self.now.store(now.0, Ordering::SeqCst);
         while timers.keys().next().is_some_and(|next| *next <= now) {

@@ -77,7 +77,8 @@ impl Buffer {
             return found;
         }
         let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut entries, mut values) = (self.entries.range::<[u8], _>((Bound::Included(&range.start[..]), end)), 0);
+        let mut entries = self.entries.range::<[u8], _>((Bound::Included(&range.start[..]), end));
+        let mut values = 0;
         while values < limit {
             let next = if direction == Direction::Forward { entries.next() } else { entries.next_back() };
             let Some((key, entry)) = next else { break };

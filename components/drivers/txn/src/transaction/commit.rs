@@ -61,7 +61,8 @@ impl Commit {
         loop {
             let batches = self.batches().await?;
             self.protocol = self.fastest(batches.len());
-            let (min_commit_ts, undetermined) = (self.min_commit_ts().await?, UndeterminedFlag::default());
+            let min_commit_ts = self.min_commit_ts().await?;
+            let undetermined = UndeterminedFlag::default();
             let Self { owner, keys, mutations, .. } = &*self;
             let (for_update_ts, protocol) = (self.for_update_ts, self.protocol);
             let prewrite = Prewrite {

@@ -130,7 +130,8 @@ impl TxnCore {
 
     pub fn lock(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
         Box::pin(async move {
-            let (_turn, start_ts) = (self.locking.lock().await, self.start().await?);
+            let _turn = self.locking.lock().await;
+            let start_ts = self.start().await?;
             self.with_open(|open| open.check_locks())??;
             if !self.with_open(|open| open.buffer.is_locked(&key))? {
                 let (mut owner, for_update_ts) = self.with_open(|open| {
@@ -221,7 +222,8 @@ impl TxnCore {
             self.release(open);
             return Err(error);
         }
-        let (Open { buffer, locks }, known) = (open, self.state.lock().start_ts);
+        let Open { buffer, locks } = open;
+        let known = self.state.lock().start_ts;
         if buffer.is_empty() {
             return Ok(Phase::Committed(known.unwrap_or_default(), None));
         }
@@ -236,7 +238,8 @@ impl TxnCore {
             Some(locks) => (locks.owner, locks.for_update_ts, locks.heartbeats),
             None => (self.owner(keys[0].clone(), start_ts), Timestamp::ZERO, None),
         };
-        let (is_start_fresh, protocol) = (known.is_none(), self.options.commit);
+        let is_start_fresh = known.is_none();
+        let protocol = self.options.commit;
         let commit = Commit { owner, keys, mutations, for_update_ts, reads, is_start_fresh, protocol };
         let (commit_ts, protocol) = commit.run().await?;
         Ok(Phase::Committed(commit_ts, Some(protocol)))

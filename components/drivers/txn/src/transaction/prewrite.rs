@@ -92,7 +92,8 @@ impl Prewrite<'_> {
         if try_one_pc && part.len() < self.keys.len() {
             return None;
         }
-        let (primary, use_async_commit) = (&self.owner.primary, self.protocol == Protocol::Async);
+        let primary = &self.owner.primary;
+        let use_async_commit = self.protocol == Protocol::Async;
         let mut request = PrewriteRequest {
             mutations: self.mutations[part.clone()].iter().map(|(mutation, _)| mutation.clone()).collect(),
             primary_lock: primary.clone(),

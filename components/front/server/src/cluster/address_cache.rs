@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_restart_knows_the_stores_that_were_met() {
-        let (dir, logger) = (tempfile::tempdir().unwrap(), observe::discard_logger());
+        let dir = tempfile::tempdir().unwrap();
+        let logger = observe::discard_logger();
         let addresses = AddressCache::open(dir.path(), &logger);
         addresses.replace_all(&[store(1, "a:1"), store(2, "b:1")]);
         addresses.insert(&metapb::Store { peer_address: "b:2".to_owned(), ..store(2, "b:1") });
@@ -171,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_damaged_file_is_as_good_as_none() {
-        let (dir, logger) = (tempfile::tempdir().unwrap(), observe::discard_logger());
+        let dir = tempfile::tempdir().unwrap();
+        let logger = observe::discard_logger();
         let addresses = AddressCache::open(dir.path(), &logger);
         addresses.insert(&store(1, "a:1"));
         addresses.write().unwrap();

@@ -16,7 +16,8 @@ use super::calls::call;
 /// Runs until it is dropped. The agent's inbox notifies `news`.
 pub(crate) async fn drive(mut agent: Agent, news: Arc<Notify>, pd: PdClient, clock: Arc<dyn Clock>) {
     let (pd, mut stream) = (&pd, pd.region_heartbeats());
-    let (mut calls, mut out) = (FuturesUnordered::new(), Vec::new());
+    let mut calls = FuturesUnordered::new();
+    let mut out = Vec::new();
     loop {
         let wait = agent.deadline().map(|deadline| deadline.since(clock.now()));
         // No branch loses anything when another one is quicker.

@@ -57,7 +57,9 @@ impl Hosting {
     /// When the membership list cannot be read, the store runs already, or the data directory does not fit `--single`.
     pub(crate) async fn open(parts: Parts<'_>) -> Result<Self, NodeError> {
         let Parts { config, engines, description, clock, security, guard, watch, logger } = parts;
-        let (server, runtime, registry) = (&config.server, Handle::current(), Registry::new());
+        let server = &config.server;
+        let runtime = Handle::current();
+        let registry = Registry::new();
         let machine = coordinator::CoordinatorEnv {
             clock: Arc::clone(clock),
             wall_clock: Arc::new(SystemWallClock),

@@ -42,7 +42,8 @@ pub(crate) struct MoveIn {
 
 impl MoveIn {
     pub(crate) fn new(coordinator: Coordinator, security: Security, logger: Logger) -> Arc<Self> {
-        let (successor, has_moved) = (OnceLock::new(), watch::Sender::new(false));
+        let successor = OnceLock::new();
+        let has_moved = watch::Sender::new(false);
         Arc::new(Self { coordinator, security, logger, successor, has_moved })
     }
 

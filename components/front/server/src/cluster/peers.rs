@@ -29,7 +29,8 @@ impl AddressResolver for PdResolver {
         if let Some(address) = self.hosted.address_of(store) {
             return ready(Ok(address)).boxed();
         }
-        let (pd, addresses) = (self.pd.clone(), Arc::clone(&self.addresses));
+        let pd = self.pd.clone();
+        let addresses = Arc::clone(&self.addresses);
         let resolve = async move {
             let cause = match timeout(RESOLVE_TIMEOUT, pd.get_store(store)).await {
                 Ok(Ok(found)) => {

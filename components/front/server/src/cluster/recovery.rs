@@ -43,7 +43,9 @@ pub(crate) async fn survey_stores(
     security: &Security,
     logger: &Logger,
 ) -> Result<Vec<StoreSurvey>, NodeError> {
-    let (mut asked, mut surveys, mut silent) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut asked = BTreeSet::new();
+    let mut surveys = Vec::new();
+    let mut silent = Vec::new();
     let mut next: BTreeSet<String> = addresses.iter().cloned().collect();
     while !next.is_empty() {
         let answers = join_all(next.iter().map(|address| ask(address, security))).await;

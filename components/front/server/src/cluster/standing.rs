@@ -22,7 +22,8 @@ pub(crate) fn objection(
     membership: &Membership,
 ) -> impl Future<Output = NodeError> + use<> {
     let copy = hosted.next_copy();
-    let (hosted, pd) = (hosted.clone(), pd.clone());
+    let hosted = hosted.clone();
+    let pd = pd.clone();
     let store = membership.ident.store;
     // The coordinator registers no removed store.
     let is_registered = membership.unregistered.is_none();

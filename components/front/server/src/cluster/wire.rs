@@ -33,7 +33,9 @@ impl GrpcWire {
 
 impl Wire for GrpcWire {
     fn ask(&self, to: &Destination, question: Question) -> Reply<Answer> {
-        let (address, security, idle) = (to.address.clone(), self.security.clone(), Arc::clone(&self.idle));
+        let address = to.address.clone();
+        let security = self.security.clone();
+        let idle = Arc::clone(&self.idle);
         Box::pin(async move {
             let known = idle.lock().remove(&address);
             let channel = match known {

@@ -28,7 +28,8 @@ impl Config {
             self.server.memory_usage_limit = (machine.memory_bytes / 4 * 3).max(1);
             chosen.push(("server.memory-usage-limit", self.server.memory_usage_limit));
         }
-        let (cores, budget) = (machine.cores as u64, self.budget());
+        let cores = machine.cores as u64;
+        let budget = self.budget();
         let share = |parts: u64, most: u64| (budget / parts / MIB * MIB).min(most);
         macro_rules! choose {
             ($key:literal, $field:expr, $value:expr) => {
@@ -107,7 +108,8 @@ impl Config {
     /// The memory of all buffers at their bounds, with two other stores.
     fn buffer_bytes(&self) -> u64 {
         let Self { server, raftstore, log_engine: log, state_engine: state, .. } = self;
-        let (memtables, families) = (MEMTABLES as u64, ColumnFamily::ALL.len() as u64);
+        let memtables = MEMTABLES as u64;
+        let families = ColumnFamily::ALL.len() as u64;
         let bounds = [
             state.memtable_bytes.max(state.max_memtable_bytes).saturating_mul(memtables * families),
             log.memtable_bytes.max(log.max_memtable_bytes).saturating_mul(memtables),

@@ -62,7 +62,8 @@ impl CoordinatorConfig {
 
     /// The settings as the coordinator takes them, for a cluster that would get the id `fresh`.
     pub fn coordinator_config(&self, fresh: types::ClusterId) -> metadata::CoordinatorConfig {
-        let (replicas, kind) = (self.replicas as usize, self.kind());
+        let replicas = self.replicas as usize;
+        let kind = self.kind();
         let split_keys = if self.split_keys.is_empty() {
             metadata::even_split_keys(self.initial_regions as usize)
         } else if self.encodes_split_keys || kind == ClusterKind::TXN {
@@ -108,7 +109,8 @@ mod tests {
 
     #[test]
     fn split_keys_are_plain_in_every_kind() {
-        let (plain, encoded) = (bytes::Bytes::from("m"), mvcc::key::encode(b"m"));
+        let plain = bytes::Bytes::from("m");
+        let encoded = mvcc::key::encode(b"m");
         for (api, encodes_split_keys, kind, border) in [
             (Api::Auto, false, ClusterKind::Raw, &plain),
             (Api::Raw, false, ClusterKind::Raw, &plain),

@@ -44,7 +44,8 @@ impl GcConfig {
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        let (life_time, least) = (self.life_time(), txn::GcConfig::MIN_LIFE_TIME);
+        let life_time = self.life_time();
+        let least = txn::GcConfig::MIN_LIFE_TIME;
         if (least..=MAX_LIFE_TIME).contains(&life_time) {
             return Ok(());
         }

@@ -36,7 +36,8 @@ pub struct Loaded {
 impl Loaded {
     /// Fits the settings of a store that are not written to a machine.
     pub fn fit(&mut self, machine: Machine) {
-        let (budget, (tikvs, ours)) = (&mut self.config.server.memory_usage_limit, tikv::BUDGET);
+        let budget = &mut self.config.server.memory_usage_limit;
+        let (tikvs, ours) = tikv::BUDGET;
         if self.names.get(ours) == Some(&Name::Tikv) && *budget > machine.memory_bytes {
             *budget = 0;
             self.ignored.insert(tikvs);

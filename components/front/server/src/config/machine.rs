@@ -61,7 +61,8 @@ fn group_limit(mount: &str, groups: &str, read: &dyn Fn(&Path) -> String) -> Opt
     })?;
     // A container may have only its own part of the tree mounted.
     let mut fields = place.split(' ').map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
-    let (root, directory) = (fields.nth(3)?, PathBuf::from(fields.next()?));
+    let root = fields.nth(3)?;
+    let directory = PathBuf::from(fields.next()?);
     let groups = group.strip_prefix(root).ok()?.ancestors();
     let paths =
         groups.map(|group| directory.join(group)).flat_map(|group| files.iter().map(move |file| group.join(file)));
@@ -102,13 +103,15 @@ mod tests {
 
     #[test]
     fn a_container_may_have_a_part_of_the_first_version_of_groups() {
-        let (groups, mounts) = ("5:cpu:/\n4:memory:/box/7\n0::/", "2 1 0:2 /box/7 /cg ro - cgroup cgroup rw,memory");
+        let groups = "5:cpu:/\n4:memory:/box/7\n0::/";
+        let mounts = "2 1 0:2 /box/7 /cg ro - cgroup cgroup rw,memory";
         let found = ["512\n", "9223372036854771712\n"]
             .map(|limit| memory(groups, mounts, &[("/cg/memory.limit_in_bytes", limit)]));
         assert_eq!(found, [Some(512), Some(8192)]);
         let statistics = ("/cg/memory.stat", "cache 4\nhierarchical_memory_limit 256\nhierarchical_memsw_limit 9\n");
         assert_eq!(memory(groups, mounts, &[statistics]), Some(256), "the limit of a pod");
-        let (groups, mounts) = (r"4:memory:/a\x2db c", r"2 1 0:2 /a\134x2db\040c /cg ro - cgroup cgroup rw,memory");
+        let groups = r"4:memory:/a\x2db c";
+        let mounts = r"2 1 0:2 /a\134x2db\040c /cg ro - cgroup cgroup rw,memory";
         assert_eq!(memory(groups, mounts, &[statistics]), Some(256), "a name with escapes");
     }
 }

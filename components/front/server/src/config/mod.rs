@@ -91,7 +91,8 @@ impl Config {
     /// The settings as a store takes them, with random numbers from `seed`.
     pub fn store_config(&self, seed: u64) -> StoreConfig {
         let mut config = self.raftstore.store_config(seed);
-        let (server, snapshots) = (&self.server, &mut config.snapshots);
+        let server = &self.server;
+        let snapshots = &mut config.snapshots;
         snapshots.limits.outgoing = server.concurrent_send_snap_limit;
         snapshots.limits.incoming = server.concurrent_recv_snap_limit;
         snapshots.bytes_per_second = server.snap_io_max_bytes_per_sec;

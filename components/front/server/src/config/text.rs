@@ -30,7 +30,9 @@ enum Next {
 pub(super) fn repair(text: &str) -> String {
     let text = with_line_feeds(text);
     let mut repaired = String::with_capacity(text.len());
-    let (mut rest, mut next, mut open) = (text.as_str(), Next::Key, Vec::new());
+    let mut rest = text.as_str();
+    let mut next = Next::Key;
+    let mut open = Vec::new();
     while let Some(first) = rest.chars().next() {
         let mut taken = first.len_utf8();
         match (first, next) {

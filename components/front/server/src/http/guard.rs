@@ -131,7 +131,8 @@ mod tests {
     #[test]
     fn foreign_pages_are_kept_out_and_programs_are_not() {
         const LANGUAGE: (&str, &str) = ("accept-language", "en");
-        let (get, post) = (Method::GET, Method::POST);
+        let get = Method::GET;
+        let post = Method::POST;
         let origin = |origin| ("origin", origin);
         let site = |site| ("sec-fetch-site", site);
         #[rustfmt::skip]

@@ -180,7 +180,8 @@ impl<S> BatchStream<S> {
             Command::Flush(_) => refuse(Reply::Flush(unserved::pipelining())),
             Command::BufferBatchGet(_) => refuse(Reply::BufferBatchGet(unserved::pipelining())),
             other => {
-                let (request, inbox) = (messages::request(other), Arc::clone(&self.inbox));
+                let request = messages::request(other);
+                let inbox = Arc::clone(&self.inbox);
                 let request = request.expect("all other commands belong to transactions");
                 self.evaluator.transact(request, None, self.read_only.clone(), move |answer, reservation| {
                     inbox.put(answer.ok().map(|answer| (id, messages::reply(answer), reservation)));
@@ -221,7 +222,8 @@ impl<S> BatchStream<S> {
 
     /// Puts a message together from what is done. Empty when nothing is.
     fn collect(&mut self, cx: &mut Context<'_>) -> BatchCommandsResponse {
-        let (mut message, mut bytes) = (BatchCommandsResponse::default(), 0);
+        let mut message = BatchCommandsResponse::default();
+        let mut bytes = 0;
         while message.request_ids.len() < MAX_ANSWERS_PER_MESSAGE && bytes < FULL_MESSAGE_BYTES {
             let Some(answer) = self.next_answer(cx) else { break };
             self.in_flight -= 1;

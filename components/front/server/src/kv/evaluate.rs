@@ -75,7 +75,8 @@ impl Evaluator {
             self.start(request, deadline, wrap, deliver);
             return Ok(());
         }
-        let (evaluator, bytes) = (Arc::clone(self), request.write_bytes());
+        let evaluator = Arc::clone(self);
+        let bytes = request.write_bytes();
         let go_on = Responder::new(move |checked| match checked {
             Ok(true) => evaluator.start(request, deadline, wrap, deliver),
             Ok(false) => deliver(wrap(InFlight::new(&evaluator, C::KIND).served(C::Response::default())), None),
@@ -116,7 +117,8 @@ impl Evaluator {
             Err(error) => return deliver(wrap(in_flight.refuse(&error)), None),
         };
         let query = if let Request::Read(query) = &request { Some(query) } else { None };
-        let (is_read, entry) = (query.is_some(), query.and_then(EntryKey::of));
+        let is_read = query.is_some();
+        let entry = query.and_then(EntryKey::of);
         let reservation = is_read.then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
         serve(&self.store, Call { header, request, deadline, replica_read, budget }, move |result| {

@@ -57,7 +57,8 @@ where
             return answer.boxed();
         }
         deadline::note(&mut request);
-        let (answers, answer) = (Arc::clone(&self.answers), self.service.call(self.intake.wrap(request)));
+        let answers = Arc::clone(&self.answers);
+        let answer = self.service.call(self.intake.wrap(request));
         async move { Ok(Outgoing::wrap(answer.await?, &answers)) }.boxed()
     }
 }

@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn orders_go_to_the_newest_stream_of_their_store() {
-        let (streams, store) = (CommandStreams::default(), StoreId(1));
+        let streams = CommandStreams::default();
+        let store = StoreId(1);
         assert_eq!(streams.send(store, command(1)), Err(CommandError::NotConnected { store }));
         let (mut older, mut to_older) = streams.open();
         let (mut newer, mut to_newer) = streams.open();
@@ -165,7 +166,8 @@ mod tests {
 
     #[test]
     fn a_store_that_does_not_read_is_given_no_more() {
-        let (streams, store) = (CommandStreams::default(), StoreId(1));
+        let streams = CommandStreams::default();
+        let store = StoreId(1);
         let (mut binding, mut commands) = streams.open();
         binding.bind(store);
         let sent = (0..).take_while(|_| streams.send(store, command(7)).is_ok()).count();

@@ -75,7 +75,8 @@ async fn call(bridge: &Bridge, relay: &Relay, cluster: ClusterId, head: &Parts, 
         return failure(&head.headers, &Status::out_of_range(sentence));
     };
     let attempt = |channel: Option<Channel>| -> BoxFuture<'_, Result<Response, Miss>> {
-        let (body, next) = (body.clone(), next.clone());
+        let body = body.clone();
+        let next = next.clone();
         Box::pin(async move {
             match channel {
                 Some(channel) => send(channel, cluster, head, body).await,

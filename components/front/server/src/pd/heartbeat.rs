@@ -94,7 +94,9 @@ impl HeartbeatExchange {
 
 /// Whether the region is still as it was when the command was given.
 async fn is_current(bridge: &Bridge, command: &pdpb::RegionHeartbeatResponse) -> bool {
-    let (region, epoch, leader) = (RegionId(command.region_id), command.region_epoch, command.target_peer);
+    let region = RegionId(command.region_id);
+    let epoch = command.region_epoch;
+    let leader = command.target_peer;
     let query = move |view: View<'_>| {
         let Some(known) = view.region(region) else { return Ok(false) };
         let is_led = leader.is_none_or(|leader| known.leader().is_some_and(|known| known.id.0 == leader.id));

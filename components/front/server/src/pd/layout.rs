@@ -27,11 +27,13 @@ impl LayoutService {
 
     async fn layout(&self, request: GetLayoutRequest) -> Result<GetLayoutResponse, Status> {
         self.check_cluster(request.cluster_id).await?;
-        let (store, instance) = (StoreId(request.store_id), InstanceId(request.instance));
+        let store = StoreId(request.store_id);
+        let instance = InstanceId(request.instance);
         let layout = self.0.ask(|reply| Change::GetLayout { store, instance, reply }).await;
         match layout.map_err(|error| status(&error))? {
             LayoutAnswer::Waiting { joined, expected } => {
-                let (joined, expected) = (joined as u32, expected as u32);
+                let joined = joined as u32;
+                let expected = expected as u32;
                 Ok(GetLayoutResponse { joined, expected, ..GetLayoutResponse::default() })
             }
             LayoutAnswer::Ready { regions } => {
@@ -43,7 +45,8 @@ impl LayoutService {
 
     async fn confirm(&self, request: ConfirmBootstrapRequest) -> Result<ConfirmBootstrapResponse, Status> {
         self.check_cluster(request.cluster_id).await?;
-        let (store, instance) = (StoreId(request.store_id), InstanceId(request.instance));
+        let store = StoreId(request.store_id);
+        let instance = InstanceId(request.instance);
         let confirmed = self.0.ask(|reply| Change::ConfirmBootstrap { store, instance, reply }).await;
         confirmed.map_err(|error| status(&error))?;
         info!(self.0.logger(), "store bootstrapped"; "store_id" => store.0, "instance" => instance.0);

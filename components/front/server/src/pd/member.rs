@@ -98,7 +98,8 @@ impl Members {
             Member::new(NonZeroU64::new(store.0)?, &format!("{NAME_PREFIX}{store}"), &url(&hosted.address_of(store)?))
                 .ok()
         };
-        let (own, membership) = (hosted.ident()?.store, hosted.membership_list()?);
+        let own = hosted.ident()?.store;
+        let membership = hosted.membership_list()?;
         let followers = membership.voters().filter(|voter| *voter != own).filter_map(member).collect();
         Some(Self { leader: member(own)?, followers, seeds: seeds.iter().map(|seed| url(seed)).collect() })
     }

@@ -79,7 +79,8 @@ where
     let mut found: Vec<RegionInfo> = Vec::new();
     loop {
         let missing = if limit == 0 { usize::MAX } else { limit - found.len() };
-        let (part, wanted) = (ranges.clone(), missing.min(PAGE_REGIONS));
+        let part = ranges.clone();
+        let wanted = missing.min(PAGE_REGIONS);
         let query = move |view: View<'_>| Ok(scan(&view, &part, wanted)?.into_iter().cloned().collect::<Vec<_>>());
         let page = bridge.query(query).await?;
         let is_whole = page.len() < wanted || page.len() == missing;

@@ -53,7 +53,8 @@ pub(super) async fn update_service(
 }
 
 pub(super) async fn state(bridge: Bridge, request: GetGcStateRequest) -> Result<GetGcStateResponse, Refusal> {
-    let (points, unix_ms) = (bridge.safe_points().await?, bridge.unix_ms());
+    let points = bridge.safe_points().await?;
+    let unix_ms = bridge.unix_ms();
     let barriers =
         if request.exclude_gc_barriers { Vec::new() } else { bridge.query(|view| Ok(barriers(&view))).await? };
     let barrier = |(name, barrier): (Bytes, Barrier)| convert::gc_barrier(&name, barrier, unix_ms);
@@ -107,7 +108,8 @@ pub(super) async fn set_barrier(bridge: Bridge, request: SetGcBarrierRequest) ->
     if request.ttl_seconds <= 0 || name == COLLECTOR {
         return Err(Refusal::invalid("a barrier needs ttl_seconds above 0, and another id than gc_worker"));
     }
-    let (at, ttl) = (Timestamp(request.barrier_ts), Duration::from_secs(request.ttl_seconds.cast_unsigned()));
+    let at = Timestamp(request.barrier_ts);
+    let ttl = Duration::from_secs(request.ttl_seconds.cast_unsigned());
     let barrier = bridge.ask(|reply| Change::SetBarrier { name: name.clone(), at, ttl, reply }).await?;
     let new_barrier_info = convert::gc_barrier(&name, barrier, bridge.unix_ms());
     Ok(SetGcBarrierResponse { new_barrier_info, ..Default::default() })

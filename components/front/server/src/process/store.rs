@@ -221,7 +221,8 @@ async fn start(
     let handle = store.handle();
     // Before the store works: without its layer, it splits no region.
     let transactions = (handle.kind() != ClusterKind::Raw).then(|| {
-        let (clock, observer) = (Arc::clone(&clock), Arc::clone(&observer));
+        let clock = Arc::clone(&clock);
+        let observer = Arc::clone(&observer);
         Attachment { runtime, clock, observer, registry, logger: &logger }.attach(&handle, &pd, config.gc)
     });
     local.set(&handle);
@@ -233,7 +234,8 @@ async fn start(
         Succession::watch(own, handle.regions().is_empty(), server.endpoints(), pd.clone(), hosted.clone());
     let running = store.start(&ThreadSpawner)?;
 
-    let (metrics, differing) = (Arc::new(ServerMetrics::new(registry, ident.store)), inbox.differing().clone());
+    let metrics = Arc::new(ServerMetrics::new(registry, ident.store));
+    let differing = inbox.differing().clone();
     let env = node::agent::AgentEnv {
         store: handle.clone(),
         inbox,
@@ -249,7 +251,8 @@ async fn start(
     let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
     let forwarder = Forwarder::new(security.clone(), {
-        let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
+        let addresses = Arc::clone(&addresses);
+        let hosted = hosted.clone();
         move |address| match hosted.membership_list() {
             Some(membership) => membership.live().any(|(_, store)| store.address == address),
             None => addresses.is_store(address),
@@ -276,7 +279,8 @@ async fn start(
         runtime.spawn(collection.watch(logger.clone()));
     }
     let targets = status::targets::routes({
-        let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
+        let addresses = Arc::clone(&addresses);
+        let hosted = hosted.clone();
         move || match hosted.membership_list() {
             Some(membership) => membership.live().map(|(_, store)| store.status_address.clone()).collect(),
             None => addresses.to_ask().into_iter().map(|known| known.store.status_address).collect(),

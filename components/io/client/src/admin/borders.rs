@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn only_a_transactional_cluster_has_encoded_borders() {
-        let (txn, encoded) = (Borders::of(ClusterKind::TXN), mvcc::key::encode(b"m"));
+        let txn = Borders::of(ClusterKind::TXN);
+        let encoded = mvcc::key::encode(b"m");
         // A key may look like an encoded one.
         for key in [Bytes::new(), "m".into(), "eight by".into(), encoded.clone()] {
             assert_eq!(txn.stored(key.clone()).is_empty(), key.is_empty());

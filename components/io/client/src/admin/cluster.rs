@@ -72,7 +72,9 @@ impl AdminClient {
     }
 
     pub(super) async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
-        let (mut failure, mut of_store, mut unanswered) = (None, None, Vec::new());
+        let mut failure = None;
+        let mut of_store = None;
+        let mut unanswered = Vec::new();
         for address in &self.pd {
             let answer = self.ask(Whom::Pd, address, method, path, body.as_ref()).await;
             if let Some(failure) = answer.as_ref().err().and_then(AskError::unanswered) {
@@ -287,7 +289,8 @@ impl AdminClient {
     /// When a key's region is not led, or its leader refuses. Regions may have been cut at other keys by then.
     pub async fn split(&self, keys: &[Bytes]) -> Result<Vec<Value>, AskError> {
         let mut rest: Vec<&Bytes> = keys.iter().collect();
-        let (mut made, mut attempt): (Vec<Value>, usize) = (Vec::new(), 0);
+        let mut made: Vec<Value> = Vec::new();
+        let mut attempt: usize = 0;
         while let Some(key) = rest.first() {
             attempt += 1;
             match self.split_at(key, &rest).await {
@@ -311,7 +314,8 @@ impl AdminClient {
         let leader = region.leader_store().ok_or(AskError::NoLeader(region.id()))?;
         let inside: Vec<String> =
             keys.iter().filter(|key| holds(&region, key)).map(|key| HexKey(key).to_string()).collect();
-        let (store, path) = (self.store(leader).await?, format!("/regions/{}/split", region.id()));
+        let store = self.store(leader).await?;
+        let path = format!("/regions/{}/split", region.id());
         let mut answer = self.at_store(&store, Method::Post, &path, Some(&json!({ "keys": inside }))).await?;
         let who = Whom::Store(leader);
         let parts = answer["regions"].as_array_mut().map(std::mem::take);

@@ -171,7 +171,9 @@ impl AskError {
 
     /// One error for all addresses of the coordinator that have given no answer. `None` without such an address.
     pub(super) fn of_addresses(failures: Vec<HttpError>) -> Option<Self> {
-        let (mut addresses, mut causes, mut any_listens) = (Vec::new(), Vec::new(), false);
+        let mut addresses = Vec::new();
+        let mut causes = Vec::new();
+        let mut any_listens = false;
         for failure in failures {
             let (address, cause, listens) = match failure {
                 HttpError::Unreachable { address, cause, listens } => (address, cause, listens),

@@ -28,12 +28,14 @@ impl Gathered {
     pub async fn ask(cluster: &AdminClient, stores: Vec<Store>, method: Method, path: &str) -> Self {
         let mut gathered = Self { answers: Vec::new(), failed: Vec::new() };
         let at_once = if method == Method::Get { ASKED_AT_ONCE } else { COMMANDED_AT_ONCE };
-        let (mut waiting, mut asked) = (stores.into_iter(), JoinSet::new());
+        let mut waiting = stores.into_iter();
+        let mut asked = JoinSet::new();
         loop {
             while asked.len() < at_once
                 && let Some(store) = waiting.next()
             {
-                let (cluster, path) = (cluster.clone(), path.to_owned());
+                let cluster = cluster.clone();
+                let path = path.to_owned();
                 asked.spawn(async move { (store.id(), cluster.at_store(&store, method, &path, None).await) });
             }
             let Some(answer) = asked.join_next().await else { break };
@@ -64,7 +66,8 @@ impl Gathered {
         if self.failed.is_empty() {
             return Ok(());
         }
-        let (missing, all) = (self.failed.len(), self.answers.len() + self.failed.len());
+        let missing = self.failed.len();
+        let all = self.answers.len() + self.failed.len();
         let (_, first) = self.failed.swap_remove(0);
         Err(AskError::Partly { missing, all, first: Box::new(first) })
     }

@@ -35,7 +35,8 @@ impl AdminClient {
     /// # Errors
     /// When no address answers.
     pub async fn hosting(&self) -> Result<Hosting, AskError> {
-        let (mut best, mut unanswered) = (Err(AskError::NoPd), Vec::new());
+        let mut best = Err(AskError::NoPd);
+        let mut unanswered = Vec::new();
         let rank = |view: &Result<Hosting, AskError>| {
             view.as_ref().ok().map(|view| (view.mode == Mode::Hosted, view.mode != Mode::Empty))
         };

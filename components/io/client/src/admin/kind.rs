@@ -25,7 +25,8 @@ impl AdminClient {
             let unknown = || AskError::Answer { who: Whom::Pd, problem: format!("{kind:?} is no kind of cluster") };
             return ClusterKind::from_name(kind).ok_or_else(unknown);
         }
-        let (mut stores, quick) = (self.stores().await?, self.with_timeout(STATUS_TIMEOUT));
+        let mut stores = self.stores().await?;
+        let quick = self.with_timeout(STATUS_TIMEOUT);
         stores.sort_by_key(|store| store.store.state_name != "Up");
         let mut answers = FuturesUnordered::new();
         for store in stores.iter().take(ASKED_STORES) {

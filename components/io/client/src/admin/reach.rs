@@ -43,7 +43,8 @@ impl AdminClient {
         }
         let mut questions = Vec::new();
         for &voter in &view.voters {
-            let (quick, address) = (&quick, view.address_of(voter));
+            let quick = &quick;
+            let address = view.address_of(voter);
             questions.push(async move {
                 let Some(address) = address else { return Some(format!("store {voter}")) };
                 // A server with an empty disk may have taken the voter's address.

@@ -55,7 +55,8 @@ async fn visit(
     poll: &Poll,
     store: &Store,
 ) -> (Option<String>, Option<Vec<Address>>) {
-    let (address, is_hosted) = (&store.store.address, poll.hosting.mode == Mode::Hosted);
+    let address = &store.store.address;
+    let is_hosted = poll.hosting.mode == Mode::Hosted;
     let membership = async { if is_hosted { cluster.hosting_at(address).await.ok() } else { None } };
     let (members, view) = tokio::join!(members_at(config, address), membership);
     let refusal = match members {

@@ -58,7 +58,8 @@ struct Last {
 impl Watch {
     /// Watches a cluster. `address_cache` are stores that are known without the coordinator.
     pub fn new(cluster: &AdminClient, address_cache: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
-        let (cluster, address_cache) = (cluster.with_timeout(STATUS_TIMEOUT), Box::new(address_cache));
+        let cluster = cluster.with_timeout(STATUS_TIMEOUT);
+        let address_cache = Box::new(address_cache);
         Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
     }
 

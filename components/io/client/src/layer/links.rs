@@ -36,7 +36,9 @@ impl GrpcLinks {
 
     fn find_region(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
         let (Seek::At(key) | Seek::Before(key)) = seek;
-        let (pd, key, is_end) = (self.pd.clone(), key.clone(), matches!(seek, Seek::Before(_)));
+        let pd = self.pd.clone();
+        let key = key.clone();
+        let is_end = matches!(seek, Seek::Before(_));
         Box::pin(async move {
             let found = pd.find_region(if is_end { Seek::Before(&key) } else { Seek::At(&key) }).await?;
             let found =
@@ -47,7 +49,9 @@ impl GrpcLinks {
 
     /// Not generic, so that gRPC's code is compiled once for all layers.
     fn send_encoded(&self, to: StoreId, layer: &'static str, call: Call<Bytes>) -> Reply<Bytes> {
-        let (stores, clock, cluster) = (Arc::clone(&self.stores), Arc::clone(&self.clock), self.pd.cluster_id());
+        let stores = Arc::clone(&self.stores);
+        let clock = Arc::clone(&self.clock);
+        let cluster = self.pd.cluster_id();
         Box::pin(async move {
             let Call { header, deadline, is_background, request } = call;
             // The caller tries another peer then.

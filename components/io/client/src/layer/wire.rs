@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn errors_that_steer_the_caller_arrive_unchanged() {
-        let (region, peer) = (REGION, Peer::voter(8.into(), 2.into()));
+        let region = REGION;
+        let peer = Peer::voter(8.into(), 2.into());
         let current = vec![RegionDescriptor { id: region, peers: vec![peer], ..RegionDescriptor::default() }];
         for error in [
             RequestError::NotLeader { region, leader: Some(peer) },

@@ -89,7 +89,8 @@ impl PdClient {
 /// The last of `count` timestamps, if the answer holds so many consecutive ones.
 fn last(answer: &TsoResponse, count: u32) -> Option<Timestamp> {
     let parts = answer.timestamp.as_ref().filter(|parts| answer.count == count && parts.suffix_bits == 0)?;
-    let (physical_ms, logical) = (u64::try_from(parts.physical).ok()?, u32::try_from(parts.logical).ok()?);
+    let physical_ms = u64::try_from(parts.physical).ok()?;
+    let logical = u32::try_from(parts.logical).ok()?;
     let last = Timestamp::from_parts(physical_ms, logical);
     let is_whole = last.physical_ms() == physical_ms && last.logical() == logical;
     (is_whole && last.is_finite() && last.get() >= u64::from(count)).then_some(last)

@@ -117,7 +117,8 @@ impl Task {
     /// One frame of the waiting commands. The stream does not wait for a frame to fill: under load it fills by itself.
     async fn gather(&mut self, first: Submission) -> BatchCommandsRequest {
         let mut frame = BatchCommandsRequest::default();
-        let (mut next, mut bytes) = (Some(first), 0);
+        let mut next = Some(first);
+        let mut bytes = 0;
         while let Some(Submission { command, answer }) = next.take() {
             if !answer.is_closed() {
                 frame.request_ids.push(self.in_flight.admit(answer).await);

@@ -82,7 +82,8 @@ impl RawClient {
 
     /// Sets a key.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<(), ClientError> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         let request = kvrpcpb::RawPutRequest { key, value, cf: self.cf(), ..Default::default() };
         self.on_key(request.key.clone(), request).await?;
         Ok(())

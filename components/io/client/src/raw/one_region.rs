@@ -18,7 +18,8 @@ pub type RegionWrite = (KeyRange, Result<(), ClientError>);
 impl RawClient {
     /// The range of the region that holds a key, as the region's leader confirms it.
     pub async fn region_range(&self, key: Bytes) -> Result<KeyRange, ClientError> {
-        let (start_key, end_key) = (key.clone(), successor(&key));
+        let start_key = key.clone();
+        let end_key = successor(&key);
         let scan = kvrpcpb::RawScanRequest { start_key, end_key, limit: 1, key_only: true, ..Default::default() };
         Ok(self.on_region(Seek::At(&key), |_| scan.clone()).await?.0.region.range.clone())
     }
@@ -29,7 +30,8 @@ impl RawClient {
         range: KeyRange,
         limit: u32,
     ) -> Result<(Vec<(Bytes, Bytes)>, Option<KeyRange>), ClientError> {
-        let (start, mut walk) = (range.start.clone(), RangeWalk::new(range, false));
+        let start = range.start.clone();
+        let mut walk = RangeWalk::new(range, false);
         let request = |route: &Route| self.page(walk.piece(&route.region.range), limit, ScanOptions::default());
         let (route, answer) = self.on_region(Seek::At(&start), request).await?;
         let stopped_at = answer.kvs.last().filter(|_| answer.kvs.len() >= limit as usize);

@@ -37,7 +37,8 @@ impl RawClient {
         limit: usize,
         options: ScanOptions,
     ) -> Result<Vec<(Bytes, Bytes)>, ClientError> {
-        let (mut walk, mut pairs) = (RangeWalk::new(range, options.reverse), Vec::new());
+        let mut walk = RangeWalk::new(range, options.reverse);
+        let mut pairs = Vec::new();
         while let Some(seek) = walk.seek().filter(|_| pairs.len() < limit) {
             let missing = u32::try_from(limit - pairs.len()).unwrap_or(u32::MAX);
             let page = missing.min(self.config.scan_page.max(1));

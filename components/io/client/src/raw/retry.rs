@@ -155,7 +155,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_attempt_begins_just_before_the_deadline() {
-        let (request_timeout, pause) = (Duration::from_secs(3600), Duration::from_millis(1));
+        let request_timeout = Duration::from_secs(3600);
+        let pause = Duration::from_millis(1);
         let config = ClientConfig { request_timeout, backoff_min: pause, backoff_max: pause, ..Default::default() };
         let mut write = Attempts::new(Kind::Write, &config);
         let passed = request_timeout - Duration::from_secs(60);

@@ -112,8 +112,10 @@ impl RocksLogEngine {
         let database = crc32fast::hash(&db.get_db_identity().map_err(|error| Engine::Log.error("open", error))?);
         // Recovery has flushed the whole log.
         let synced_to = AtomicU64::new(db.latest_sequence_number());
-        let (synced, buffered) = (options::synced(), WriteOptions::default());
-        let (regions_in_use, poison) = (RwLock::default(), OnceLock::new());
+        let synced = options::synced();
+        let buffered = WriteOptions::default();
+        let regions_in_use = RwLock::default();
+        let poison = OnceLock::new();
         let is_low_on_space = AtomicBool::new(false);
         Ok(Self {
             db: db.into(),
@@ -265,7 +267,8 @@ impl LogEngine for RocksLogEngine {
         }
         let mut iter = iterate(&self.db, &entry_key(region, low), &entry_key(region, high));
         iter.seek_to_first();
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         for wanted in (low.0..high.0).map(LogIndex) {
             let Some((key, value)) = item(&iter)? else { break };
             let (_, found) = parse_entry_key(key)?;

@@ -110,7 +110,8 @@ mod tests {
         let mut theirs = WriteBatch::default();
         theirs.put_log_data(&MARK.encode()[2..]);
         for length in [0, 1, 127, 128, 300, 16_383, 16_384, 70_000] {
-            let (key, value) = (vec![b'k'; length.max(1)], vec![b'v'; length]);
+            let key = vec![b'k'; length.max(1)];
+            let value = vec![b'v'; length];
             ours.put(&key, &value);
             theirs.put(&key, &value);
             ours.delete(&key);

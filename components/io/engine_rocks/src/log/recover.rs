@@ -94,7 +94,8 @@ fn entry_at(iter: &DBRawIterator<'_>) -> Result<Option<(RegionId, LogIndex)>> {
 
 /// Recovery has flushed the write-ahead log by now, so that files are all there is.
 fn bytes_on_disk(db: &DB, region: RegionId, first: LogIndex, last: LogIndex) -> u64 {
-    let (start, end) = (entry_key(region, first), behind_entry(region, last));
+    let start = entry_key(region, first);
+    let end = behind_entry(region, last);
     db.get_approximate_sizes(&[Range::new(&start, &end)]).first().copied().unwrap_or(0)
 }
 

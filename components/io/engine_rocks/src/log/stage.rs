@@ -131,7 +131,8 @@ impl RegionStage<'_> {
     /// When the entries have a gap between them or to the log: raft would silently skip what is missing (D8).
     fn append(&mut self, entries: &[Entry]) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
-        let (first, last) = (LogIndex(first.index), LogIndex(last.index));
+        let first = LogIndex(first.index);
+        let last = LogIndex(last.index);
         let old = self.record.span;
         let joined = old.is_none_or(|old| first.previous() <= old.last);
         assert!(joined, "region {}: an append at {first} leaves a gap behind {old:?}", self.region);

@@ -68,7 +68,8 @@ impl Span {
 
     /// About how many bytes the entries from `low` to `high` (excluded) take.
     pub(crate) fn bytes_between(&self, low: LogIndex, high: LogIndex) -> u64 {
-        let (low, high) = (u128::from(low.max(self.first).0), u128::from(high.0).min(u128::from(self.last.0) + 1));
+        let low = u128::from(low.max(self.first).0);
+        let high = u128::from(high.0).min(u128::from(self.last.0) + 1);
         let share = u128::from(self.bytes) * high.saturating_sub(low) / self.count();
         share as u64
     }

@@ -54,11 +54,13 @@ impl Contents {
             NEXT_FILE_NUMBER => self.is_complete = fields.number().map(|_| true)?,
             LAST_SEQUENCE => self.last_sequence = self.last_sequence.max(fields.number()?),
             COMPACTION_CURSOR => {
-                let (_level, _key) = (fields.number()?, fields.string()?);
+                let _level = fields.number()?;
+                let _key = fields.string()?;
             }
             // A table that only changes its level is deleted first, and then added.
             DELETED_TABLE => {
-                let (_level, number) = (fields.number()?, fields.number()?);
+                let _level = fields.number()?;
+                let number = fields.number()?;
                 self.tables.remove(&number);
             }
             NEW_TABLE => _ = self.tables.insert(fields.table()?),
@@ -99,7 +101,9 @@ impl<'a> Fields<'a> {
 
     /// Reads the description of a new table, and gives the table's number.
     fn table(&mut self) -> Option<u64> {
-        let (_level, number, _bytes) = (self.number()?, self.number()?, self.number()?);
+        let _level = self.number()?;
+        let number = self.number()?;
+        let _bytes = self.number()?;
         let _keys = (self.string()?, self.string()?);
         let _sequences = (self.number()?, self.number()?);
         while self.number()? != END_OF_TABLE {
@@ -127,7 +131,8 @@ mod tests {
 
     #[test]
     fn changes_add_up() {
-        let (compaction, logs) = (b"\x06\0\x07", b"\x87\x40\x02\x04\x01\x87\x40\x02\x05\x01\x88\x40\x01\x05");
+        let compaction = b"\x06\0\x07";
+        let logs = b"\x87\x40\x02\x04\x01\x87\x40\x02\x05\x01\x88\x40\x01\x05";
         let contents = contents(&[FLUSH, compaction, logs]);
         assert_eq!(contents.last_sequence(), Some(300));
         assert_eq!(contents.files().collect::<Vec<_>>(), ["000008.sst", "000005.log"]);

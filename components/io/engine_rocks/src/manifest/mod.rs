@@ -60,7 +60,8 @@ impl Manifest {
             return damage(format!("{} is missing, or names no manifest", directory.join(CURRENT).display()));
         };
         let name = path.display();
-        let (mut scan, mut contents) = (Scan::default(), Contents::default());
+        let mut scan = Scan::default();
+        let mut contents = Contents::default();
         match for_each_block(&path, |block| scan.block(block, |change| contents.apply(change))) {
             Err(error) if error.kind() == ErrorKind::NotFound => return damage(format!("the manifest {name} is gone")),
             read => read.map_err(io_error)?,

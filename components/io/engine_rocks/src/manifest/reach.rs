@@ -63,7 +63,9 @@ fn renew(directory: &Path, noted: Reach) -> io::Result<Reach> {
         return Ok(noted);
     }
     // RocksDB may be in the middle of a change. Only whole changes count, because a start cuts the rest off.
-    let (from, mut rest, mut scan) = (known - known % BLOCK_BYTES as u64, Vec::new(), Scan::default());
+    let from = known - known % BLOCK_BYTES as u64;
+    let mut rest = Vec::new();
+    let mut scan = Scan::default();
     file.seek(SeekFrom::Start(from))?;
     file.read_to_end(&mut rest)?;
     rest.chunks(BLOCK_BYTES).for_each(|block| scan.block(block, |_| {}));
@@ -100,7 +102,9 @@ mod tests {
     #[test]
     fn a_change_that_is_being_written_is_not_noted() {
         let directory = tempfile::tempdir().unwrap();
-        let (directory, mut manifest, mut noted) = (directory.path(), Vec::new(), Reach::default());
+        let directory = directory.path();
+        let mut manifest = Vec::new();
+        let mut noted = Reach::default();
         fs::write(directory.join("CURRENT"), "MANIFEST-000005\n").unwrap();
         for bytes in [100, 20_000, 50_000, 10] {
             let before = manifest.len();

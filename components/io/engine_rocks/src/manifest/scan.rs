@@ -72,13 +72,15 @@ mod tests {
 
     /// So many changes, with something done to their bytes. Gives the end, and how many changes were read.
     fn read(count: usize, change: impl Fn(&mut Vec<u8>)) -> (End, usize) {
-        let (mut manifest, mut ends) = (Vec::new(), vec![0]);
+        let mut manifest = Vec::new();
+        let mut ends = vec![0];
         for number in 1..=count {
             append(&mut manifest, &[number as u8; CHANGE_BYTES]);
             ends.push(manifest.len() as u64);
         }
         change(&mut manifest);
-        let (mut scan, mut taken) = (Scan::default(), 0);
+        let mut scan = Scan::default();
+        let mut taken = 0;
         for block in manifest.chunks(BLOCK_BYTES) {
             scan.block(block, |change| {
                 taken += 1;

@@ -51,7 +51,8 @@ impl Part {
 
 /// Reads a file block by block. All but the last one are full.
 pub(crate) fn for_each_block(path: &Path, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-    let (mut file, mut block) = (File::open(path)?, Vec::with_capacity(BLOCK_BYTES));
+    let mut file = File::open(path)?;
+    let mut block = Vec::with_capacity(BLOCK_BYTES);
     loop {
         block.clear();
         file.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut block)?;

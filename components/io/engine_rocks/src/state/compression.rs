@@ -68,7 +68,8 @@ impl Compressions {
 fn sample(db: &DB, of: Family, start: &[u8], block_bytes: usize) -> Option<Vec<u8>> {
     let range = IterRange { skip_cache: true, max_dead: MAX_DEAD, ..IterRange::default() };
     let mut iter = db.raw_iterator_cf_opt(family(db, of), read_options(&range));
-    let (mut block, mut last_key) = (Vec::new(), Vec::new());
+    let mut block = Vec::new();
+    let mut last_key = Vec::new();
     iter.seek(start);
     while let Some((key, value)) = iter.item().filter(|_| block.len() < block_bytes) {
         // A block leaves out the bytes that a key shares with the key before it.

@@ -19,7 +19,8 @@ use crate::gauges::family_property;
 /// has cleared the range right before, something does: then it is flushed here, while others write. Gives how many families
 /// held writes up for a flush all the same: a flush may return a moment before RocksDB itself sees its end.
 pub(super) fn ingest(db: &DB, files: &[IngestFile], flush: impl Fn() -> Result<()>) -> Result<usize> {
-    let (mut is_flushed, mut held_up) = (false, 0);
+    let mut is_flushed = false;
+    let mut held_up = 0;
     for of in Family::ALL {
         let paths: Vec<_> = files.iter().filter(|file| file.family == of).map(|file| &file.path).collect();
         if paths.is_empty() {
@@ -75,7 +76,8 @@ pub(super) fn approximate_keys(db: &DB, list: &FileList, range: &KeyRange) -> Re
     let files = list.get(db)?;
     let mut keys: u64 = 0;
     for of in ColumnFamily::ALL {
-        let (mut put, mut hidden) = (0_u64, 0_u64);
+        let mut put = 0_u64;
+        let mut hidden = 0_u64;
         for file in files.iter().filter(|file| file.column_family_name == of.name()) {
             let (entries, deletions) = (file.num_entries, file.num_deletions);
             put += share(db, of.into(), file, range, entries.saturating_sub(deletions));
@@ -107,7 +109,8 @@ fn share(db: &DB, of: Family, file: &LiveFile, range: &KeyRange, entries: u64) -
         return 0;
     }
     // Other files of the same keys count in both estimates, and so cancel out, about.
-    let (part, whole) = (file_bytes(db, of, &shared), file_bytes(db, of, &own).max(1));
+    let part = file_bytes(db, of, &shared);
+    let whole = file_bytes(db, of, &own).max(1);
     (u128::from(entries) * u128::from(part.min(whole)) / u128::from(whole)) as u64
 }
 

@@ -230,10 +230,12 @@ mod tests {
 
     #[test]
     fn a_seek_within_one_row_reads_no_file_without_the_row() {
-        let (directory, config) = (tempfile::tempdir().unwrap(), StateEngineConfig::default());
+        let directory = tempfile::tempdir().unwrap();
+        let config = StateEngineConfig::default();
         let path = directory.path().join("state");
         let engine = RocksStateEngine::open_for(Keys::Rows, &path, &config, Logger::root(Discard, o!())).unwrap();
-        let (write, key) = (Family::User(ColumnFamily::Write), |row: u32| format!("{row:06}123456789"));
+        let write = Family::User(ColumnFamily::Write);
+        let key = |row: u32| format!("{row:06}123456789");
         let file = engine::IngestFile { family: write, path: directory.path().join("file") };
         let mut writer = engine.sst_writer(write, &file.path).unwrap();
         (0..1000).for_each(|number| writer.put(key(3 * number).as_bytes(), b"ingested").unwrap());
@@ -255,7 +257,8 @@ mod tests {
             }
             blocks().iter().sum::<u64>() - before
         };
-        let (filtered, unfiltered) = (blocks_read(true), blocks_read(false));
+        let filtered = blocks_read(true);
+        let unfiltered = blocks_read(false);
         assert!(filtered < 100 && unfiltered > 1500, "{filtered} blocks with the filter, {unfiltered} without");
     }
 
@@ -265,9 +268,11 @@ mod tests {
     fn a_compaction_by_hand_does_not_stop_the_others() {
         const TIMEOUT: Duration = Duration::from_secs(60);
         let directory = tempfile::tempdir().unwrap();
-        let (holds, (seen, sees), (release, released)) =
-            (Arc::new(AtomicBool::default()), mpsc::channel(), mpsc::channel());
-        let (is_held, released) = (Arc::clone(&holds), Mutex::new(released));
+        let holds = Arc::new(AtomicBool::default());
+        let (seen, sees) = mpsc::channel();
+        let (release, released) = mpsc::channel();
+        let is_held = Arc::clone(&holds);
+        let released = Mutex::new(released);
         let config = StateEngineConfig::default();
         let mut options = family(Options::default(), &config, &Cache::new_lru_cache(1 << 20));
         options.set_compaction_filter("holds", move |_, key: &[u8], _: &[u8]| {

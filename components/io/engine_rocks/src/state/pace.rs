@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn each_file_slows_writes_a_little_until_a_compaction() {
-        let (directory, config) = (tempfile::tempdir().unwrap(), StateEngineConfig::default());
+        let directory = tempfile::tempdir().unwrap();
+        let config = StateEngineConfig::default();
         let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
         let written = family(&engine.db, ColumnFamily::Write.into());
         engine.db.set_options_cf(written, &[("disable_auto_compactions", "true")]).unwrap();

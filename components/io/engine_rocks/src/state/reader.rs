@@ -71,7 +71,8 @@ impl FileReader for RocksFileReader {
                 iter.next();
             }
         }
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
         while bytes < max_bytes.max(1) {
             let Some((key, value)) = iter.item() else { break };
             bytes += key.len() + value.len();

@@ -96,7 +96,8 @@ impl S3 {
         R: Fn(AmazonS3, Path) -> F + Send + 'static,
     {
         let path = file.iter().fold(self.prefix.clone(), |prefix, file| prefix.join(*file));
-        let (store, retries) = (self.store.clone(), Arc::clone(&self.retries));
+        let store = self.store.clone();
+        let retries = Arc::clone(&self.retries);
         let tries = async move { retries.run(bytes, move || request(store.clone(), path.clone())).await };
         Box::pin(async move {
             let runtime = self.runtime.as_ref().expect("it is there until the folder is dropped");

@@ -163,7 +163,8 @@ impl TcpNetwork {
     /// Starts the transport of a member. The error tells the member's program why it cannot take part.
     fn connect(&self, member: Member) -> Result<Joined, String> {
         let _in_runtime = self.runtime().enter();
-        let (ident, logger) = (member.store().ident(), self.options.logger.clone());
+        let ident = member.store().ident();
+        let logger = self.options.logger.clone();
         let address = self.address_of(ident.store);
         let security = self.options.security.for_server(&address).map_err(|error| error.to_string())?;
         security.show_in(&self.options.metrics, Some(ident.store));
@@ -276,7 +277,9 @@ impl Network for TcpNetwork {
             _ => 0,
         };
         if size > MAX_APPEND_BYTES {
-            let (region, size, limit) = (header.region_id, size as u64, MAX_APPEND_BYTES as u64);
+            let region = header.region_id;
+            let size = size as u64;
+            let limit = MAX_APPEND_BYTES as u64;
             return responder.respond(Err(RequestError::EntryTooLarge { region, size, limit }));
         }
         let changes = !request.is_read();

@@ -66,7 +66,8 @@ pub(crate) fn region_call(header: &RequestHeader, request: RegionRequest) -> Byt
             Request::GetMany(wire::GetMany { column_family: family as u32, keys })
         }
         RegionRequest::Scan { family, range: KeyRange { start, end }, limit, reverse, key_only } => {
-            let (column_family, limit) = (family as u32, limit as u64);
+            let column_family = family as u32;
+            let limit = limit as u64;
             Request::Scan(wire::Scan { column_family, start, end, limit, reverse, key_only })
         }
         RegionRequest::Layer { request, timeout, is_background } => {
@@ -265,7 +266,8 @@ fn decode_card(card: wire::Card) -> Result<Introduction, Unknown> {
         kind,
     };
     let met: BTreeMap<_, _> = card.met.iter().map(|disk| (disk.store_id.into(), disk.instance.into())).collect();
-    let (hosts, named) = (ids(card.hosts), ids(card.named));
+    let hosts = ids(card.hosts);
+    let named = ids(card.named);
     let setup = card.setup.map(|setup| Setup {
         members: ids(setup.members),
         ends: setup.ends.into_iter().map(|end| (end.region_id.into(), end.key)).collect(),
@@ -361,7 +363,8 @@ mod tests {
             term: None,
             epoch: RegionEpoch { conf_ver: 2, version: 3 },
         };
-        let (key, family) = (Bytes::from("key"), ColumnFamily::Write);
+        let key = Bytes::from("key");
+        let family = ColumnFamily::Write;
         let range = KeyRange::new("a", "");
         for request in [
             RegionRequest::Write(proto::log::Command::default()),
@@ -382,7 +385,8 @@ mod tests {
 
     #[test]
     fn answers_survive_the_way() {
-        let (id, key) = (RegionId(7), Bytes::from("key"));
+        let id = RegionId(7);
+        let key = Bytes::from("key");
         let leader = Some(region().peers[0]);
         let compared = |previous| CommandOutput::Compared { swapped: false, previous };
         for answer in [

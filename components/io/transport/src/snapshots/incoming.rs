@@ -150,7 +150,9 @@ impl Incoming {
 
     /// A store that takes many regions in puts some of them off; its bounds are there for that.
     fn tell_refusal(&self, refused: &Refusal) {
-        let (logger, from, cause) = (&self.context.logger, self.from.0, &refused.reason);
+        let logger = &self.context.logger;
+        let from = self.from.0;
+        let cause = &refused.reason;
         if refused.kind == RefusalKind::Later {
             slog::info!(logger, "snapshot put off"; "from_store" => from, "cause" => cause);
         } else {
@@ -197,7 +199,8 @@ impl Incoming {
             self.context.metrics.count_refused(error.label());
             Status::invalid_argument(error.to_string())
         })?;
-        let (Collaborators { receiver, clock, .. }, from) = (self.context.collaborators.clone(), self.from);
+        let Collaborators { receiver, clock, .. } = self.context.collaborators.clone();
+        let from = self.from;
         blocking(move || {
             let reception = Some(receiver.offer_snapshot(from, &message, manifest)?);
             Ok((message, OpenReception { reception, clock }))

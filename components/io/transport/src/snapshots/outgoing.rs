@@ -131,7 +131,8 @@ impl OutgoingSnapshot {
                 return Err(SendSnapshotError::Unreachable { attempts, cause: error.to_string() });
             }
             let pause = backoff.pause();
-            let (to, next_try_in_ms) = (self.store.0, pause.as_millis() as u64);
+            let to = self.store.0;
+            let next_try_in_ms = pause.as_millis() as u64;
             if refused {
                 slog::debug!(self.context.logger, "snapshot is to be offered again";
                     "to_store" => to, "cause" => %error, "next_try_in_ms" => next_try_in_ms);

@@ -28,7 +28,8 @@ async fn run<In: Message + Default + 'static>(
     mut said: BoxStream<impl Message + 'static>,
     heard: mpsc::Sender<Result<In, Status>>,
 ) {
-    let (mut slot, mut is_deaf) = (None, false);
+    let mut slot = None;
+    let mut is_deaf = false;
     loop {
         tokio::select! {
             // One at a time, so that no more waits here than the other side takes.

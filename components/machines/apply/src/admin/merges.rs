@@ -22,7 +22,8 @@ impl Bench {
     /// Two neighbours, each with a key.
     fn new() -> Self {
         let engine = Arc::new(CutEngine::default());
-        let (target, range) = (applier(), KeyRange::new("y", "z"));
+        let target = applier();
+        let range = KeyRange::new("y", "z");
         let descriptor = RegionDescriptor {
             id: SOURCE,
             range,

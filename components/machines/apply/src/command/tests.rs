@@ -86,8 +86,10 @@ fn malformed_commands() {
 #[test]
 fn lengths_and_numbers() {
     let bytes = |length: usize| Bytes::from(vec![b'k'; length]);
-    let (key, value) = (bytes(MAX_KEY_BYTES), bytes(MAX_VALUE_BYTES));
-    let (long_key, long_value) = (bytes(MAX_KEY_BYTES + 1), bytes(MAX_VALUE_BYTES + 1));
+    let key = bytes(MAX_KEY_BYTES);
+    let value = bytes(MAX_VALUE_BYTES);
+    let long_key = bytes(MAX_KEY_BYTES + 1);
+    let long_value = bytes(MAX_VALUE_BYTES + 1);
     let swap = |key: &Bytes, expected: &Bytes, value: &Bytes| {
         compare_and_swap(Plain, key.clone(), Some(expected.clone()), Some(value.clone()))
     };

@@ -29,7 +29,8 @@ impl Step {
         match self {
             Self::Commands(commands) => entry(index, commands.clone()),
             Self::OtherVersion(commands) => {
-                let (region_version, commands) = (VERSION + 1, commands.clone());
+                let region_version = VERSION + 1;
+                let commands = commands.clone();
                 batch_entry(index, &EntryBatch { version: 1, region_version, commands, admin: None })
             }
             Self::NewLeader => raw_entry(index, ""),
@@ -103,7 +104,8 @@ fn run(engine: CutEngine, steps: &[Step], ends: &dyn Fn(usize) -> bool) -> Run {
     applier.apply_state = engine.apply_state().unwrap_or(applier.apply_state);
     let done = (applier.apply_state.applied.0 + 1 - FIRST) as usize;
     let mut round = ApplyRound::new(engine.clone(), WRITER, Round(0));
-    let (collected, mut answers) = (Answers::default(), Vec::new());
+    let collected = Answers::default();
+    let mut answers = Vec::new();
     let mut finish = |round: &mut ApplyRound| {
         let outcome = round.finish().unwrap();
         answers.extend(outcome.answers.into_iter().map(|(_, answer)| answer));
@@ -201,8 +203,8 @@ impl Model {
                         Self::own(bound)?;
                     }
                 }
-                let (first, last) =
-                    (Self::at(delete.column_family, &range.start), Self::at(delete.column_family, &end));
+                let first = Self::at(delete.column_family, &range.start);
+                let last = Self::at(delete.column_family, &end);
                 content.retain(|at, _| *at < first || *at >= last);
             }
         }

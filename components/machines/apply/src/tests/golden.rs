@@ -40,7 +40,8 @@ fn a_write_batch() {
 
 #[test]
 fn compare_and_swaps() {
-    let (some, none) = (Some(Bytes::from("a")), None);
+    let some = Some(Bytes::from("a"));
+    let none = None;
     let commands = vec![
         build::compare_and_swap(ColumnFamily::Lock, "k", some.clone(), none.clone()),
         build::compare_and_swap(ColumnFamily::Default, "k", none, some),

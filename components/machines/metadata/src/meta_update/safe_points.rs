@@ -44,7 +44,8 @@ impl MetaUpdate<'_> {
 
     /// How far the transaction safe point can go towards a target.
     fn plan_txn(&self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
-        let (old, present) = (self.meta.safe_points.txn, self.oracle.present(at));
+        let old = self.meta.safe_points.txn;
+        let present = self.oracle.present(at);
         if target > present.max(old) && !self.is_raw() {
             return Err(CoordinatorError::SafePointAhead { target, present });
         }

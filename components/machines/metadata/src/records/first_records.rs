@@ -155,7 +155,9 @@ fn assemble(
 ) -> Result<FirstRecords, CoordinatorError> {
     let id_bound = last_id.checked_add(1 + voters.len() as u64).filter(|bound| *bound <= LAST_BOUND);
     let id_bound = id_bound.ok_or(CoordinatorError::Exhausted { what: "ids" })?;
-    let (id, replicas, kind) = (config.cluster_id, config.replicas as u32, config.kind);
+    let id = config.cluster_id;
+    let replicas = config.replicas as u32;
+    let kind = config.kind;
     records.push(Record::Cluster(ClusterRecord { id, replicas, created_unix_ms, kind }));
     records.extend([Record::IdBound(id_bound), empty_layout()]);
     FirstRecords::read(system_region(voters, last_id + 1), records.iter().map(Record::raw).collect())

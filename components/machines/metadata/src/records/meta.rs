@@ -152,7 +152,8 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
     let mut loaded = Loaded::default();
     let mut cluster = None;
     let mut meta = Meta::default();
-    let (mut layout_head, mut layout_regions) = (None, Vec::new());
+    let mut layout_head = None;
+    let mut layout_regions = Vec::new();
     for (key, value) in records {
         match Record::decode(key, value)? {
             Record::Cluster(record) => cluster = Some(record),

@@ -257,7 +257,8 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
         ID_BOUND_TAG => Record::IdBound(reader.u64()?),
         STORE_TAG => Record::Store(read_store(reader)?),
         LAYOUT_TAG => {
-            let (regions, count) = (reader.u32()?, reader.u32()?);
+            let regions = reader.u32()?;
+            let count = reader.u32()?;
             let mut members = BTreeMap::new();
             for _ in 0..count {
                 members.insert(reader.u64()?.into(), reader.u64()?.into());
@@ -378,7 +379,9 @@ fn read_constraints(reader: &mut Reader<'_>) -> Result<Vec<LabelConstraint>, Dec
 }
 
 fn read_constraint(reader: &mut Reader<'_>) -> Result<LabelConstraint, DecodeError> {
-    let (key, op, count) = (read_text(reader, "label")?, read_name(reader, "op", LabelOp::from_name)?, reader.u32()?);
+    let key = read_text(reader, "label")?;
+    let op = read_name(reader, "op", LabelOp::from_name)?;
+    let count = reader.u32()?;
     let values = (0..count).map(|_| read_text(reader, "label value")).collect::<Result<_, _>>()?;
     Ok(LabelConstraint { key, op, values })
 }
@@ -408,7 +411,8 @@ mod tests {
     }
 
     fn hosting_samples() -> Vec<Record> {
-        let (range, peers) = (KeyRange::system(), vec![Peer::voter(9.into(), 1.into())]);
+        let range = KeyRange::system();
+        let peers = vec![Peer::voter(9.into(), 1.into())];
         let system = RegionDescriptor { id: 8.into(), range, epoch: RegionEpoch::INITIAL, peers };
         vec![Record::Founding, Record::Sealed(system)]
     }

@@ -256,12 +256,14 @@ impl Bench {
     }
 
     pub fn get_layout(&mut self, store: u64, instance: u64) -> Result<LayoutAnswer, CoordinatorError> {
-        let (store, instance) = (StoreId(store), InstanceId(instance));
+        let store = StoreId(store);
+        let instance = InstanceId(instance);
         self.ask(|reply| Change::GetLayout { store, instance, reply })
     }
 
     pub fn confirm(&mut self, store: u64, instance: u64) -> Result<(), CoordinatorError> {
-        let (store, instance) = (StoreId(store), InstanceId(instance));
+        let store = StoreId(store);
+        let instance = InstanceId(instance);
         self.ask(|reply| Change::ConfirmBootstrap { store, instance, reply })
     }
 

@@ -39,7 +39,8 @@ fn is_wrong_kind<T>(outcome: &Result<T, CoordinatorError>) -> bool {
 fn the_first_wish_decides_by_one_write() {
     for (first, second) in [(RAW, TXN), (TXN, RAW)] {
         let mut bench = Bench::of_kind(OPEN);
-        let (before, outcomes) = (bench.writes, Outcomes::default());
+        let before = bench.writes;
+        let outcomes = Outcomes::default();
         assert_eq!(decide(&mut bench, OPEN), Ok(OPEN));
         for wish in [first, second] {
             bench.request(Change::DecideKind { wish, reply: reply(&outcomes) });

@@ -122,7 +122,8 @@ fn a_failed_write_shows_nothing_and_the_leadership_goes_on() {
 fn a_refused_write_is_tried_again_by_the_next_request_alone() {
     let mut bench = Bench::serving();
     bench.pass(Duration::from_millis(BOUND_AHEAD_MS));
-    let (stamped, allocated) = (Outcomes::default(), Outcomes::default());
+    let stamped = Outcomes::default();
+    let allocated = Outcomes::default();
     bench.request(Request::Timestamps { count: 1, reply: reply(&stamped) });
     bench.request(Change::AllocateIds { count: 1 << 20, reply: reply(&allocated) });
     assert_eq!(bench.tasks.len(), 1, "the bound is written, the ids wait behind it");
@@ -137,7 +138,8 @@ fn a_refused_write_is_tried_again_by_the_next_request_alone() {
 fn changes_that_wait_are_written_together() {
     let mut bench = Bench::serving();
     bench.ask(|reply| Change::AllocateIds { count: 9, reply }).unwrap();
-    let (before, outcomes) = (bench.writes, Outcomes::default());
+    let before = bench.writes;
+    let outcomes = Outcomes::default();
     for store in 1..=9 {
         bench.request(Change::PutStore {
             store: Box::new(description(store)),
@@ -191,7 +193,8 @@ fn timestamps_beyond_the_bound_wait_for_it_in_order() {
 #[test]
 fn nobody_overtakes_who_waits_for_the_bound() {
     let mut bench = Bench::serving();
-    let (first, second) = (Outcomes::default(), Outcomes::default());
+    let first = Outcomes::default();
+    let second = Outcomes::default();
     bench.at.unix_ms += 60_000;
     bench.request(Request::Timestamps { count: 1, reply: reply(&first) });
     bench.at.unix_ms -= 60_000;

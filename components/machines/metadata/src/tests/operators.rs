@@ -367,7 +367,8 @@ fn a_lost_disk_is_replaced_at_its_own_address() {
 
 #[test]
 fn no_store_is_given_up_that_reports_or_that_a_quorum_needs() {
-    let (store, mut bench) = (StoreId(3), three_stores(&[(1, 3)]));
+    let store = StoreId(3);
+    let mut bench = three_stores(&[(1, 3)]);
     let first = regions(&bench)[0].id;
     assert_eq!(lose(&mut bench, 1), Err(CoordinatorError::StoreNotSilent { store: StoreId(1) }));
     assert_eq!(lose(&mut bench, 3), Err(CoordinatorError::StoreNeeded { store, regions: 3, first }));

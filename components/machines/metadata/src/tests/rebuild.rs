@@ -310,7 +310,9 @@ fn the_kind_is_the_one_that_any_store_has_learned() {
         let surveys = surveys(1000).into_iter().zip(kinds).map(|(survey, kind)| StoreSurvey { kind, ..survey });
         recover(surveys.collect(), NOW_MS, false)
     };
-    let (open, raw, txn) = (ClusterKind::Open, ClusterKind::Raw, ClusterKind::TXN);
+    let open = ClusterKind::Open;
+    let raw = ClusterKind::Raw;
+    let txn = ClusterKind::TXN;
     assert!(matches!(of_kinds([open, raw, txn]), Err(RebuildError::TwoKinds { .. })));
     for kind in [open, raw, txn] {
         let recovery = of_kinds([open, kind, open]).unwrap();

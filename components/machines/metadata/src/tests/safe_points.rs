@@ -37,7 +37,8 @@ fn timestamp(bench: &mut Bench) -> Timestamp {
 fn safe_points_advance_as_far_as_services_let_them() {
     let mut bench = Bench::serving();
     let hold = |bench: &mut Bench, service: &'static str, ttl_seconds, safe_point| {
-        let (service, safe_point) = (Bytes::from_static(service.as_bytes()), Timestamp(safe_point));
+        let service = Bytes::from_static(service.as_bytes());
+        let safe_point = Timestamp(safe_point);
         let answer =
             bench.ask(|reply| Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply }).unwrap();
         (answer.service, answer.ttl_seconds, answer.min_safe_point.get())
@@ -74,7 +75,8 @@ fn the_safe_points_of_a_raw_cluster_are_any_numbers() {
 fn the_collector_of_an_application_leaves_no_barrier() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
     let mut hold = |service: &'static str, safe_point| {
-        let (service, safe_point) = (Bytes::from_static(service.as_bytes()), Timestamp(safe_point));
+        let service = Bytes::from_static(service.as_bytes());
+        let safe_point = Timestamp(safe_point);
         let answer =
             bench.ask(|reply| Change::UpdateServiceSafePoint { service, ttl_seconds: i64::MAX, safe_point, reply });
         answer.unwrap().min_safe_point.get()

@@ -251,7 +251,9 @@ fn evictions_of_one_write_leave_a_store_that_can_lead() {
 #[test]
 fn rules_are_added_replaced_and_removed_by_id() {
     let mut bench = bench();
-    let (first, second, wider) = (rule("a", "", "h", 1), rule("b", "q", "", 4), rule("a", "", "q", 2));
+    let first = rule("a", "", "h", 1);
+    let second = rule("b", "q", "", 4);
+    let wider = rule("a", "", "q", 2);
     set_rules(&mut bench, &[first.clone(), second.clone()]).unwrap();
     let before = bench.writes;
     set_rules(&mut bench, std::slice::from_ref(&first)).unwrap();

@@ -207,7 +207,8 @@ fn members_choose_their_ids_and_keep_their_instances() {
 
 #[test]
 fn damaged_first_records_are_refused() {
-    let (first, mut rng) = (founded(&config()).0, Rng::new(30));
+    let first = founded(&config()).0;
+    let mut rng = Rng::new(30);
     assert_eq!(FirstRecords::read(first.system.clone(), first.records.clone()).as_ref(), Ok(&first));
     for _ in 0..200 {
         let mut records = first.records.clone();
@@ -297,7 +298,8 @@ fn a_sealed_coordinator_never_serves_and_its_successor_goes_on() {
 
 #[test]
 fn no_change_shares_the_write_of_a_seal_behind_it() {
-    let (mut bench, removed) = (upgraded(), Outcomes::default());
+    let mut bench = upgraded();
+    let removed = Outcomes::default();
     bench.request(Change::AllocateIds { count: 5000, reply: reply(&Outcomes::default()) });
     bench.request(Change::Seal { reply: reply(&Outcomes::default()) });
     bench.request(Change::RemoveStore { store: StoreId(16), reply: reply(&removed) });

@@ -21,14 +21,18 @@ pub(super) fn commit(
     request: &CommitRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<CommitResponse> {
-    let (start_ts, commit_ts) = (Timestamp(request.start_version), Timestamp(request.commit_version));
-    let (versions, mut changes) = (context.versions(), Changes::new(context, Growth::Ends));
+    let start_ts = Timestamp(request.start_version);
+    let commit_ts = Timestamp(request.commit_version);
+    let versions = context.versions();
+    let mut changes = Changes::new(context, Growth::Ends);
     let mut left = Vec::new();
     for (at, row) in progress.rows.iter().enumerate() {
         match versions.own_lock(row, start_ts)? {
             // A reader at or above this timestamp has passed the lock.
             Some(lock) if lock.kind != Kind::Pessimistic && commit_ts < lock.min_commit_ts => {
-                let (start_ts, attempted_commit_ts, min_commit_ts) = (start_ts.0, commit_ts.0, lock.min_commit_ts.0);
+                let start_ts = start_ts.0;
+                let attempted_commit_ts = commit_ts.0;
+                let min_commit_ts = lock.min_commit_ts.0;
                 let expired = CommitTsExpired { start_ts, attempted_commit_ts, key: plain(row)?, min_commit_ts };
                 return Err(KeyError { commit_ts_expired: Some(expired), ..KeyError::default() }.into());
             }
@@ -73,7 +77,8 @@ pub(super) fn roll_back(
     request: &BatchRollbackRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<BatchRollbackResponse> {
-    let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
+    let start_ts = Timestamp(request.start_version);
+    let versions = context.versions();
     // A row without a lock is still untouched.
     let mut open = Vec::new();
     for row in &progress.rows {
@@ -127,7 +132,9 @@ pub(super) fn clean_up(
     request: &CleanupRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<CleanupResponse> {
-    let (row, start_ts, versions) = (&progress.rows[0], Timestamp(request.start_version), context.versions());
+    let row = &progress.rows[0];
+    let start_ts = Timestamp(request.start_version);
+    let versions = context.versions();
     let mut changes = Changes::new(context, Growth::Ends);
     let outcome = match versions.own_lock(row, start_ts)? {
         Some(lock) if request.current_ts != 0 && !lock.is_expired(Timestamp(request.current_ts)) => {

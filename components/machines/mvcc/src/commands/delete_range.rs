@@ -60,7 +60,8 @@ pub(super) fn check_backup(context: Context<'_>, scan: &ScanRequest) -> Result<(
 
 /// A delete for each stored key of a range; `None` if there are too many.
 fn few_keys(turn: &Turn<'_>, range: &KeyRange) -> Result<Option<WriteBatch>, ReadError> {
-    let (mut batch, mut bytes) = (WriteBatch::default(), 0);
+    let mut batch = WriteBatch::default();
+    let mut bytes = 0;
     for family in ColumnFamily::ALL {
         let mut cursor =
             turn.iter(family, IterRange { key_only: true, max_dead: MOST_DEAD, ..IterRange::new(range.clone()) })?;

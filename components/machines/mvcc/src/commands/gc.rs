@@ -109,7 +109,8 @@ impl GcPass {
 
     /// Collects garbage until the batch is full, the slice is over, or the request ends.
     fn search(&mut self, context: Context<'_>) -> Result<(), layer::ReadError> {
-        let (safe_point, start) = (Timestamp(self.response.safe_point), self.position.clone().unwrap_or_default());
+        let safe_point = Timestamp(self.response.safe_point);
+        let start = self.position.clone().unwrap_or_default();
         let mut cursor = context.versions().cursor(ColumnFamily::Write, KeyRange { start, end: Bytes::new() })?;
         cursor.seek_to_first()?;
         loop {

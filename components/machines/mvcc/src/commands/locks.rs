@@ -62,10 +62,8 @@ pub(super) fn scan(
     request: &ScanLockRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanLockResponse> {
-    let (rest, locks) = (
-        progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key)),
-        &mut progress.locks,
-    );
+    let rest = progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key));
+    let locks = &mut progress.locks;
     let stopped = visit_locks(context, rest, |row, lock| {
         if lock.start_ts.0 <= request.max_version {
             let info = lock_info(&plain(row)?, &lock);
@@ -131,7 +129,8 @@ fn end_locks<'a, Plan, R: Default>(
     end: impl Fn(&mut Changes<'a>, &Bytes, &Lock, Plan) -> Result<(), ReadError>,
 ) -> Evaluated<R> {
     if progress.rows.is_empty() {
-        let (rest, found) = (progress.rest.get_or_insert_default(), &mut progress.found);
+        let rest = progress.rest.get_or_insert_default();
+        let found = &mut progress.found;
         let mut bytes: usize = found.iter().map(Bytes::len).sum();
         let stopped = visit_locks(context, rest, |row, lock| {
             if choose(&lock).is_some() {

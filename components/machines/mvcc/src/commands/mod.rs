@@ -77,7 +77,8 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
     if let Some(text) = progress.refusal.take() {
         return Err(errors::abort(text).into());
     }
-    let (rows, now) = (&progress.rows, context.turn.now());
+    let rows = &progress.rows;
+    let now = context.turn.now();
     Ok(match request {
         Request::Get(request) => read::get(context, request, &rows[0])?.map(Answer::Get),
         Request::BatchGet(request) => read::batch_get(context, request, progress)?.map(Answer::BatchGet),
@@ -105,7 +106,8 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
         Request::DeleteRange(request) => delete_range::delete_range(context, request)?.map(Answer::DeleteRange),
         Request::Gc(request) => progress.gc.get_or_insert_default().evaluate(context, request)?.map(Answer::Gc),
         Request::Detect(request) => {
-            let (mut graph, mut cycle) = (context.memory.graph.lock(), Vec::new());
+            let mut graph = context.memory.graph.lock();
+            let mut cycle = Vec::new();
             match &request.edge {
                 Some(edge) if request.withdraw => graph.withdraw(edge),
                 Some(edge) => cycle = graph.add(edge, now),

@@ -60,10 +60,13 @@ pub(super) fn lock(
     wait: &mut Option<Box<Wait>>,
 ) -> Evaluated<PessimisticLockResponse> {
     context.await_sync()?;
-    let (start_ts, versions, now) = (Timestamp(request.start_version), context.versions(), context.turn.now());
+    let start_ts = Timestamp(request.start_version);
+    let versions = context.versions();
+    let now = context.turn.now();
     let since = wait.as_ref().map_or(now, |wait| wait.since);
     if let Some(present) = wait {
-        let (key, row) = (&request.mutations[present.index].key, &rows[present.index]);
+        let key = &request.mutations[present.index].key;
+        let row = &rows[present.index];
         let ended = match versions.own_lock(row, present.holder)? {
             Some(lock) => match present.end(request, key, &lock, now) {
                 None => return Ok(Step::Wait(since + wait_timeout(request))),
@@ -142,7 +145,9 @@ fn lock_key(
     held: Option<Lock>,
     changes: &mut Changes<'_>,
 ) -> Result<Found, Stop> {
-    let (key, start_ts, versions) = (&mutation.key, Timestamp(request.start_version), context.versions());
+    let key = &mutation.key;
+    let start_ts = Timestamp(request.start_version);
+    let versions = context.versions();
     let ended = |how| errors::abort(format!("transaction {start_ts} cannot lock key {}: {how}", HexKey(key)));
     if held.as_ref().is_some_and(|lock| lock.kind != Kind::Pessimistic) {
         return Err(ended("LockTypeNotMatch, the key is prewritten").into());
@@ -164,7 +169,8 @@ fn lock_key(
     } else {
         None
     };
-    let (exists, is_skipped) = (present.is_some(), request.lock_only_if_exists && present.is_none());
+    let exists = present.is_some();
+    let is_skipped = request.lock_only_if_exists && present.is_none();
     if let Some(newer) = &newer
         && (!is_forced(request) || is_skipped || must_be_new && exists)
     {

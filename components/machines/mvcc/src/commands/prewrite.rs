@@ -72,7 +72,9 @@ pub(super) fn prewrite(
     };
     let wanted = prewrite.wanted_mode();
     let max_ts = context.memory.max_ts();
-    let (mut free, mut prewritten, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut free = Vec::new();
+    let mut prewritten = Vec::new();
+    let mut errors = Vec::new();
     let mut newest_version = Timestamp::ZERO;
     // Every key is examined before an error is answered: a commit at any key makes the request a late copy.
     for (index, (mutation, row)) in request.mutations.iter().zip(&progress.rows).enumerate() {
@@ -152,7 +154,9 @@ impl Prewrite<'_> {
     }
 
     fn examine(&self, index: usize, mutation: &Mutation, row: &[u8]) -> Result<Found, Stop> {
-        let (key, start_ts, action) = (&mutation.key, self.start_ts, self.action(index));
+        let key = &mutation.key;
+        let start_ts = self.start_ts;
+        let action = self.action(index);
         let must_hold = action == Some(PessimisticAction::DoPessimisticCheck);
         let other_lock = match self.context.versions().lock(row)? {
             Some(lock) if lock.start_ts == start_ts => return self.examine_own(index, mutation, row, lock),
@@ -235,7 +239,9 @@ impl Prewrite<'_> {
         }
         let (existing_start_ts, existing_commit_ts) =
             present.map_or((0, 0), |version| (version.record.start_ts.0, version.commit_ts.0));
-        let (start_ts, key, assertion) = (self.start_ts.0, mutation.key.clone(), mutation.assertion);
+        let start_ts = self.start_ts.0;
+        let key = mutation.key.clone();
+        let assertion = mutation.assertion;
         let failed = AssertionFailed { start_ts, key, assertion, existing_start_ts, existing_commit_ts };
         Some(KeyError { assertion_failed: Some(failed), ..KeyError::default() })
     }
@@ -249,7 +255,9 @@ impl Prewrite<'_> {
         mode: CommitMode,
         commit_ts: Timestamp,
     ) -> Result<(), ReadError> {
-        let (request, start_ts, kind) = (self.request, self.start_ts, kind(mutation));
+        let request = self.request;
+        let start_ts = self.start_ts;
+        let kind = kind(mutation);
         let longest = if mode == CommitMode::OnePhase { VERSION_VALUE_BYTES } else { LOCK_VALUE_BYTES };
         let value = if kind == Kind::Put { changes.place_value(row, start_ts, &mutation.value, longest) } else { None };
         if mode == CommitMode::OnePhase {

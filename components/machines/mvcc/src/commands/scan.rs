@@ -48,8 +48,8 @@ impl Direction {
     /// Cuts a range behind a row: the part with the row, and the rest.
     fn cut(self, range: &KeyRange, row: &Bytes) -> (KeyRange, KeyRange) {
         let border = if self == Self::Forward { key::behind(row) } else { row.clone() };
-        let (low, high) =
-            (KeyRange { end: border.clone(), ..range.clone() }, KeyRange { start: border, ..range.clone() });
+        let low = KeyRange { end: border.clone(), ..range.clone() };
+        let high = KeyRange { start: border, ..range.clone() };
         if self == Self::Forward { (low, high) } else { (high, low) }
     }
 }
@@ -63,7 +63,8 @@ fn read_chunk(
     wanted: usize,
 ) -> Result<Chunk, ReadError> {
     let versions = context.versions();
-    let (mut covered, mut chunk) = (range.clone(), Chunk { rows: BTreeMap::new(), rest: NO_ROWS });
+    let mut covered = range.clone();
+    let mut chunk = Chunk { rows: BTreeMap::new(), rest: NO_ROWS };
     let mut cursor = versions.cursor(ColumnFamily::Write, range.clone())?;
     // Backwards the cursor meets the oldest version of a row first, so another cursor finds the visible one.
     let mut seeker =
@@ -98,7 +99,8 @@ fn read_chunk(
 
     let mut cursor = versions.cursor(ColumnFamily::Lock, covered)?;
     direction.start(&mut cursor)?;
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     while let Some((row, value)) = cursor.entry() {
         let row = Bytes::copy_from_slice(row);
         chunk.rows.entry(row.clone()).or_default().1 = Some(Lock::decode(value)?);
@@ -123,9 +125,10 @@ pub(super) fn scan(
     let reader = Reader::new(request.version, request.context.as_ref(), false);
     context.check_read(reader.at)?;
     super::delete_range::check_backup(context, request)?;
-    let (limit, direction) =
-        (request.limit as usize, if request.reverse { Direction::Reverse } else { Direction::Forward });
-    let (rest, pairs) = (progress.rest.get_or_insert_with(|| scan_range(request)), &mut progress.pairs);
+    let limit = request.limit as usize;
+    let direction = if request.reverse { Direction::Reverse } else { Direction::Forward };
+    let rest = progress.rest.get_or_insert_with(|| scan_range(request));
+    let pairs = &mut progress.pairs;
     // A short page tells the client that the region has no more keys, so the page is filled.
     while pairs.len() < limit && !rest.is_empty() {
         if context.turn.is_slice_over() {
@@ -167,7 +170,8 @@ pub(super) fn validate(
     request: &ValidateRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<ValidateResponse> {
-    let (start_ts, reader) = (Timestamp(request.start_ts), Reader::new(request.commit_ts, None, false));
+    let start_ts = Timestamp(request.start_ts);
+    let reader = Reader::new(request.commit_ts, None, false);
     // A delete between both timestamps may be collected as soon as the safe point has passed the start.
     context.check_read(start_ts)?;
     while let Some(range) = request.ranges.get(progress.done) {

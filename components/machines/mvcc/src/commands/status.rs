@@ -34,7 +34,8 @@ pub(super) fn heartbeat(
         .own_lock(row, start_ts)?
         .ok_or_else(|| errors::txn_not_found(&request.primary_lock, start_ts))?;
     context.note_used(start_ts);
-    let (mut changes, lock_ttl) = (Changes::new(context, Growth::Frees), lock.ttl_ms.max(request.advise_lock_ttl));
+    let mut changes = Changes::new(context, Growth::Frees);
+    let lock_ttl = lock.ttl_ms.max(request.advise_lock_ttl);
     if lock_ttl > lock.ttl_ms {
         changes.put_lock(row, &Lock { ttl_ms: lock_ttl, ..lock });
     }
@@ -46,7 +47,9 @@ pub(super) fn check_primary(
     request: &CheckTxnStatusRequest,
     row: &Bytes,
 ) -> Evaluated<CheckTxnStatusResponse> {
-    let (key, start_ts, versions) = (&request.primary_key, Timestamp(request.lock_ts), context.versions());
+    let key = &request.primary_key;
+    let start_ts = Timestamp(request.lock_ts);
+    let versions = context.versions();
     let mut changes = Changes::new(context, Growth::Ends);
     match versions.own_lock(row, start_ts)? {
         // A pessimistic transaction may choose another primary, and then this key decides nothing.
@@ -82,8 +85,10 @@ fn check_lock(
     row: &Bytes,
     mut lock: Lock,
 ) -> Evaluated<CheckTxnStatusResponse> {
-    let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
-    let (mut changes, mut response) = (Changes::new(context, Growth::Ends), CheckTxnStatusResponse::default());
+    let current_ts = Timestamp(request.current_ts);
+    let caller = Timestamp(request.caller_start_ts);
+    let mut changes = Changes::new(context, Growth::Ends);
+    let mut response = CheckTxnStatusResponse::default();
     if lock.is_async && !request.force_sync_commit {
         // Only all locks together decide. Some clients never look at the others, so the store's resolver does (T14).
         if lock.is_expired(context.memory.max_ts().minus(CLIENTS_TURN)) {
@@ -126,7 +131,8 @@ fn check_lock(
 /// The client of a lock without `min_commit_ts` cannot take a second commit timestamp. So only a backup pushes such a lock, and only past
 /// timestamps that are too old to be in use (K2). The lock then has the last timestamp of a millisecond, and other readers still wait.
 fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
-    let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
+    let current_ts = Timestamp(request.current_ts);
+    let caller = Timestamp(request.caller_start_ts);
     if lock.min_commit_ts != Timestamp::ZERO && lock.min_commit_ts.logical() != Timestamp::MAX_LOGICAL {
         return caller.is_finite().then(|| caller.next().max(current_ts));
     }
@@ -141,7 +147,8 @@ pub(super) fn check_secondaries(
     request: &CheckSecondaryLocksRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<CheckSecondaryLocksResponse> {
-    let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
+    let start_ts = Timestamp(request.start_version);
+    let versions = context.versions();
     let mut changes = Changes::new(context, Growth::Ends);
     let mut locks = Vec::new();
     for row in &progress.rows {

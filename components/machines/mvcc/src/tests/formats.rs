@@ -53,8 +53,10 @@ fn stored_bytes_are_those_of_the_format() {
 fn rows_keep_the_order_of_their_keys_and_none_begins_another() {
     let mut rng = Rng::new(1);
     for _ in 0..20_000 {
-        let (left, right) = (random(&mut rng, 19), random(&mut rng, 19));
-        let (row, other) = (key::encode(&left), key::encode(&right));
+        let left = random(&mut rng, 19);
+        let right = random(&mut rng, 19);
+        let row = key::encode(&left);
+        let other = key::encode(&right);
         assert_eq!((row.cmp(&other), other.starts_with(&row)), (left.cmp(&right), left == right));
         assert_eq!(key::decode(&row).as_deref(), Some(&left[..]));
         let stored = key::rollback(&row, Timestamp::ZERO);

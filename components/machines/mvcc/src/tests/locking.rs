@@ -60,7 +60,8 @@ fn the_oldest_waiter_is_woken_first_and_a_wait_ends_in_time() {
         region.call(PessimisticLockRequest { wait_timeout: -1, ..lock(&["a"], 11, 11) }).errors[0].locked.is_some()
     );
     let mut brief = region.send(PessimisticLockRequest { wait_timeout: 50, ..lock(&["a"], 11, 11) });
-    let (mut young, mut old) = (region.send(lock(&["a"], 13, 13)), region.send(lock(&["a"], 12, 12)));
+    let mut young = region.send(lock(&["a"], 13, 13));
+    let mut old = region.send(lock(&["a"], 12, 12));
     region.pass(50);
     assert!(brief.poll().unwrap().errors[0].locked.is_some());
     assert_eq!(
@@ -81,7 +82,8 @@ fn the_wait_that_closes_a_cycle_hears_the_whole_chain() {
     for (key, start_ts) in [("a", 10), ("b", 11), ("c", 12)] {
         region.call(lock(&[key], start_ts, start_ts));
     }
-    let (mut first, _second) = (region.send(lock(&["b"], 10, 13)), region.send(lock(&["c"], 11, 13)));
+    let mut first = region.send(lock(&["b"], 10, 13));
+    let _second = region.send(lock(&["c"], 11, 13));
     let deadlock = region.call(lock(&["a"], 12, 13)).errors.remove(0).deadlock.unwrap();
     assert_eq!(
         deadlock.wait_chain.iter().map(|wait| (wait.txn, wait.wait_for_txn)).collect::<Vec<_>>(),

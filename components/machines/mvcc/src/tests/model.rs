@@ -35,12 +35,15 @@ fn gc(region: &mut Region) -> usize {
 fn reads_equal_the_history_before_and_after_gc() {
     const KEYS: [&str; 8] = ["", "a", "a\0", "abcdefg", "abcdefgh", "abcdefgh\0", "b", "c"];
     for seed in 0..30 {
-        let (mut region, mut rng) = (Region::new(), Rng::new(seed));
+        let mut region = Region::new();
+        let mut rng = Rng::new(seed);
         let mut history = BTreeMap::<&str, Vec<(u64, Option<Bytes>)>>::new();
-        let (mut locked, mut safe_point) = (BTreeSet::new(), 0);
+        let mut locked = BTreeSet::new();
+        let mut safe_point = 0;
         for now in (10..1000).step_by(4) {
             let mut pick = || KEYS[rng.below(8) as usize];
-            let (key, range) = (pick(), (pick(), pick()));
+            let key = pick();
+            let range = (pick(), pick());
             let value = format!("{now}").repeat([1, 100][rng.below(2) as usize]);
             match rng.below(16) {
                 _ if locked.contains(key) => {}
@@ -79,7 +82,8 @@ fn reads_equal_the_history_before_and_after_gc() {
             };
             let pairs = region.call(BatchGetRequest { keys: all(&KEYS), version, ..Default::default() }).pairs;
             assert_eq!(seen(pairs), KEYS.iter().filter_map(state).collect::<Vec<_>>(), "seed {seed} at {version}");
-            let (limit, reverse) = (rng.below(6) as u32, rng.one_in(2));
+            let limit = rng.below(6) as u32;
+            let reverse = rng.one_in(2);
             let mut expected: Vec<Seen> = KEYS
                 .iter()
                 .filter(|key| **key >= range.0 && (range.1.is_empty() || **key < range.1))

@@ -221,9 +221,12 @@ fn short_secondary_keys_take_no_more_room_in_an_answer_than_in_their_lock() {
     assert_eq!(region.call(PrewriteRequest { secondaries: vec![bytes("abc"); COUNT], ..request }).errors, []);
     assert!(region.get(PRIMARY, 20).error.unwrap().locked.unwrap().secondaries.is_empty());
 
-    let (mvcc, descriptor) = (region.sandbox.layer(), RegionDescriptor::default());
-    let (memory, data) = (Memory::default(), region.sandbox.state().snapshot());
-    let (request, mut progress): (Request, _) = (status().into(), CommandProgress::default());
+    let mvcc = region.sandbox.layer();
+    let descriptor = RegionDescriptor::default();
+    let memory = Memory::default();
+    let data = region.sandbox.state().snapshot();
+    let request: Request = status().into();
+    let mut progress = CommandProgress::default();
     let room = Room::default();
     mvcc.declare(&memory, &request, &mut progress);
     mvcc.evaluate(&memory, &request, &mut progress, &Turn::new(&descriptor, &*data, &room)).unwrap();

@@ -20,7 +20,8 @@ fn check(primary: &str, lock_ts: u64, current_ts: u64) -> CheckTxnStatusRequest 
 
 #[test]
 fn a_live_lock_is_pushed_and_an_expired_one_is_rolled_back_for_good() {
-    let (mut region, start_ts) = (Region::new(), at(1000));
+    let mut region = Region::new();
+    let start_ts = at(1000);
     let request = PrewriteRequest {
         min_commit_ts: start_ts + 1,
         ..prewrite(vec![put("a", &"x".repeat(300)), put("b", "1")], start_ts)
@@ -65,7 +66,8 @@ fn a_missing_primary_is_rolled_back_only_on_request() {
 
 #[test]
 fn all_locks_together_decide_an_async_commit() {
-    let (mut region, start_ts) = (Region::new(), at(1000));
+    let mut region = Region::new();
+    let start_ts = at(1000);
     region.call(asynchronous(prewrite(vec![put("a", "1"), put("b", "1")], start_ts)));
     assert_eq!(region.call(check("a", start_ts, at(4500))).lock_info.unwrap().secondaries, ["b"]);
     assert!(region.resolves.is_empty());
@@ -132,7 +134,8 @@ fn a_whole_region_is_resolved_in_batches() {
 
 #[test]
 fn only_a_backup_that_has_waited_pushes_a_lock_without_min_commit_ts() {
-    let (mut region, start_ts) = (Region::new(), at(1000));
+    let mut region = Region::new();
+    let start_ts = at(1000);
     region.call(PrewriteRequest { lock_ttl: 600_000, ..prewrite(vec![put("a", "1")], start_ts) });
     let mut is_pushed = |source: &str, caller_ms, now_ms| {
         let context = Some(proto::kvrpcpb::Context { request_source: source.to_owned(), ..Default::default() });

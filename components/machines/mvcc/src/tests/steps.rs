@@ -40,11 +40,14 @@ impl Caller for FirstSlice {
 
 /// The gets and moves of cursors that a request takes. It writes nothing.
 fn steps(region: &mut Region, request: Request) -> usize {
-    let (mvcc, descriptor) = (region.sandbox.layer().clone(), RegionDescriptor::default());
-    let (memory, data) = (crate::Memory::default(), region.sandbox.state().snapshot());
+    let mvcc = region.sandbox.layer().clone();
+    let descriptor = RegionDescriptor::default();
+    let memory = crate::Memory::default();
+    let data = region.sandbox.state().snapshot();
     memory.sync(&mvcc, FirstSlice.waker());
     region.pass(0);
-    let (turn, mut progress) = (Turn::new(&descriptor, &*data, &FirstSlice), CommandProgress::default());
+    let turn = Turn::new(&descriptor, &*data, &FirstSlice);
+    let mut progress = CommandProgress::default();
     mvcc.declare(&memory, &request, &mut progress);
     let step = mvcc.evaluate(&memory, &request, &mut progress, &turn).unwrap();
     assert!(matches!(step, Step::Answer(_) | Step::Write(_, Some(_))), "{step:?}");
@@ -102,9 +105,11 @@ fn locks_rollbacks_and_versions_do_not_slow_the_reads_of_their_key() {
 #[test]
 fn a_commit_below_later_records_is_not_passed() {
     for seed in 0..200 {
-        let (mut region, mut rng) = (Region::new(), Rng::new(seed));
+        let mut region = Region::new();
+        let mut rng = Rng::new(seed);
         region.oracle.0 = 1000;
-        let (mut starts, mut values) = (Vec::from_iter((1..20).map(|number| 10 * number)), Vec::new());
+        let mut starts = Vec::from_iter((1..20).map(|number| 10 * number));
+        let mut values = Vec::new();
         while !starts.is_empty() {
             let start_ts = starts.swap_remove(rng.below(starts.len() as u64) as usize);
             // Without a check for conflicts, a version may land anywhere.

@@ -9,7 +9,8 @@ use crate::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
 
 #[test]
 fn a_lock_blocks_later_readers_until_they_know_its_outcome() {
-    let (mut region, long) = (Region::new(), "x".repeat(300));
+    let mut region = Region::new();
+    let long = "x".repeat(300);
     region.write(put("b", "old"), 2, 3);
     assert_eq!(region.call(prewrite(vec![put("a", ""), put("b", &long)], 10)).errors, []);
     assert_eq!(region.value("b", 9).as_deref(), Some("old"));

@@ -10,7 +10,8 @@ use crate::poll::{PendingFinding, Poll};
 const WAITING_SECONDS: u64 = 120;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    let (balance, mut problems) = (&poll.balance, Vec::new());
+    let balance = &poll.balance;
+    let mut problems = Vec::new();
     let overloaded = stores(balance, |store| store.slowness == "overloaded");
     problems.extend(of_stores(Kind::StoresOverloaded, &overloaded, || {
         let is = agree(&overloaded, "is", "are");
@@ -33,7 +34,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     }
     for finding in &poll.lasting {
         if let PendingFinding::Eviction(store, leaders) = *finding {
-            let (leaders, why) = (count(leaders, "region"), balance.eviction_obstacle());
+            let leaders = count(leaders, "region");
+            let why = balance.eviction_obstacle();
             let text = format!("Store {store} is evicted, and still leads {leaders}: {why}.");
             problems.push(Problem::of_store(Kind::EvictionStalled, store, text));
         }
@@ -54,7 +56,8 @@ pub(super) fn notices(balance: &Balance) -> Vec<String> {
     let mut notices = Vec::new();
     let evicted = stores(balance, |store| store.is_evicted);
     if let Some(first) = evicted.first() {
-        let (stores, is) = (capital(&name("store", &evicted)), agree(&evicted, "is", "are"));
+        let stores = capital(&name("store", &evicted));
+        let is = agree(&evicted, "is", "are");
         notices.push(format!(
             "{stores} {is} evicted: `raftyard ctl scheduler unevict {first}` lets store {first} lead again."
         ));
@@ -62,7 +65,8 @@ pub(super) fn notices(balance: &Balance) -> Vec<String> {
     notices.extend(balance.schedulers.iter().filter(|scheduler| scheduler.is_paused).map(pause));
     let recovering = stores(balance, |store| store.slowness == "recovering");
     if !recovering.is_empty() {
-        let (was, gets) = (agree(&recovering, "was", "were"), agree(&recovering, "gets", "get"));
+        let was = agree(&recovering, "was", "were");
+        let gets = agree(&recovering, "gets", "get");
         notices.push(format!(
             "{} {was} slow a while ago, and {gets} no leaders yet.",
             capital(&name("store", &recovering))

@@ -6,7 +6,8 @@ use super::{Kind, Problem, agree, name};
 use crate::poll::{PendingFinding, Poll};
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    let (trial, mut problems) = (&poll.trial, Vec::new());
+    let trial = &poll.trial;
+    let mut problems = Vec::new();
     let refusals =
         || trial.refusals.iter().filter(|(store, _)| poll.lasting.contains(&PendingFinding::Members(**store)));
     if let Some((first, cause)) = refusals().next() {

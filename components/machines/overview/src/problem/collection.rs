@@ -57,7 +57,8 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
     let oldest = poll.barriers.iter().filter(holds).min_by_key(|barrier| barrier.safe_point);
     let mut causes = Vec::from_iter(oldest.map(held_by));
     if !unavailable.is_empty() {
-        let (regions, is) = (capital(&name("region", unavailable)), agree(unavailable, "is", "are"));
+        let regions = capital(&name("region", unavailable));
+        let is = agree(unavailable, "is", "are");
         causes.push(format!("{regions} {is} unavailable, and the collection needs all regions."));
     }
     if causes.is_empty() {

@@ -98,7 +98,8 @@ fn too_few_voters(poll: &Poll, wanted: usize) -> Option<Problem> {
 }
 
 fn clock(&Clock { store_id, ahead_ms }: &Clock) -> Problem {
-    let (seconds, side) = (ahead_ms.unsigned_abs() / 1000, if ahead_ms < 0 { "behind" } else { "ahead of" });
+    let seconds = ahead_ms.unsigned_abs() / 1000;
+    let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
     let text = format!(
         "The clock of store {store_id} is {seconds} s {side} the cluster's clock: set the time on its machine."
     );

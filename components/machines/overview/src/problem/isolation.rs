@@ -10,7 +10,8 @@ use crate::summary::RegionSummary;
 
 pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     let Some(zone) = poll.settings.location_labels.first() else { return Vec::new() };
-    let (locations, mut problems) = (Locations::of(poll), Vec::new());
+    let locations = Locations::of(poll);
+    let mut problems = Vec::new();
     let regions = |has_it: &dyn Fn(&Region) -> bool| -> BTreeSet<u64> {
         let found = poll.regions.iter().filter(|region| summary.not_isolated.contains(&region.id) && has_it(region));
         found.map(|region| region.id).collect()

@@ -43,7 +43,8 @@ pub struct Outage {
 impl Outage {
     /// `None` when no store has failed.
     pub(crate) fn find(problems: &[Problem], unhealthy: Counts, regions: usize) -> Option<Self> {
-        let (mut failed, mut causes) = (BTreeSet::new(), Vec::new());
+        let mut failed = BTreeSet::new();
+        let mut causes = Vec::new();
         for (kind, one, many) in CAUSES {
             let of_kind = problems.iter().filter(|problem| problem.kind == kind);
             let stores: BTreeSet<u64> = of_kind.flat_map(|problem| problem.store_ids.clone()).collect();
@@ -66,7 +67,8 @@ impl Outage {
 
 fn effect(problems: &[Problem], unhealthy: Counts, regions: usize) -> String {
     let part = |condition: RegionCondition, one: &str, many: &str| {
-        let (number, all) = (unhealthy.of(condition), count(regions as u64, "region"));
+        let number = unhealthy.of(condition);
+        let all = count(regions as u64, "region");
         (number > 0).then(|| format!("{number} of {all} {}.", if number == 1 { one } else { many }))
     };
     let with = |kind: Kind, text: &str| problems.iter().any(|problem| problem.kind == kind).then(|| text.to_owned());

@@ -87,7 +87,8 @@ fn without_region(poll: &Poll) -> Option<Problem> {
     let key = |key: &[u8], end: &str| {
         if key.is_empty() { format!("the {end} key") } else { format!("{} (hex)", HexKey(key)) }
     };
-    let (from, to) = (key(&first.start, "first"), key(&first.end, "last"));
+    let from = key(&first.start, "first");
+    let to = key(&first.end, "last");
     let more = if gaps.len() > 1 { format!(", and for {} more ranges", gaps.len() - 1) } else { String::new() };
     let text = format!(
         "The coordinator knows no region for the keys from {from} to {to}{more}. Clients cannot find these keys."
@@ -150,7 +151,8 @@ fn members(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         }
     }
     let problem = |((kind, store), regions): ((Kind, StoreId), BTreeSet<u64>)| {
-        let (members, is) = (agree(&regions, "member", "members"), agree(&regions, "is", "are"));
+        let members = agree(&regions, "member", "members");
+        let is = agree(&regions, "is", "are");
         let state = if kind == Kind::MembersDown { "down" } else { "not up to date yet" };
         let text = format!("The {members} of {} on store {store} {is} {state}.", name("region", &regions));
         Problem::of_store(kind, store, text).of_regions(&regions)

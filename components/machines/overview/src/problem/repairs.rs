@@ -13,7 +13,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         problems.push(Problem::new(Kind::RepairsStalled, text));
     }
     for store in poll.stores.iter().filter(|store| poll.lasting.contains(&PendingFinding::Drain(store.id()))) {
-        let (id, because) = (store.id(), obstacle(store).unwrap_or_default());
+        let id = store.id();
+        let because = obstacle(store).unwrap_or_default();
         let what = if store.draining.is_some() { "drain" } else { "replacement" };
         let text = format!("The {what} of store {id} stands still: {because}.");
         problems.push(Problem::of_store(Kind::RepairsStalled, id, text));
@@ -22,7 +23,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let still: BTreeSet<u64> =
         still.filter(|region| poll.lasting.contains(&PendingFinding::Operator(*region))).collect();
     if let Some(first) = still.first() {
-        let (operators, stand) = (agree(&still, "operator", "operators"), agree(&still, "stands", "stand"));
+        let operators = agree(&still, "operator", "operators");
+        let stand = agree(&still, "stands", "stand");
         let text = format!(
             "The {operators} of {} {stand} still: `raftyard ctl operator show {first}` shows the step.",
             name("region", &still)

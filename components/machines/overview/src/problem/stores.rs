@@ -88,7 +88,8 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         add(Kind::CertificateExpires, text);
     }
     if let Some(vitals) = now.vitals.as_ref().filter(|vitals| vitals.cordoned > 0) {
-        let (replicas, command) = (count(vitals.cordoned, "replica"), recover(&vitals.banned));
+        let replicas = count(vitals.cordoned, "replica");
+        let command = recover(&vitals.banned);
         add(
             Kind::RecoveryUnfinished,
             format!(

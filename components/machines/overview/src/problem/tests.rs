@@ -14,7 +14,8 @@ const NOW_SECONDS: u64 = 1_800_000_000;
 
 /// The overview when the same answers have come for long.
 fn lasting(poll: &Poll) -> Overview {
-    let (mut poll, mut findings) = (poll.clone(), PendingFindings::default());
+    let mut poll = poll.clone();
+    let mut findings = PendingFindings::default();
     findings.track(&mut poll, Instant::ORIGIN);
     findings.track(&mut poll, Instant::ORIGIN + GRACE);
     assert!(!findings.is_open(Instant::ORIGIN));
@@ -207,10 +208,12 @@ fn a_region_without_proof_is_a_problem_though_no_store_complains() {
 
 #[test]
 fn elections_splits_and_merges_that_end_are_no_problem() {
-    let (mut findings, first) = (PendingFindings::default(), Instant::ORIGIN);
+    let mut findings = PendingFindings::default();
+    let first = Instant::ORIGIN;
     // Each look meets another region in a change, for much longer than a finding may last.
     for look in 0..10 {
-        let (mut poll, at) = (proven(), look as usize % 2);
+        let mut poll = proven();
+        let at = look as usize % 2;
         let region = poll.regions[at].id;
         vitals(&mut poll, 2).unproven = [region].into();
         poll.regions[at].pending_peers = poll.regions[at].peers[..1].to_vec();
@@ -228,12 +231,14 @@ fn an_outage_is_not_forgotten_when_its_cause_goes() {
         vitals(&mut poll, 2).led = [9].into();
         poll
     };
-    let (mut without_quorum, mut unknown) = (unled(), unled());
+    let mut without_quorum = unled();
+    let mut unknown = unled();
     vitals(&mut without_quorum, 2).leaderless = [7].into();
     unknown.probes.answers.remove(&StoreId(3));
     unknown.probes.unanswered.insert(StoreId(3), "refused".to_owned());
     for mut poll in [without_quorum, unknown] {
-        let (mut findings, first) = (PendingFindings::default(), Instant::ORIGIN);
+        let mut findings = PendingFindings::default();
+        let first = Instant::ORIGIN;
         findings.track(&mut poll, first);
         assert!(!findings.is_open(first), "this look has a verdict");
         let mut poll = unled();
@@ -246,7 +251,8 @@ fn an_outage_is_not_forgotten_when_its_cause_goes() {
 
 #[test]
 fn what_a_silent_placement_driver_has_hidden_delays_the_verdict() {
-    let (mut findings, first) = (PendingFindings::default(), Instant::ORIGIN);
+    let mut findings = PendingFindings::default();
+    let first = Instant::ORIGIN;
     findings.track(&mut Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() }, first);
     let mut poll = proven();
     poll.regions[0].end_key.0 = "g".into();
@@ -259,7 +265,9 @@ fn what_a_silent_placement_driver_has_hidden_delays_the_verdict() {
 
 #[test]
 fn a_finding_follows_its_keys_from_a_region_to_a_gap_that_shrinks() {
-    let (mut findings, first, mut poll) = (PendingFindings::default(), Instant::ORIGIN, proven());
+    let mut findings = PendingFindings::default();
+    let first = Instant::ORIGIN;
+    let mut poll = proven();
     vitals(&mut poll, 2).led = [9].into();
     findings.track(&mut poll, first);
     for (look, end, kinds) in [(1, "c", &[][..]), (2, "g", &[Kind::NoRegion])] {
@@ -481,7 +489,8 @@ fn an_eviction_is_a_problem_only_while_it_stands_still() {
         }))
     };
     assert_eq!(texts(&evicted(2)), ["Store 2 is evicted, and still leads 2 regions: no peer has caught up."]);
-    let (mut findings, mut later) = (PendingFindings::default(), evicted(1));
+    let mut findings = PendingFindings::default();
+    let mut later = evicted(1);
     findings.track(&mut evicted(2), Instant::ORIGIN);
     findings.track(&mut later, Instant::ORIGIN + GRACE);
     assert!(!findings.is_open(Instant::ORIGIN) && later.lasting.is_empty());
@@ -587,7 +596,9 @@ const SYSTEM: u64 = 5;
 /// A healthy cluster whose three stores host the coordinator.
 fn hosted() -> Poll {
     let serving = Some(Serving { wanted_voters: 3, is_ready: true, clocks: Vec::new() });
-    let (region_id, leader, voters) = (Some(SYSTEM), Some(2), vec![1, 2, 3]);
+    let region_id = Some(SYSTEM);
+    let leader = Some(2);
+    let voters = vec![1, 2, 3];
     let mut poll = proven();
     poll.hosting = Hosting { mode: Mode::Hosted, region_id, leader, voters, serving, ..Hosting::default() };
     vitals(&mut poll, 2).led.insert(SYSTEM);
@@ -822,7 +833,8 @@ fn regions_are_filtered_and_sorted() {
     poll.regions[0].peers.pop();
     (poll.regions[0].reads_per_second, poll.regions[1].writes_per_second) = (Some(5), Some(8));
     poll.regions[1].approximate_size = 2;
-    let (overview, all) = (lasting(&poll), Selection::default);
+    let overview = lasting(&poll);
+    let all = Selection::default;
     let ids = |selection: Selection| selection.of(&overview).iter().map(|region| region.id).collect::<Vec<_>>();
     assert_eq!(ids(Selection { to: "m".into(), ..all() }), [7]);
     assert_eq!(ids(Selection { from: "m".into(), to: "n".into(), ..all() }), [9]);

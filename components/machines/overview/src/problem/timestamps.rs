@@ -36,7 +36,8 @@ fn ahead(ms: u64) -> String {
 
 /// The timestamp and the stores' clock in milliseconds, if they differ too much.
 fn differing(poll: &Poll) -> Option<(u64, u64)> {
-    let (timestamp, clock) = (poll.trial.timestamp_ms?, clock(poll)?);
+    let timestamp = poll.trial.timestamp_ms?;
+    let clock = clock(poll)?;
     (timestamp.abs_diff(clock) > MAX_OFFSET_MS).then_some((timestamp, clock))
 }
 

@@ -79,7 +79,9 @@ impl Scatterer {
         from: StoreId,
     ) -> Option<StoreId> {
         let others = stores.iter().filter(|store| **store != from).filter_map(|store| context.cluster.store(*store));
-        let (rule, others, source) = (context.rule(region), others.collect::<Vec<_>>(), context.cluster.store(from)?);
+        let rule = context.rule(region);
+        let others = others.collect::<Vec<_>>();
+        let source = context.cluster.store(from)?;
         let is_fit = |store: &&StoreState| {
             let is_free = !stores.contains(&store.id) && region.peer_on(store.id).is_none();
             is_free

@@ -50,7 +50,8 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
     let plan = context.check(region, vec![Step::TransferLeader { to }]);
     match (evictor, plan) {
         (Some(scheduler), Ok(plan)) => {
-            let (name, origin) = (scheduler.operator_name(), Origin::Scheduler(scheduler));
+            let name = scheduler.operator_name();
+            let origin = Origin::Scheduler(scheduler);
             Verdict::Act(Proposal { name, origin, priority: Priority::High, plan })
         }
         (_, plan) => context.act("move-leader-by-rule", Priority::Medium, plan),

@@ -22,7 +22,8 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
     let voters: Vec<_> = region.voters().collect();
     let Some(worst) = context.worst_peer(&voters) else { return Verdict::Fine };
     let Some(from) = context.cluster.store(worst.store_id) else { return Verdict::Fine };
-    let (rule, others) = (context.rule(region), context.other_stores(region, from.id));
+    let rule = context.rule(region);
+    let others = context.other_stores(region, from.id);
     let better = isolation(labels, from, others.iter().copied()) + 1;
     match context.best_store_from(better, region, &others, |to| context.check_no_worse(rule, &others, from, to)) {
         Ok(to) => context.move_peer(region, worst, to.id, "move-to-better-location", Priority::Low, ids),

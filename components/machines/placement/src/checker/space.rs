@@ -14,7 +14,8 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
         if !region.voters().all(|other| other.id == peer.id || context.is_healthy(region, other)) {
             continue;
         }
-        let (rule, others) = (context.rule(region), context.other_stores(region, from.id));
+        let rule = context.rule(region);
+        let others = context.other_stores(region, from.id);
         let check = |to: &StoreState| match context.takes_shed(to, region.bytes()) {
             true => context.check_no_worse(rule, &others, from, to),
             false => Err(Unfit::LowOnSpace),

@@ -16,7 +16,8 @@ pub(crate) struct Shift {
 impl Shift {
     /// The part of one replica in its store's counts.
     pub(crate) fn of_replica(region: &RegionReport, rates: Rates, is_leader: bool) -> Self {
-        let (bytes, load) = (region.bytes().cast_signed(), rates.at(is_leader).cast_signed());
+        let bytes = region.bytes().cast_signed();
+        let load = rates.at(is_leader).cast_signed();
         Self { regions: 1, bytes, leaders: is_leader.into(), load }
     }
 

@@ -183,10 +183,12 @@ impl<'a> Context<'a> {
         others: &[&StoreState],
         check: impl Fn(&StoreState) -> Result<(), Unfit>,
     ) -> Result<&'a StoreState, Unfit> {
-        let (labels, rule) = (&self.config.location_labels, self.rule(region));
+        let labels = &self.config.location_labels;
+        let rule = self.rule(region);
         let lacks_leader = rule.filter(|rule| !others.iter().any(|other| rule.fits_leader(other)));
         let allows_add = self.controller.add_limit(self.config, self.now, region.bytes());
-        let (mut best, mut nearest) = (None, Unfit::Absent);
+        let mut best = None;
+        let mut nearest = Unfit::Absent;
         for group in self.cluster.equally_isolated(others) {
             let isolation = isolation(labels, &group[0], others.iter().copied());
             let is_apart = is_isolated(labels, &self.config.isolation_level, &group[0], others.iter().copied());

@@ -41,7 +41,8 @@ impl<'a> Context<'a> {
         if rule.is_some_and(loses_leader) {
             return Err(Unfit::Rule);
         }
-        let (labels, others) = (&self.config.location_labels, || others.iter().copied());
+        let labels = &self.config.location_labels;
+        let others = || others.iter().copied();
         let is_apart = is_isolated(labels, &self.config.isolation_level, to, others())
             && isolation(labels, to, others()) >= isolation(labels, from, others());
         if is_apart { Ok(()) } else { Err(Unfit::Isolation) }
@@ -60,7 +61,8 @@ impl<'a> Context<'a> {
         }
         let fit: Vec<&StoreState> =
             self.cluster.stores().filter(|store| !store.is_leaving && rule.admits(store)).collect();
-        let (replicas, level) = (rule.replicas, &self.config.isolation_level);
+        let replicas = rule.replicas;
+        let level = &self.config.isolation_level;
         if fit.len() < replicas {
             return refuse(format!(
                 "it wants {replicas} replicas, and only {} stores pass its constraints: add stores, or change the rule",

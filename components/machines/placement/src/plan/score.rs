@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn empty_regions_count_and_larger_disks_take_more() {
         let counts = |regions, bytes| StoreCounts { regions, bytes, ..StoreCounts::default() };
-        let (small, mut large) = (store(1, &[]), store(2, &[]));
+        let small = store(1, &[]);
+        let mut large = store(2, &[]);
         assert!(fill(&small, counts(2, 0)) > fill(&small, counts(1, 0)));
         large.load = Some(crate::StoreLoad { capacity_bytes: USUAL_CAPACITY_BYTES * 4, ..Default::default() });
         assert!(fill(&large, counts(4, 1 << 30)) < fill(&small, counts(2, 1 << 29)));

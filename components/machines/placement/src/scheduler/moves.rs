@@ -99,7 +99,8 @@ impl Judge<'_> {
     /// B3. A rest ends by itself, so it is the reason only of a move that nothing else forbids.
     pub(super) fn check_rest(&self, offer: &Offer<'_>) -> Result<(), Reason> {
         let Context { config, now, controller, .. } = self.context;
-        let (region, recent) = (offer.region, controller.recent());
+        let region = offer.region;
+        let recent = controller.recent();
         let replica_rest = recent.replica_rest(config, now, region.id()).filter(|_| offer.kind == Kind::Replica);
         let leader_rest = recent.leader_rest(config, now, region.id()).filter(|_| offer.takes_leadership());
         replica_rest.max(leader_rest).map_or(Ok(()), |left| Err(Reason::Rests { left }))
@@ -107,7 +108,8 @@ impl Judge<'_> {
 
     /// Whether the region has the members that it should have, and all of them are healthy.
     fn is_sound(&self, offer: &Offer<'_>) -> bool {
-        let (context, region) = (self.context, offer.region);
+        let context = self.context;
+        let region = offer.region;
         let stays = |store: &&StoreState| !store.is_leaving && !store.load.is_some_and(|load| load.is_stopping);
         let range = &region.descriptor.range;
         let has_its_members = region.learners().next().is_none()
@@ -169,7 +171,8 @@ impl Judge<'_> {
 
     /// The operator for a move that has passed all checks.
     pub(super) fn propose(&self, offer: &Offer<'_>, to: &Scored<'_>, ids: PeerIds<'_>) -> Result<Proposal, Reason> {
-        let (context, region) = (self.context, offer.region);
+        let context = self.context;
+        let region = offer.region;
         let member = |store| region.peer_on(store).expect("the offer is of this store's peer");
         let plan = match offer.kind {
             Kind::Leadership => context.check(region, vec![Step::TransferLeader { to: vec![member(to.id())] }]),
@@ -179,8 +182,10 @@ impl Judge<'_> {
                 context.plan(region, Goal { leaders, ..Goal::replace(region, incoming, member(offer.from.id())) })
             }
         };
-        let (scheduler, plan) = (self.measure.scheduler(), plan.map_err(|_| Reason::Unhealthy)?);
-        let (name, origin) = (scheduler.operator_name(), Origin::Scheduler(scheduler));
+        let scheduler = self.measure.scheduler();
+        let plan = plan.map_err(|_| Reason::Unhealthy)?;
+        let name = scheduler.operator_name();
+        let origin = Origin::Scheduler(scheduler);
         Ok(Proposal { name, origin, priority: Priority::Low, plan })
     }
 }

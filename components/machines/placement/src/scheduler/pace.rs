@@ -20,7 +20,8 @@ pub(super) fn check_source(context: Context<'_>, offer: &Offer<'_>) -> Result<()
     if offer.kind == Kind::Leadership {
         return Ok(());
     }
-    let (from, most) = (offer.from.id(), (config.replica_schedule_limit / 2).max(1));
+    let from = offer.from.id();
+    let most = (config.replica_schedule_limit / 2).max(1);
     if context.repairs_wait {
         Err(Reason::Repairs)
     } else if controller.running().balancing_changes >= most as u64 {

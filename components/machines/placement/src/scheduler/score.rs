@@ -100,7 +100,8 @@ impl<'a> Scored<'a> {
             && context.policy.store_bar(context.now, store.id).is_none()
             && (!store.is_exclusive() || context.policy.rules.iter().any(|rule| rule.admits(store)));
         takes_part.then(|| {
-            let (counts, weight) = (context.counts_ahead(store.id), measure.weight(store));
+            let counts = context.counts_ahead(store.id);
+            let weight = measure.weight(store);
             Self { store, score: measure.sum(counts) / weight, weight, load: counts.load as f64 }
         })
     }
@@ -151,7 +152,8 @@ impl LoadRange {
     ///
     /// Even load stays even, so the load balancer never has to undo the move. Uneven load gets no worse above the floor.
     pub(super) fn allows(&self, from: &Scored<'_>, to: &Scored<'_>, amount: f64) -> bool {
-        let (from, to) = (from.load - amount, to.load + amount);
+        let from = from.load - amount;
+        let to = to.load + amount;
         if self.is_even() {
             Self { lowest: self.lowest.min(from), highest: self.highest.max(to), ..*self }.is_even()
         } else {

@@ -84,7 +84,8 @@ impl<'a> Search<'a> {
             Measure::Fill => &[Kind::Replica],
             Measure::Leaders => &[Kind::Leadership],
         };
-        let (read, enough) = (Cell::new(0), READ_FOR_BETTER / self.stores.len());
+        let read = Cell::new(0);
+        let enough = READ_FOR_BETTER / self.stores.len();
         let offers = self
             .regions(from.id(), *cursor)
             .inspect(|region| {
@@ -171,7 +172,9 @@ impl<'a> Search<'a> {
         targets: impl Iterator<Item = Scored<'a>>,
         checks: &mut usize,
     ) -> Result<Scored<'a>, Refusal> {
-        let (judge, from, amount) = (&self.judge, &offer.from, offer.amount(self.judge.measure));
+        let judge = &self.judge;
+        let from = &offer.from;
+        let amount = offer.amount(self.judge.measure);
         let mut nearest =
             Refusal { region: Some(offer.region.id()), from: from.id(), to: None, reason: Reason::NoStore };
         let mut region = None;

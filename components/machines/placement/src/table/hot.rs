@@ -86,7 +86,8 @@ impl HotRegions {
         if now.since(warm) >= COLD_AFTER {
             return;
         }
-        let (descriptor, leader) = (Arc::clone(&report.descriptor), report.leader.store_id);
+        let descriptor = Arc::clone(&report.descriptor);
+        let leader = report.leader.store_id;
         let region = HotRegion { rates, descriptor, leader, term: report.term, term_began, warm };
         for (store, load) in region.loads() {
             let on = self.stores.entry(store).or_default();

@@ -165,7 +165,8 @@ impl RegionReport {
             return;
         }
         let members: BTreeSet<PeerId> = self.descriptor.peers.iter().map(|peer| peer.id).collect();
-        let (mut not_pending, mut not_down) = (members.clone(), members);
+        let mut not_pending = members.clone();
+        let mut not_down = members;
         self.pending_peers = self.pending_peers.iter().copied().filter(|peer| not_pending.remove(&peer.id)).collect();
         self.down_peers = self.down_peers.iter().copied().filter(|down| not_down.remove(&down.peer.id)).collect();
     }

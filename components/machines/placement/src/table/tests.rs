@@ -161,7 +161,8 @@ fn random_reports_never_overlap_and_never_go_back() {
         let mut table = RegionTable::default();
         let mut had = BTreeSet::new();
         for _ in 0..100 {
-            let (low, high) = (rng.below(10) as u8, rng.below(11) as u8);
+            let low = rng.below(10) as u8;
+            let high = rng.below(11) as u8;
             let end = if high == 10 { Vec::new() } else { vec![high] };
             let mut next = report(1 + rng.below(6), "", "", 1 + rng.below(8));
             Arc::make_mut(&mut next.descriptor).range = KeyRange::new(vec![low], end);
@@ -216,7 +217,8 @@ fn the_index_by_store_follows_the_records() {
         for term in 1..200 {
             // Every second report repeats the descriptor of the one before.
             if rng.one_in(2) {
-                let (id, low) = (1 + rng.below(6), rng.below(8) as u8);
+                let id = 1 + rng.below(6);
+                let low = rng.below(8) as u8;
                 let peers = (1..=4).filter(|store| *store == 1 || rng.one_in(2));
                 let peers = peers.map(|store| Peer::voter((id * 10 + store).into(), store.into())).collect();
                 let range = KeyRange::new(vec![low], vec![low + 1 + rng.below(2) as u8]);
@@ -263,7 +265,8 @@ fn neighbours_keep_their_border_once_also_after_a_change_of_members() {
 fn the_stores_of_a_group_are_equally_far_from_the_others() {
     let levels = ["zone", "rack", "host"].map(str::to_owned);
     for seed in 0..50 {
-        let (mut rng, mut cluster) = (Rng::new(seed), ClusterState::new(RegionTable::default()));
+        let mut rng = Rng::new(seed);
+        let mut cluster = ClusterState::new(RegionTable::default());
         for _ in 0..60 {
             let label = |level: &String| (level.clone(), ["", "a", "A", "b", "c"][rng.below(5) as usize].to_owned());
             let labels = levels.iter().map(label).collect();

@@ -73,7 +73,8 @@ impl Consistency {
     pub(crate) fn begin(&mut self, core: &Core, task: HashTask, effects: &mut Vec<Effect>) {
         self.open = Some((task.index, Arc::clone(&task.descriptor)));
         self.ours = None;
-        let (index, descriptor) = (task.index, Arc::clone(&task.descriptor));
+        let index = task.index;
+        let descriptor = Arc::clone(&task.descriptor);
         self.poll = core.leads().then(|| Poll { index, descriptor, hashes: BTreeMap::new() });
         match self.hashing {
             Some(_) => self.next_task = Some(task),
@@ -115,7 +116,9 @@ impl Consistency {
         if of != index {
             return;
         }
-        let (index, ours, leaders) = (*index, *ours, *leaders);
+        let index = *index;
+        let ours = *ours;
+        let leaders = *leaders;
         if ours == leaders {
             info!(core.logger(), "consistency check passed"; "index" => index.0);
         } else {

@@ -139,7 +139,8 @@ impl ReadLease {
 
 /// Whether the members that count are a majority of the voters; in a joint configuration, of both halves.
 pub(crate) fn is_quorum(members: &[Peer], counts: impl Fn(usize, &Peer) -> bool) -> bool {
-    let (mut before, mut afterwards) = (0, 0);
+    let mut before = 0;
+    let mut afterwards = 0;
     for (position, member) in members.iter().enumerate() {
         let vote = if counts(position, member) { 1 } else { -1 };
         before += vote * i32::from(member.role.voted_before());

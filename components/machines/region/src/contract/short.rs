@@ -146,7 +146,8 @@ fn kind_of(message: &RegionMessage) -> Option<u64> {
 
 /// Writes up to nine varints with one copy.
 fn put<const COUNT: usize>(numbers: [u64; COUNT], out: &mut BytesMut) {
-    let (mut bytes, mut length) = ([0; 10 * 9], 0);
+    let mut bytes = [0; 10 * 9];
+    let mut length = 0;
     for mut number in numbers {
         while number >= 0x80 {
             bytes[length] = number as u8 | 0x80;
@@ -210,7 +211,8 @@ mod tests {
     #[test]
     fn no_field_gets_lost() {
         fn entry(message: &mut RegionMessage) -> &mut Entry {
-            let (term, index) = (message.raft.term, message.raft.index + 1 + message.raft.entries.len() as u64);
+            let term = message.raft.term;
+            let index = message.raft.index + 1 + message.raft.entries.len() as u64;
             message.raft.entries.push(Entry { term, index, ..Entry::default() });
             message.raft.entries.last_mut().unwrap()
         }

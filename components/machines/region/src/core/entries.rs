@@ -145,7 +145,8 @@ impl Core {
     /// Whether the next unapplied change of range in the durable log is committed. Raises the commit index if the log proves that: a
     /// leader proposes under the version that it has applied, so a later entry with a higher version is a proof (U5).
     pub(crate) fn prove_next_change(&mut self) -> Result<bool, RegionError> {
-        let (mut low, mut change) = (self.apply_state().applied.next(), None);
+        let mut low = self.apply_state().applied.next();
+        let mut change = None;
         let end = LogIndex(self.node.raft.raft_log.persisted).next();
         while low < end {
             for entry in self.storage().read(low, end, PIECE_BYTES)? {

@@ -56,12 +56,16 @@ impl Pieces {
 impl Core {
     /// Orders the pieces that raft has asked for.
     pub(crate) fn order_log_reads(&mut self, effects: &mut Vec<Effect>) {
-        let (region, peer, generation) = (self.descriptor.id, self.peer.id, self.generation);
+        let region = self.descriptor.id;
+        let peer = self.peer.id;
+        let generation = self.generation;
         let term = Term(self.node.raft.term);
         let pieces = self.node.mut_store().pieces.get_mut();
         for (low, wanted) in pieces.wanted.iter_mut().filter(|(_, wanted)| !wanted.is_ordered) {
             wanted.is_ordered = true;
-            let (low, high, max_bytes) = (*low, wanted.high, wanted.max_bytes);
+            let low = *low;
+            let high = wanted.high;
+            let max_bytes = wanted.max_bytes;
             effects.push(Effect::ReadLog(ReadLog { region, peer, generation, term, low, high, max_bytes }));
         }
     }

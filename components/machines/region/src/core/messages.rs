@@ -73,7 +73,8 @@ impl Core {
     /// Counts and logs a message that raft must not see.
     pub(crate) fn drop_message(&mut self, message: &RegionMessage, reason: DropReason) {
         let count = self.dropped.add(reason);
-        let (from, kind) = (message.from.id.0, message.raft.get_msg_type());
+        let from = message.from.id.0;
+        let kind = message.raft.get_msg_type();
         // Answers of a member that was just removed may still arrive for a while.
         let is_ordinary = reason == DropReason::Restrained || reason == DropReason::UnknownSender && is_answer(kind);
         // A sender may repeat the message with every heartbeat. So only the 1st, 2nd, 4th, 8th and so on are warnings.

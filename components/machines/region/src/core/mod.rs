@@ -128,7 +128,8 @@ impl Core {
 
     /// Takes the descriptor of an applied entry.
     pub(crate) fn adopt_descriptor(&mut self, descriptor: Arc<RegionDescriptor>) {
-        let (old, new) = (self.descriptor.epoch, descriptor.epoch);
+        let old = self.descriptor.epoch;
+        let new = descriptor.epoch;
         assert_eq!(descriptor.id, self.descriptor.id, "apply reported a change of another region");
         assert!(new.version >= old.version && new.conf_ver >= old.conf_ver, "the epoch fell from {old:?} to {new:?}");
         self.peer = descriptor.peer(self.peer.id).copied().unwrap_or(self.peer);

@@ -73,7 +73,8 @@ impl Core {
 
     /// Tells the driver the peer's role, term and leader.
     pub(crate) fn report_role(&self, effects: &mut Vec<Effect>) {
-        let (region, SoftState { role, term, .. }) = (self.descriptor.id, self.soft_state);
+        let region = self.descriptor.id;
+        let SoftState { role, term, .. } = self.soft_state;
         let change = RoleChange { region, role, term, leader: self.known_leader() };
         effects.push(Effect::Members(MembersEffect::RoleChanged(change)));
     }

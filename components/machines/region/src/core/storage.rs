@@ -275,7 +275,8 @@ impl Storage for LogStore {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        let (low, high) = (LogIndex(low), LogIndex(high));
+        let low = LogIndex(low);
+        let high = LogIndex(high);
         if low < self.first() {
             return Err(StorageError::Compacted.into());
         }

@@ -181,7 +181,8 @@ impl Health {
         if self.failed_build_pause > 0 {
             return None;
         }
-        let (pause, is_own_full) = (core.config().newcomer_ticks, core.is_disk_full());
+        let pause = core.config().newcomer_ticks;
+        let is_own_full = core.is_disk_full();
         let Some(full) = self.full_disks.get_mut(&member) else {
             let may_build = !is_own_full || self.snapshot_pause == 0;
             if is_own_full && may_build {

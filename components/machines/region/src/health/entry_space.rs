@@ -29,7 +29,8 @@ impl EntrySpace {
     /// Removes from a leader's append the entries that do not fit, if the region has committed without this member. Otherwise the
     /// entries may depend on this member, and stay. False if the message must be dropped.
     pub(crate) fn admit(&mut self, core: &Core, message: &mut Message) -> bool {
-        let (log, committed) = (&core.raft().raft_log, message.commit);
+        let log = &core.raft().raft_log;
+        let committed = message.commit;
         self.is_paused &= message.get_msg_type() != MessageType::MsgHeartbeat;
         if message.get_msg_type() != MessageType::MsgAppend || self.bytes.is_none() && !self.is_paused {
             return true;

@@ -152,7 +152,8 @@ impl Retention<'_> {
 
     /// Most bytes of log that are kept for a member that is behind.
     fn worthwhile_log_bytes(&self) -> u64 {
-        let (most, compact_bytes) = (self.most_log_bytes(), self.core.config().compact_bytes);
+        let most = self.most_log_bytes();
+        let compact_bytes = self.core.config().compact_bytes;
         if planted!("log-outgrows-data") {
             return most;
         }
@@ -186,7 +187,8 @@ impl Retention<'_> {
     }
 
     fn is_worth_compacting(&self, target: LogIndex) -> bool {
-        let (truncated, config) = (self.core.apply_state().truncated, self.core.config());
+        let truncated = self.core.apply_state().truncated;
+        let config = self.core.config();
         // A single entry may be the last compaction's own: compacting it would go on for ever.
         if target <= truncated.next() {
             return false;

@@ -19,7 +19,8 @@ pub(crate) fn descriptor_of(core: &Core, snapshot: &Snapshot) -> Option<RegionDe
     let metadata = snapshot.get_metadata();
     let descriptor = meta::decode_descriptor(&snapshot.data).ok()?;
     let own = descriptor.peer(core.peer().id)?;
-    let (epoch, ours) = (descriptor.epoch, core.descriptor().epoch);
+    let epoch = descriptor.epoch;
+    let ours = core.descriptor().epoch;
     // Raft would panic at an impossible configuration.
     let sound = descriptor.has_sound_members() && descriptor.range.fits_a_region();
     let fits = sound
@@ -43,7 +44,8 @@ pub(crate) fn accepted(
 ) -> Option<Box<ApplySnapshot>> {
     core.node().snap()?;
     let metadata = snapshot.get_metadata();
-    let (index, term) = (LogIndex(metadata.index), Term(metadata.term));
+    let index = LogIndex(metadata.index);
+    let term = Term(metadata.term);
     let descriptor = descriptor_of(core, snapshot).expect("it was checked before raft saw it");
     info!(core.logger(), "snapshot is to be applied"; "from_peer" => from.id.0, "index" => index.0, "term" => term.0);
     let hard_state = from_raft_hard_state(&core.raft().hard_state());

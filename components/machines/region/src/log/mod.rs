@@ -260,7 +260,8 @@ impl Log {
 
     /// Drops durable entries from memory, as far as the cache is above its bound.
     pub(crate) fn trim_cache(&self, core: &mut Core) {
-        let (bound, durable) = (core.config().entry_cache_bytes, LogIndex(core.raft().raft_log.persisted));
+        let bound = core.config().entry_cache_bytes;
+        let durable = LogIndex(core.raft().raft_log.persisted);
         core.storage_mut().evict(bound, durable);
     }
 

@@ -61,7 +61,9 @@ impl LeaderLog {
         wanted: BTreeMap<PeerId, LogIndex>,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let (region, generation, before) = (core.region(), core.generation(), self.snapshots.len());
+        let region = core.region();
+        let generation = core.generation();
+        let before = self.snapshots.len();
         for (member, at_least) in wanted {
             let Some(to) = core.descriptor().peer(member).copied() else { continue };
             // An old refusal may have made raft look back too far for a moment.

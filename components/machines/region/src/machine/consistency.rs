@@ -81,7 +81,8 @@ impl Region {
 
     /// This replica's own hash differs from the hash of most voters.
     fn quarantine(&mut self, found: Inconsistency, effects: &mut Vec<Effect>) {
-        let (range, majority) = (&found.descriptor.range, found.leaders);
+        let range = &found.descriptor.range;
+        let majority = found.leaders;
         error!(
             self.core.logger(), "this replica differs from most others and does not lead any more: replace it";
             "index" => found.index.0, "range" => %range, "ours" => found.ours, "theirs" => majority,

@@ -96,7 +96,8 @@ impl Region {
             leader.lease.is_fortified(core) && core.peer().role == PeerRole::Voter && self.log.allows_campaign(core);
         if is_free && may_win && core.neighbours().is_some() {
             info!(core.logger(), "the transfer has failed: the leader begins a new term for its lease");
-            let (peer, term) = (core.peer(), core.raft().term);
+            let peer = core.peer();
+            let term = core.raft().term;
             // Raft obeys a TimeoutNow only as a follower.
             core.raft_mut().become_follower(term, raft::INVALID_ID);
             self.step_raft(peer, Message { msg_type: MessageType::MsgTimeoutNow, term, ..Message::default() });

@@ -33,13 +33,15 @@ impl Region {
     }
 
     fn check_merge(&self, request: &MergeRequest) -> Result<(), RequestError> {
-        let (core, leader) = (&self.core, self.check_change(CommandKind::Freeze, request.epoch)?);
+        let core = &self.core;
+        let leader = self.check_change(CommandKind::Freeze, request.epoch)?;
         request.target.absorb(core.descriptor())?;
         let busy = |reason| Err(RequestError::ServerIsBusy { reason });
         if leader.members.has_change() || leader.log.is_busy() {
             return busy("the region's members are changing or catching up");
         }
-        let (last, lag) = (core.last_index().0, core.config().capacities.merge_lag);
+        let last = core.last_index().0;
+        let lag = core.config().capacities.merge_lag;
         let is_near =
             |member| core.matched(member).0.saturating_add(lag) >= last && leader.health.is_healthy(core, member);
         if !core.descriptor().peers.iter().all(|peer| is_near(peer.id)) {

@@ -59,7 +59,9 @@ impl Region {
             self.leader.as_mut().is_some_and(|leader| leader.members.note_roll_call_answer(&self.core, &message));
         let RegionMessage { from, raft, range_changes, .. } = message;
         let answers_append = raft.get_msg_type() == MessageType::MsgAppendResponse;
-        let (is_refusal, term, index) = (raft.reject, raft.term, LogIndex(raft.index));
+        let is_refusal = raft.reject;
+        let term = raft.term;
+        let index = LogIndex(raft.index);
         self.step_raft(from, raft);
         // After raft: both calls correct what raft has concluded from the answer.
         if answers_append && is_refusal {

@@ -52,7 +52,9 @@ impl Region {
             }
         }
         if let Some(hard_state) = write.hard_state {
-            let (region, peer, generation) = (self.core.region(), self.core.peer().id, self.core.generation());
+            let region = self.core.region();
+            let peer = self.core.peer().id;
+            let generation = self.core.generation();
             effects.push(Effect::Persist(Persist { region, peer, generation, ready: number, entries, hard_state }));
         }
         // Held until the log engine has synced this ready and all earlier ones (D1).

@@ -24,7 +24,8 @@ impl Region {
         note: Option<&Note>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
-        let (core, from) = (&self.core, message.from);
+        let core = &self.core;
+        let from = message.from;
         let is_stale = message.epoch.conf_ver <= core.descriptor().epoch.conf_ver;
         let is_known = from.id == core.peer().id || core.is_member(from.id);
         if !is_stale || is_known || message.to.id != core.peer().id || !core.is_initialized() {
@@ -137,14 +138,17 @@ impl Region {
         // Before the effects below: once the driver has the peer, the machine must not serve reads or promise
         // anything (V2, D11).
         self.end(effects);
-        let (region, peer, generation) = (self.core.region(), self.core.peer().id, self.core.generation());
+        let region = self.core.region();
+        let peer = self.core.peer().id;
+        let generation = self.core.generation();
         effects.push(match reason {
             EndReason::Merged(to, _) => {
                 let is_quarantined = self.consistency.is_quarantined();
                 Effect::Range(RangeEffect::Yielded(Yielded { region, to, is_quarantined }))
             }
             EndReason::Removed(ended) => {
-                let (descriptor, next_peer) = (Arc::clone(self.core.descriptor()), PeerId(peer.0 + 1));
+                let descriptor = Arc::clone(self.core.descriptor());
+                let next_peer = PeerId(peer.0 + 1);
                 Effect::Members(MembersEffect::Destroy(Destroy { descriptor, peer, generation, next_peer, ended }))
             }
         });

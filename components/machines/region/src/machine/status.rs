@@ -144,7 +144,8 @@ impl Region {
 
     /// What the peer waits for.
     pub fn waits(&self) -> Waits {
-        let (core, leads) = (&self.core, self.leader.is_some());
+        let core = &self.core;
+        let leads = self.leader.is_some();
         let state = core.apply_state();
         let has_writes = state.applied < core.last_index()
             || self.leader.as_ref().is_some_and(|leader| leader.requests.has_writes());

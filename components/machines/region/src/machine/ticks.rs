@@ -117,7 +117,8 @@ impl Region {
     /// Lets each member's fortification stand for an answer to a heartbeat.
     fn trust_fortifications(&mut self) {
         let Some(leader) = &mut self.leader else { return };
-        let (descriptor, own) = (Arc::clone(self.core.descriptor()), self.core.peer().id);
+        let descriptor = Arc::clone(self.core.descriptor());
+        let own = self.core.peer().id;
         for member in descriptor.peers.iter().filter(|member| member.id != own) {
             let is_present = leader.lease.is_fortified_by(member.id);
             if is_present {
@@ -193,7 +194,8 @@ impl Region {
     /// The ticks that the peer needs if its store has time for them (Q1).
     fn needed_pace(&self) -> Pace {
         let core = &self.core;
-        let (is_applied, is_idle) = (core.raft().raft_log.applied == core.last_index().0, self.sleep.is_idle(core));
+        let is_applied = core.raft().raft_log.applied == core.last_index().0;
+        let is_idle = self.sleep.is_idle(core);
         let leader_waits = |leader: &Leader| {
             !is_applied
                 || self.needs_heartbeats(leader, core.last_index())

@@ -58,7 +58,8 @@ impl Members {
     /// An uninitialized peer remembers the sender of its first message, which it may ask later, and a conf_ver by which
     /// it had been added.
     pub(crate) fn new(core: &Core, invitation: Option<Invitation>) -> Self {
-        let (mut contacts, mut added_by) = (Contacts::new(core.config().capacities.contacts), 0);
+        let mut contacts = Contacts::new(core.config().capacities.contacts);
+        let mut added_by = 0;
         if let Some(Invitation { by, store, conf_ver }) = invitation.filter(|_| !core.is_initialized()) {
             contacts.add(Peer::voter(by, store));
             added_by = conf_ver;

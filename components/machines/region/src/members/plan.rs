@@ -58,7 +58,9 @@ pub(crate) fn check_plan(region: &RegionDescriptor, wanted: &[MemberChange]) -> 
             return Err(RequestError::Invalid { reason: format!("peer {} is named twice", change.peer) });
         }
         if let Some(peer) = region.peer(change.peer).filter(|peer| peer.store_id != change.store) {
-            let (id, actual, asked) = (peer.id, peer.store_id, change.store);
+            let id = peer.id;
+            let actual = peer.store_id;
+            let asked = change.store;
             let reason = format!("peer {id} lives on store {actual}, not on store {asked}");
             return Err(RequestError::Invalid { reason });
         }
@@ -91,7 +93,8 @@ mod tests {
     fn parse(wanted: &str) -> Vec<MemberChange> {
         let change = |word: &str| {
             let id: u64 = word[1..].parse().unwrap();
-            let (peer, store) = (PeerId(id), StoreId(id));
+            let peer = PeerId(id);
+            let store = StoreId(id);
             match &word[..1] {
                 "+" => MemberChange::vote(peer, store),
                 "~" => MemberChange::learn(peer, store),

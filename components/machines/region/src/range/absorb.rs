@@ -33,7 +33,8 @@ impl Range {
         core: &Core,
         AbsorbRequest { source, freeze, .. }: &AbsorbRequest,
     ) -> Option<Evidence> {
-        let (ours, theirs) = (core.descriptor().epoch, freeze.target_epoch);
+        let ours = core.descriptor().epoch;
+        let theirs = freeze.target_epoch;
         // The request comes to another region than its target if the target has ended in that region.
         let is_target = freeze.target == core.region();
         let is_past =
@@ -69,7 +70,8 @@ impl Range {
         gap: Gap,
         changes: RangeChanges,
     ) {
-        let (region, source) = (&absorbed.descriptor, absorbed.ended.region);
+        let region = &absorbed.descriptor;
+        let source = absorbed.ended.region;
         info!(
             core.logger(), "a neighbour has ended in this region";
             "index" => index.0, "source_id" => source.0, "range" => %region.range, "version" => region.epoch.version,

@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn an_extent_ends_with_a_split_and_another_begins_behind_it() {
-        let (mut state, region) = (GuardState::new(), Arc::default());
+        let mut state = GuardState::new();
+        let region = Arc::default();
         let before = state.range_guard(&region).unwrap();
         state.split(LogIndex(7));
         assert!(before.has_ended() && state.may_return() && state.range_guard(&region).is_none());
@@ -105,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_frozen_region_has_no_extent_until_its_thaw() {
-        let (mut state, region) = (GuardState::new(), Arc::default());
+        let mut state = GuardState::new();
+        let region = Arc::default();
         let before = state.range_guard(&region).unwrap();
         state.split(LogIndex(7));
         state.freeze();
@@ -120,7 +122,8 @@ mod tests {
     fn a_thaw_begins_no_extent_while_a_later_split_is_on_its_way() {
         // The split at 9 goes to apply before the freeze at 7 is adopted, or after that.
         for is_early in [true, false] {
-            let (mut state, region) = (GuardState::new(), Arc::default());
+            let mut state = GuardState::new();
+            let region = Arc::default();
             state.split(LogIndex(if is_early { 9 } else { 7 }));
             state.freeze();
             state.applied(LogIndex(7));
@@ -137,7 +140,8 @@ mod tests {
 
     #[test]
     fn what_is_given_up_does_not_come_back() {
-        let (mut state, region) = (GuardState::new(), Arc::default());
+        let mut state = GuardState::new();
+        let region = Arc::default();
         let range_guard = state.range_guard(&region).unwrap();
         state.give_up();
         state.split(LogIndex(7));

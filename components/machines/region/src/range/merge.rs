@@ -106,7 +106,8 @@ impl LeaderRange {
         if planted!("asked-too-early")
             && let Ok(source) = core.descriptor().freeze(target.id)
         {
-            let (index, last_term) = (core.last_index().next(), Term(core.raft().raft_log.last_term()));
+            let index = core.last_index().next();
+            let last_term = Term(core.raft().raft_log.last_term());
             let freeze = Freeze { index, last_term, target: target.id, target_epoch: target.epoch };
             effects.push(Effect::Range(RangeEffect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue: false })));
         }

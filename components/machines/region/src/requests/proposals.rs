@@ -83,7 +83,8 @@ impl Gathered {
 /// Checks a write's keys and size, and that raft would take it. Returns the bytes that the write takes in an entry.
 pub(crate) fn check_write(core: &Core, proposal: &Proposal) -> Result<u64, RequestError> {
     let Proposal { header, command, keys, tenure, growth, .. } = proposal;
-    let (region, range) = (core.region(), &core.descriptor().range);
+    let region = core.region();
+    let range = &core.descriptor().range;
     let has_records = matches!(command.kind, Some(command::Kind::Records(_)));
     // The system region takes only records, and no other region takes them (C1).
     if has_records != range.is_system() {

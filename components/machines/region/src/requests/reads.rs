@@ -183,7 +183,8 @@ impl Requests {
         // Readers see an entry as soon as apply has written it. The machine hears of that later.
         let visible = log.committed;
         planted!("index-told-late", visible = log.applied);
-        let (read, is_confirmed) = (WaitingRead::Member { peer, number }, lease.holds(at));
+        let read = WaitingRead::Member { peer, number };
+        let is_confirmed = lease.holds(at);
         if is_confirmed {
             self.confirmed.push(LogIndex(visible), vec![read]);
         } else {

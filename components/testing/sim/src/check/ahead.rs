@@ -44,7 +44,8 @@ impl Ahead {
         let (Some(here), Some(there)) = (ledger.state(store, region), ledger.state(*leader, region)) else {
             return Ok(());
         };
-        let (applied, led) = (here.apply_state.applied, there.apply_state.applied);
+        let applied = here.apply_state.applied;
+        let led = there.apply_state.applied;
         ensure(NAME, there.apply_state.applied_term < *term || applied <= led, || {
             format!(
                 "region {region}: store {store} applied entry {applied}, its leader on store {leader} is at {led} yet"

@@ -48,7 +48,8 @@ impl Births {
                 LogOp::Append { region, hard_state, .. } => {
                     let known = self.known.entry((store, *region)).or_default();
                     known.commit = known.commit.max(hard_state.commit);
-                    let (commit, floor) = (hard_state.commit, known.floor);
+                    let commit = hard_state.commit;
+                    let floor = known.floor;
                     ensure(NAME, commit >= floor, || {
                         format!("region {region}: store {store} writes commit {commit}, its floor is {floor}")
                     })?;

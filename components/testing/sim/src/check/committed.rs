@@ -95,7 +95,8 @@ impl Checker for Committed {
             Event::LogWritten { batch, .. } => batch.ops.iter().try_for_each(|op| {
                 let LogOp::Append { region, entries, .. } = op else { return Ok(()) };
                 let (Some(first), Some(state)) = (entries.first(), ledger.state(store, *region)) else { return Ok(()) };
-                let (applied, truth) = (state.apply_state.applied, ledger.region(*region));
+                let applied = state.apply_state.applied;
+                let truth = ledger.region(*region);
                 match truth.filter(|_| first.index <= applied.0) {
                     Some(truth) => check_kept(store, *region, truth, applied, ledger),
                     None => Ok(()),

@@ -56,7 +56,9 @@ pub fn steps(operations: &[Operation<u64>]) -> Result<Vec<Operation<u64>>, Strin
 /// Compares the counts, and ignores the order.
 fn check_totals(operations: &[Operation<u64>]) -> Result<(), String> {
     let swaps = operations.iter().filter(|operation| matches!(operation.action, Action::Swap { .. }));
-    let (mut acknowledged, mut unknown, mut last_end) = (0, 0, None);
+    let mut acknowledged = 0;
+    let mut unknown = 0;
+    let mut last_end = None;
     for swap in swaps {
         match swap.outcome {
             Outcome::Known(end) => {
@@ -147,7 +149,8 @@ mod tests {
     #[test]
     fn agrees_with_trying_every_order() {
         let mut rng = Rng::new(3);
-        let (mut accepted, mut refused) = (0, 0);
+        let mut accepted = 0;
+        let mut refused = 0;
         for _ in 0..20_000 {
             let count = 2 + rng.below(5) as usize;
             let mut moments: Vec<_> = (1..=2 * count as u64).collect();

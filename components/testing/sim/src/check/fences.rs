@@ -33,7 +33,8 @@ fn check_marked(store: StoreId, marker: &SnapshotMarker, account: &StoreLedger) 
         descriptor.id == region || marker.clear.iter().any(|range| range.overlaps(&descriptor.range))
     };
     ensure(NAME, visible.get(&region) == durable.get(&region), || {
-        let (now, then) = (visible.get(&region), durable.get(&region));
+        let now = visible.get(&region);
+        let then = durable.get(&region);
         format!("region {region}: store {store} marks a snapshot, it has {now:?}, after a crash {then:?}")
     })?;
     let all = visible.values().chain(durable.values()).map(|state| &state.descriptor);
@@ -42,7 +43,8 @@ fn check_marked(store: StoreId, marker: &SnapshotMarker, account: &StoreLedger) 
             regions.get(&other).map(|state| state.descriptor.range.clone())
         };
         ensure(NAME, of(visible) == of(durable), || {
-            let (now, then) = (of(visible), of(durable));
+            let now = of(visible);
+            let then = of(durable);
             format!(
                 "region {region}: store {store} marks a snapshot, region {other} has {now:?}, after a crash {then:?}"
             )

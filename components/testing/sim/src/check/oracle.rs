@@ -59,7 +59,8 @@ impl Checker for Oracle {
         let moments = (asked, observation.at);
         match given {
             Given::Timestamps { last, count } => {
-                let (physical_ms, true_ms) = (last.physical_ms(), true_unix_ms(observation.at));
+                let physical_ms = last.physical_ms();
+                let true_ms = true_unix_ms(observation.at);
                 ensure(NAME, u128::from(physical_ms.abs_diff(true_ms)) <= TOLERANCE.as_millis(), || {
                     format!(
                         "store {} gives a timestamp of {physical_ms} ms, and the true time is {true_ms} ms",

@@ -57,7 +57,8 @@ impl Peers {
     }
 
     fn on_sent(&self, store: StoreId, message: &RegionMessage) -> Result<(), Violation> {
-        let (region, peer) = (message.region, message.from.id);
+        let region = message.region;
+        let peer = message.from.id;
         let living = self.records.get(&(store, region)).and_then(|record| record.peer);
         ensure(NAME, living == Some(peer) && message.from.store_id == store, || {
             format!("region {region}: store {store} sent a message of {:?}, there lives peer {living:?}", message.from)

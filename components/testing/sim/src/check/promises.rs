@@ -44,7 +44,8 @@ impl Promises {
     /// A hard state is durable: its term and commit never fall, and a term's vote is for one candidate for ever.
     fn on_hard_state(&mut self, voter: Voter, state: HardState) -> Result<(), Violation> {
         let ballot = self.ballots.entry(voter).or_default();
-        let (before, (region, peer, _)) = (ballot.newest, voter);
+        let before = ballot.newest;
+        let (region, peer, _) = voter;
         ensure(NAME, before.term <= state.term && before.commit <= state.commit, || {
             format!("region {region}: the hard state of peer {peer} goes back from {before:?} to {state:?}")
         })?;
@@ -61,8 +62,11 @@ impl Promises {
     }
 
     fn on_sent(&mut self, store: StoreId, message: &RegionMessage, ledger: &Ledger) -> Result<(), Violation> {
-        let (region, peer, raft) = (message.region, message.from.id, &message.raft);
-        let (kind, term) = (raft.get_msg_type(), Term(raft.term));
+        let region = message.region;
+        let peer = message.from.id;
+        let raft = &message.raft;
+        let kind = raft.get_msg_type();
+        let term = Term(raft.term);
         let promise = |holds: bool, what: &str| {
             ensure(NAME, holds, || {
                 format!(

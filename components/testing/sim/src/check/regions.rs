@@ -263,7 +263,9 @@ mod tests {
     fn a_key_has_one_leader() {
         let view = |region: RegionId, store: u64, range: KeyRange| {
             let descriptor = std::sync::Arc::new(RegionDescriptor { range, ..descriptor(region) });
-            let (peer, role, term) = (peer(region, store), Role::Leader, Term(7));
+            let peer = peer(region, store);
+            let role = Role::Leader;
+            let term = Term(7);
             Event::RegionChanged { view: RegionView { descriptor, peer, role, term, leader: None } }
         };
         let mut script = script();

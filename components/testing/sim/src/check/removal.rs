@@ -62,7 +62,8 @@ fn check_dispensable(
 impl Removal {
     /// A region's records leave the state engine.
     fn on_gone(&mut self, store: StoreId, before: &StateAccount, ledger: &Ledger) -> Result<(), Violation> {
-        let (region, applied) = (before.descriptor.id, before.apply_state.applied);
+        let region = before.descriptor.id;
+        let applied = before.apply_state.applied;
         if ledger.recovery_fences().cover(&before.descriptor) {
             self.recovery_fenced.extend(self.peers.get(&(store, region)));
             return Ok(());

@@ -59,7 +59,8 @@ fn check(store: StoreId, region: RegionId, snapshot: (LogIndex, Term), ledger: &
         )
     })?;
     ensure(NAME, state.descriptor == *expected.descriptor, || {
-        let (of_store, of_log) = (&state.descriptor, &expected.descriptor);
+        let of_store = &state.descriptor;
+        let of_log = &expected.descriptor;
         format!("region {region}: store {store} has {of_store:?}, its log up to {applied} makes it {of_log:?}")
     })?;
     ensure(NAME, state.digest == expected.digest, || {
@@ -121,7 +122,8 @@ impl Checker for Replayed {
             ledger.regions().filter(|(_, truth)| !ledger.recovery_fences().cover(&truth.replay().descriptor))
         {
             for peer in &truth.replay().descriptor.peers {
-                let (store, frontier) = (peer.store_id, truth.frontier());
+                let store = peer.store_id;
+                let frontier = truth.frontier();
                 let Some(account) = ledger.store(store).filter(|account| account.is_open) else { continue };
                 let Some(state) = account.state.regions().get(&region) else { continue };
                 if !truth.counts_on(peer.id, account.instance()) {

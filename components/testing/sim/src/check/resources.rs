@@ -112,7 +112,8 @@ impl Checker for Resources {
             let longest = LOGS_AT_REST * self.config.region.compact_entries;
             // As long as a member is away the log is kept for it.
             let is_here = |region: RegionId, peer: &Peer| {
-                let (account, truth) = (ledger.store(peer.store_id), ledger.region(region));
+                let account = ledger.store(peer.store_id);
+                let truth = ledger.region(region);
                 account
                     .zip(truth)
                     .is_some_and(|(account, truth)| account.is_open && truth.counts_on(peer.id, account.instance()))

@@ -55,13 +55,15 @@ fn last_term(log: &LogAccount, state: Option<&StateAccount>) -> Term {
 
 impl Salvage {
     fn holdings(&self, store: StoreId, account: &StoreLedger, ledger: &Ledger) -> Vec<Holding> {
-        let (content, mut holdings) = (account.log.durable(), Vec::new());
+        let content = account.log.durable();
+        let mut holdings = Vec::new();
         for (&region, log) in content.regions.iter().filter(|(region, _)| !content.markers.contains_key(region)) {
             let (Some(peer), Some(truth)) = (log.peer(), ledger.region(region)) else { continue };
             let state = account.state.regions().get(&region);
             let last_term = last_term(log, state);
             let holding = |of: &RegionDescriptor, entry| {
-                let (range, version) = (of.range.clone(), of.epoch.version);
+                let range = of.range.clone();
+                let version = of.epoch.version;
                 Holding { store, region, range, version, entry, last_term }
             };
             let applied = state.map(|state| (state.apply_state.applied, state.apply_state.applied_term));
@@ -96,14 +98,16 @@ impl Salvage {
         let now: Vec<_> = survivors.flat_map(|(store, account)| self.holdings(store, account, ledger)).collect();
         let has = |holding: &Holding| {
             winner.is_some_and(|(state, log)| {
-                let (version, (index, term)) = (state.descriptor.epoch.version, holding.entry);
+                let version = state.descriptor.epoch.version;
+                let (index, term) = holding.entry;
                 let has_entry = state.apply_state.applied >= index || log.slot(index).is_some_and(|at| at.term == term);
                 // Where two logs contradict each other, the later term wins.
                 let is_later = last_term(log, Some(state)) > holding.last_term;
                 version > holding.version || version == holding.version && (has_entry || is_later)
             })
         };
-        let (keys, version) = (KeySet::from_iter([successor.range.clone()]), successor.epoch.version);
+        let keys = KeySet::from_iter([successor.range.clone()]);
+        let version = successor.epoch.version;
         let mut all = self.reported.values().flatten().chain(&now);
         let lost = all.find(|holding| holding.version < version && keys.overlaps(&holding.range) && !has(holding));
         ensure(NAME, lost.is_none(), || {

@@ -40,7 +40,8 @@ pub fn check_together<'a, N: std::fmt::Display, V: Datum + 'a>(
     (begin, end): (Moment, Moment),
     seen: impl IntoIterator<Item = Seen<'a, N, V>>,
 ) -> Result<(), String> {
-    let (mut last_from, mut first_until) = ((begin, None), (end, None));
+    let mut last_from = (begin, None);
+    let mut first_until = (end, None);
     for seen in seen {
         // A value that no client wrote is a finding about that register alone.
         let Some(window) = seen.windows.0.get(seen.value) else { continue };
@@ -52,7 +53,8 @@ pub fn check_together<'a, N: std::fmt::Display, V: Datum + 'a>(
             first_until = (window.until, told());
         }
     }
-    let ((from, new), (until, old)) = (last_from, first_until);
+    let (from, new) = last_from;
+    let (until, old) = first_until;
     if from <= until {
         return Ok(());
     }

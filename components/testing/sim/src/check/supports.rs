@@ -33,8 +33,10 @@ impl Supports {
 
     fn on_sent(&mut self, store: StoreId, now: Instant, message: &RegionMessage) -> Result<(), Violation> {
         use MessageType::*;
-        let (region, peer, kind, term) =
-            (message.region, message.from.id, message.raft.get_msg_type(), Term(message.raft.term));
+        let region = message.region;
+        let peer = message.from.id;
+        let kind = message.raft.get_msg_type();
+        let term = Term(message.raft.term);
         if let Some(number) = message.fortification {
             self.fortifications.insert(peer, (term, number));
         }

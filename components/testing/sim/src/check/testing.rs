@@ -321,7 +321,8 @@ impl Script {
 
     /// Ingests a file into a store's state engine.
     pub fn ingest(&mut self, store: u64, pairs: &[(&'static str, &'static str)]) -> Result<(), Violation> {
-        let (state, path) = (&self.open[&store].state, Path::new("file"));
+        let state = &self.open[&store].state;
+        let path = Path::new("file");
         let mut writer = state.sst_writer(DATA, path).unwrap();
         pairs.iter().for_each(|(key, value)| writer.put(key.as_bytes(), value.as_bytes()).unwrap());
         writer.finish().unwrap();
@@ -364,7 +365,8 @@ impl Script {
 
     /// A store's peer of a region takes a role.
     pub fn role(&mut self, region: RegionId, store: u64, role: Role, term: u64) -> Result<(), Violation> {
-        let (descriptor, peer) = (Arc::new(descriptor(region)), peer(region, store));
+        let descriptor = Arc::new(descriptor(region));
+        let peer = peer(region, store);
         self.see(
             store,
             Event::RegionChanged { view: RegionView { descriptor, peer, role, term: Term(term), leader: None } },

@@ -76,12 +76,14 @@ impl HandedOut {
         };
         let batch = Batch { lowest, largest, client, begin, end };
         if let Some(floor) = floor.filter(|floor| floor.largest >= lowest) {
-            let (new, old) = (batch.told(), floor.told());
+            let new = batch.told();
+            let old = floor.told();
             return Err(self.violation(format!("{} went back: {new}, after {old}", self.what)));
         }
         let next = self.batches.range(lowest..).next().map(|(_, batch)| batch);
         if let Some(other) = next.filter(|other| other.lowest <= largest) {
-            let (new, old) = (batch.told(), other.told());
+            let new = batch.told();
+            let old = other.told();
             return Err(self.violation(format!("{} were handed out twice: {new}, and {old}", self.what)));
         }
         self.batches.insert(largest, batch);

@@ -44,9 +44,11 @@ pub(crate) fn ask_oracle(
     at: usize,
     oracle: &dyn Oracle,
 ) -> Result<oneshot::Receiver<Timestamp>, Wrong> {
-    let (store, (sender, receiver)) = (world.nodes[at].store, oneshot::channel());
+    let store = world.nodes[at].store;
+    let (sender, receiver) = oneshot::channel();
     if let Some(network) = world.cluster().processes.get(store).map(|process| process.network) {
-        let (witness, reply) = (network.life.witness(), oracle.timestamps(1));
+        let witness = network.life.witness();
+        let reply = oracle.timestamps(1);
         network.spawn(async move {
             let Ok(last) = reply.await else { return };
             witness(Given::Timestamps { last, count: 1 });
@@ -62,10 +64,12 @@ pub(super) fn call_member(world: &mut World, id: CallId, call: Call) {
     let answer = |reply| (from, Cargo::Reply { id, reply: Box::new(reply) });
     let (to, cargo) = match call {
         Call::Region { to, request, replica_read, .. } => {
-            let (processes, may_grow) = (world.cluster().processes.clone(), world.cluster().growth.is_some());
+            let processes = world.cluster().processes.clone();
+            let may_grow = world.cluster().growth.is_some();
             let operation = RemoteCall::new(move |host| {
                 let Some(process) = processes.get(host.id()) else { return };
-                let (node, life) = (process.node, process.network.life.clone());
+                let node = process.node;
+                let life = process.network.life.clone();
                 life.note(CALLED, &[id.0]);
                 process.network.spawn(async move {
                     let result =

@@ -120,7 +120,8 @@ impl Directives {
 
     fn draw(&mut self, shape: &Shape, stores: usize) -> Directive {
         let dice = &mut self.dice;
-        let (scheduler, store) = (*dice.pick(&Scheduler::ALL), StoreId(dice.within(1, shape.machines as u64)));
+        let scheduler = *dice.pick(&Scheduler::ALL);
+        let store = StoreId(dice.within(1, shape.machines as u64));
         let evicted = self.evicted.iter().nth(dice.place(self.evicted.len().max(1)));
         let paused = self.paused.keys().nth(dice.place(self.paused.len().max(1)));
         match dice.below(12) {
@@ -288,7 +289,8 @@ mod tests {
 
     #[test]
     fn a_directive_that_is_lost_or_comes_back_is_seen() {
-        let (mut directives, store) = (Directives::none(), StoreId(1));
+        let mut directives = Directives::none();
+        let store = StoreId(1);
         let dice = &mut Dice::fork(1, "rule", 0);
         let rule = draw_rule(3, &Shape::draw(3, 1, dice), dice);
         let kept = || Kept {

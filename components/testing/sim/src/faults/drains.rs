@@ -126,7 +126,8 @@ impl Drains {
     /// Asks for the voter until the newcomer has it. Then the newcomer dies, and is told to leave.
     pub(crate) fn look_at_burial(&mut self, world: &mut World, directives: &mut Directives) {
         let Some(mut race) = self.burial_race else { return };
-        let (store, at) = (race.store, race.store.0 as usize - 1);
+        let store = race.store;
+        let at = race.store.0 as usize - 1;
         race.looks += 1;
         if world.faults_are_over || race.looks > MOST_LOOKS || world.nodes[at].loss.is_some() {
             return self.end_burial_race(world, directives);

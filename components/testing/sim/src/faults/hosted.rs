@@ -61,7 +61,8 @@ pub(crate) fn carry_out_hosting(world: &mut World, fault: HostingFault) -> Resul
 
 /// Asks the leader of the system region to hand over to a node.
 pub(crate) fn transfer_coordinator(world: &mut World, to: usize) -> Result<(), Wrong> {
-    let (at, to) = (world.coordinator_node(), world.nodes[to].store);
+    let at = world.coordinator_node();
+    let to = world.nodes[to].store;
     let region = world.system_region().map(|region| region.id);
     let Some(region) = region.filter(|_| at != world.home() && !world.nodes[at].is_paused(world.now)) else {
         return Ok(());

@@ -49,7 +49,9 @@ impl Races {
         let targets: Vec<_> = led.iter().filter(|(_, view)| has_source(view)).collect();
         let Some((at, view)) = choice.pick(&targets) else { return };
         let Some(peer) = self.pick_sound(world, &mut choice, *at, view) else { return };
-        let (region, store, version) = (view.descriptor.id, peer.store_id, view.descriptor.epoch.version);
+        let region = view.descriptor.id;
+        let store = peer.store_id;
+        let version = view.descriptor.epoch.version;
         (self.is_someone_absent, world.unheard) = (true, Some((region, store)));
         let splits = choice.below(2) == 0;
         let merges_left = if splits { 1 } else { 1 + choice.below(MOST_MERGES) };

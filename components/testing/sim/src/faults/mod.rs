@@ -266,7 +266,9 @@ impl Faults {
     fn draw_one(&mut self, kind: FaultKind, stores: usize, coordinator: usize) -> Fault {
         let dice = &mut self.dice;
         // The coordinator is struck as often as one store, the clients' wires as well.
-        let (store, node, place) = (dice.place(stores), dice.place(stores + 1), dice.place(stores + 2));
+        let store = dice.place(stores);
+        let node = dice.place(stores + 1);
+        let place = dice.place(stores + 2);
         let node = if node == stores { coordinator } else { node };
         let other = (place + 1 + dice.place(stores + 1)) % (stores + 2);
         let lasts = if dice.one_in(4) { dice.millis(2000, 15_000) } else { dice.millis(50, 3000) };
@@ -396,12 +398,14 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
             }
         }
         Fault::SlowWire { from, to, by, lasts } => {
-            let (from, to) = (Endpoint(from), Endpoint(to));
+            let from = Endpoint(from);
+            let to = Endpoint(to);
             world.network.slow(from, to, by);
             plan_end(world, lasts, move |world| world.network.slow(from, to, Duration::ZERO));
         }
         Fault::Clog { from, to, lasts } => {
-            let (from, to) = (Endpoint(from), Endpoint(to));
+            let from = Endpoint(from);
+            let to = Endpoint(to);
             world.network.clog(from, to);
             plan_end(world, lasts, move |world| {
                 for packet in world.network.unclog(from, to) {
@@ -552,7 +556,8 @@ pub(crate) fn heal(world: &mut World, drains: &mut Drains, directives: &mut Dire
 }
 
 pub(crate) fn cut(world: &mut World, from: usize, to: usize, lasts: Duration) {
-    let (from, to) = (Endpoint(from), Endpoint(to));
+    let from = Endpoint(from);
+    let to = Endpoint(to);
     world.network.cut(from, to, true);
     plan_end(world, lasts, move |world| world.network.cut(from, to, false));
 }
@@ -582,7 +587,8 @@ fn move_leader(world: &mut World, choice: u64) -> Result<(), Wrong> {
         return Ok(());
     }
     let (at, view) = &all[(choice % all.len() as u64) as usize];
-    let (at, region): (usize, RegionId) = (*at, view.descriptor.id);
+    let at: usize = *at;
+    let region: RegionId = view.descriptor.id;
     if world.nodes[at].is_paused(world.now) {
         return Ok(());
     }
@@ -631,8 +637,10 @@ fn rebuild(world: &mut World, at: usize, all: bool, choice: u64) -> Result<(), W
 
 /// In a run about a slow disk, one store becomes slow early.
 pub(crate) fn plan_slow_disk(world: &mut World) {
-    let (node, by) = (Some(world.dice.place(world.shape.stores)), world.dice.millis(260, 500));
-    let (after, lasts) = (world.dice.millis(1000, 3000), world.dice.millis(7000, 20_000));
+    let node = Some(world.dice.place(world.shape.stores));
+    let by = world.dice.millis(260, 500);
+    let after = world.dice.millis(1000, 3000);
+    let lasts = world.dice.millis(7000, 20_000);
     plan_fault(world, after, Fault::SlowSyncs { node, by, lasts });
 }
 

@@ -119,7 +119,8 @@ impl Moves {
             is_it
         });
         let dice = &mut self.dice;
-        let (choice, lasts) = (dice.number(), dice.millis(300, 12_000));
+        let choice = dice.number();
+        let lasts = dice.millis(300, 12_000);
         match kind.unwrap_or(0) {
             0 => {
                 let cuts = if dice.one_in(3) { dice.within(2, MOST_CUTS) } else { 1 };
@@ -233,9 +234,11 @@ fn merge_region(world: &mut World, choice: u64) -> Result<(), Wrong> {
     let pair = choice.pick(&fitting).or(choice.pick(&pairs));
     if let Some((_, source, target)) = pair.filter(|_| choice.below(3) == 0) {
         // The coordinator moves the region's peers where the neighbour's are, and orders the merge then.
-        let (region, command) = (source.descriptor.id, AdminRequest::Merge { into: target.descriptor.id });
+        let region = source.descriptor.id;
+        let command = AdminRequest::Merge { into: target.descriptor.id };
         return world.tell_operator(move |coordinator| {
-            let (command, reply) = (Box::new(command), Reply::new(|_| {}));
+            let command = Box::new(command);
+            let reply = Reply::new(|_| {});
             coordinator.request(Request::Admin { region, admin_request: command, reply });
         });
     }
@@ -280,7 +283,8 @@ fn remove_member(world: &mut World, choice: u64) -> Result<(), Wrong> {
 fn replace_member(world: &mut World, drains: &Drains, choice: u64) -> Result<(), Wrong> {
     let mut choice = Choice(choice);
     let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
-    let (peer, home) = (choice.pick(&view.descriptor.peers), choice.pick(&drains.free_homes(world, &view)));
+    let peer = choice.pick(&view.descriptor.peers);
+    let home = choice.pick(&drains.free_homes(world, &view));
     if let Some((peer, home)) = peer.zip(home) {
         let leaves = Wanted::of(MemberChangeKind::Remove, peer);
         orders::ask_members(world, at, &view, vec![leaves, Wanted::new_peer(MemberChangeKind::Vote, home)]);
@@ -302,7 +306,8 @@ fn change_role(world: &mut World, choice: u64, from: PeerRole, to: MemberChangeK
 fn fill_region(world: &mut World, drains: &Drains, choice: u64) -> Result<(), Wrong> {
     let mut choice = Choice(choice);
     let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
-    let (mut wanted, target) = (Vec::new(), world.shape.replicas);
+    let mut wanted = Vec::new();
+    let target = world.shape.replicas;
     let (voters, learners): (Vec<Peer>, Vec<Peer>) =
         view.descriptor.peers.iter().partition(|peer| peer.role == PeerRole::Voter);
     let mut missing = target.saturating_sub(voters.len());
@@ -329,7 +334,8 @@ fn compare(world: &mut World, choice: u64) -> Result<(), Wrong> {
 fn ask_operator(world: &mut World, choice: u64) -> Result<(), Wrong> {
     let mut choice = Choice(choice);
     let Some((at, view)) = orders::pick_led(world, &mut choice) else { return Ok(()) };
-    let (region, homes) = (view.descriptor.id, world.homes());
+    let region = view.descriptor.id;
+    let homes = world.homes();
     let kind = choice.below(7);
     let Some(from) = choice.pick(&view.descriptor.peers).map(|peer| peer.store_id) else { return Ok(()) };
     let Some(to) = choice.pick(&homes) else { return Ok(()) };
@@ -350,7 +356,8 @@ fn ask_operator(world: &mut World, choice: u64) -> Result<(), Wrong> {
         _ => AdminRequest::Scatter { group: "all".to_owned() },
     };
     world.tell_operator(move |coordinator| {
-        let (command, reply) = (Box::new(command), Reply::new(|_| {}));
+        let command = Box::new(command);
+        let reply = Reply::new(|_| {});
         coordinator.request(Request::Admin { region, admin_request: command, reply });
     })
 }

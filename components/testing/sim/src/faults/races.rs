@@ -265,7 +265,8 @@ impl Races {
         let Some((at, view)) = orders::pick_led(world, &mut chosen) else { return };
         let Some(peer) = self.pick_sound(world, &mut chosen, at, &view) else { return };
         self.is_someone_absent = true;
-        let (region, choice) = (view.descriptor.id, chosen.0);
+        let region = view.descriptor.id;
+        let choice = chosen.0;
         let overtaken = Overtaken { region, peer, until, choice, stage: OvertakeStep::Fills, polls: 0 };
         self.overtaken = Some(overtaken);
         world.plan(Duration::ZERO, Happening::LookAtOvertaken);
@@ -275,7 +276,8 @@ impl Races {
     pub(crate) fn look_at_overtaken(&mut self, world: &mut World) -> Result<(), Wrong> {
         let mut overtaken = self.overtaken.take().expect("a look is planned only during its race");
         let Overtaken { region, peer, until, choice, stage, polls } = overtaken;
-        let (store, at) = (peer.store_id, peer.store_id.0 as usize - 1);
+        let store = peer.store_id;
+        let at = peer.store_id.0 as usize - 1;
         let has_heard = matches!(stage, OvertakeStep::Hears { since } if polls > since + HEARING_POLLS);
         if world.faults_are_over || has_heard || polls > MOST_ASKS {
             world.recorder.tell(0, "overtaken", format!("peer {} of region {region}: {stage:?}", peer.id));

@@ -388,7 +388,8 @@ impl StateLedger {
 
     /// Says of a content that is no cut how it differs from the newest one and from the oldest.
     fn describe_stranger(&mut self, found: &DiskContent) -> String {
-        let (cuts, newest) = (self.cuts.len(), self.difference(found));
+        let cuts = self.cuts.len();
+        let newest = self.difference(found);
         while let Some(cut) = self.cuts.pop_back() {
             self.take_back(cut);
         }

@@ -266,7 +266,8 @@ fn a_split_bears_a_region_with_its_data() {
         script.write_state(store, split_batch(8)).fine();
     }
     let ledger = script.watch().ledger();
-    let (parent, child) = (ledger.region(LOW).unwrap(), ledger.region(CHILD).unwrap());
+    let parent = ledger.region(LOW).unwrap();
+    let child = ledger.region(CHILD).unwrap();
     assert_eq!((parent.replay().content().len(), child.replay().content().len()), (0, 1));
     assert_eq!(child.frontier(), LogIndex(5));
     assert_eq!(ledger.state(StoreId(2), CHILD).unwrap().digest, child.replay().digest());

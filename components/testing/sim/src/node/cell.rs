@@ -126,7 +126,8 @@ impl Cell {
             pace: DiskPace::USUAL,
             has_faults: false,
         };
-        let (clock, wall_clock) = (NodeClock::default(), NodeWallClock::default());
+        let clock = NodeClock::default();
+        let wall_clock = NodeWallClock::default();
         Arc::new(Self {
             number,
             store,
@@ -380,7 +381,8 @@ const MESSAGES: [&str; 19] = [
 /// A message as a note of the trace.
 pub(crate) fn note_of(message: &RegionMessage) -> (&'static str, [u64; 8]) {
     let raft = &message.raft;
-    let (from, to) = (message.from.store_id.0, message.to.store_id.0);
+    let from = message.from.store_id.0;
+    let to = message.to.store_id.0;
     let place = from << 32 | to << 1 | u64::from(raft.reject);
     let name = MESSAGES.get(raft.get_msg_type() as usize).copied().unwrap_or("message");
     (name, [message.region.0, place, raft.term, raft.log_term, raft.index, raft.commit, raft.entries.len() as u64, 0])
@@ -456,7 +458,8 @@ impl StoreObserver for Life {
 
     fn replicas_differ(&self, found: &Inconsistency) {
         let Some(_inner) = self.alive() else { return };
-        let (region, index) = (found.descriptor.id, found.index);
+        let region = found.descriptor.id;
+        let index = found.index;
         self.cell.recorder.observe(self.cell.store, Event::ReplicasDiffer { region, index });
         self.inbox.replicas_differ(found);
     }

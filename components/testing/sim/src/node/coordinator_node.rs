@@ -70,7 +70,8 @@ impl Life {
 
     /// A request arrives. Returns the function that shows its answer to the checker `answers`.
     pub(crate) fn witness(&self) -> impl FnOnce(Given) + Send + use<> {
-        let (life, asked) = (self.clone(), self.cell.recorder.now());
+        let life = self.clone();
+        let asked = self.cell.recorder.now();
         move |given| life.observe(|| Event::Given { asked, given })
     }
 }
@@ -135,7 +136,8 @@ impl WatchedJournal {
 
     /// Takes a question down; gives what is to be called with the answer.
     fn ask(&self, command: Option<Command>) -> impl FnOnce(bool) + Send + 'static {
-        let (life, region) = (self.life.clone(), self.inner.region());
+        let life = self.life.clone();
+        let region = self.inner.region();
         let number = life.cell.recorder.number_request();
         // The requests of a dead process are not recorded.
         let was_asked = life.is_alive();

@@ -55,7 +55,9 @@ impl WantedMove {
     pub(crate) fn take_ids(self, coordinator: &Coordinator, life: Life, store: StoreId) {
         match self {
             Self::Split { region, keys, right_derive } => {
-                let (id, epoch, count) = (region.id, region.epoch, keys.len() as u32);
+                let id = region.id;
+                let epoch = region.epoch;
+                let count = keys.len() as u32;
                 let reply = Reply::new(move |result: Result<Vec<NewRegionIds>, _>| {
                     let Ok(ids) = result else { return };
                     note_split(&life, &ids);
@@ -117,7 +119,8 @@ impl ReadyMove {
 pub(crate) fn keys_in(handle: &StoreHandle, region: &RegionDescriptor) -> Vec<Bytes> {
     let families =
         if handle.kind() == ClusterKind::Raw { &[ColumnFamily::Default][..] } else { &ColumnFamily::ALL[..] };
-    let (state, mut keys) = (&handle.engines().state, BTreeSet::new());
+    let state = &handle.engines().state;
+    let mut keys = BTreeSet::new();
     for family in families {
         let Ok(mut iter) = state.iter((*family).into(), engine::IterRange::new(region.range.clone())) else { continue };
         let mut valid = iter.seek_to_first();

@@ -30,7 +30,8 @@ pub(super) struct Packets(pub(super) Life);
 impl Wire for Packets {
     fn ask(&self, to: &Destination, question: Question) -> Reply<Answer> {
         let (sender, receiver) = oneshot::channel();
-        let (address, caller) = (to.address.clone(), Arc::new(Mutex::new(Some(sender))));
+        let address = to.address.clone();
+        let caller = Arc::new(Mutex::new(Some(sender)));
         self.0.give(Outgoing::Exchange(Box::new(Exchange::Question { address, question, caller })));
         Box::pin(async move {
             match receiver.await {

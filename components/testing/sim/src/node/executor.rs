@@ -47,7 +47,8 @@ impl Runner {
     /// Polls tasks until all of them wait. Returns the moment of the next timer.
     pub(crate) fn run(&mut self) -> Option<Instant> {
         for _ in 0..MOST_POLLS {
-            let (now, mut queues) = (self.executor.now(), self.executor.queues.lock());
+            let now = self.executor.now();
+            let mut queues = self.executor.queues.lock();
             for (number, task) in queues.spawned.drain(..) {
                 let waker = Arc::new(TaskWaker { number, queues: Arc::downgrade(&self.executor.queues) });
                 self.tasks.insert(number, (task, waker.into()));
@@ -166,7 +167,8 @@ mod tests {
     fn a_task_sleeps_by_its_clock_and_ends_with_its_runner() {
         let clock = NodeClock::default();
         let mut runner = Runner::new(clock.clone(), Dice::fork(1, "tasks", 0));
-        let ((woke, mut has_woken), (lives, mut is_alive)) = (oneshot::channel(), oneshot::channel::<()>());
+        let (woke, mut has_woken) = oneshot::channel();
+        let (lives, mut is_alive) = oneshot::channel::<()>();
         let executor = Arc::clone(&runner.executor);
         runner.executor.spawn(Box::pin(async move {
             executor.sleep_until(Instant(10)).await;

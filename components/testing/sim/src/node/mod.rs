@@ -237,7 +237,8 @@ impl Node {
         let clock: Arc<dyn Clock> = Arc::new(self.cell.clock.clone());
         let registry = Registry::new();
         let metrics = Arc::new(StoreMetrics::new(&registry, self.store));
-        let (leadership, hosted) = (Arc::new(Leadership::new()), self.hosted().cloned());
+        let leadership = Arc::new(Leadership::new());
+        let hosted = self.hosted().cloned();
         let listener = hosted.as_ref().map_or_else(|| leadership.clone() as Arc<dyn StoreObserver>, Hosted::observer);
         let around = StoreEnv {
             outbox: Arc::new(life.clone()),

@@ -50,7 +50,9 @@ enum Step {
 }
 
 pub(crate) fn begin(running: &mut Running, id: CallId, number: u64, call: Call, dice: &mut Dice) -> Option<Duration> {
-    let (life, store, region) = (&running.life, running.stepper.handle(), call.header.region_id);
+    let life = &running.life;
+    let store = running.stepper.handle();
+    let region = call.header.region_id;
     let command = if let Request::Write(command) = &call.request { Some(Arc::new(command.clone())) } else { None };
     life.observe(|| Event::Requested { number, region, command });
     if matches!(call.request, Request::Read(_)) {
@@ -66,7 +68,8 @@ pub(crate) fn begin(running: &mut Running, id: CallId, number: u64, call: Call, 
         return None;
     };
     // The fast read finds its region by the key, and ignores the client's header.
-    let (region, term) = (Arc::clone(&read.lease().range_guard.descriptor), read.lease().term);
+    let region = Arc::clone(&read.lease().range_guard.descriptor);
+    let term = read.lease().term;
     life.note(FAST_LEASE, &[number, region.id.0, term.0]);
     life.observe(|| Event::LeaseHeld { region: region.id, term });
     FastGet { step: Step::ReadEngine(read), region, call, responder }.stall_or_step(running, number, dice)
@@ -85,7 +88,8 @@ impl FastGet {
     }
 
     pub(crate) fn take_step(self, running: &mut Running, number: u64, dice: &mut Dice) -> Option<Duration> {
-        let (Self { step, region, call, responder }, store) = (self, running.stepper.handle());
+        let Self { step, region, call, responder } = self;
+        let store = running.stepper.handle();
         match step {
             Step::ReadEngine(read) => {
                 running.life.note(FAST_ENGINE, &[number]);

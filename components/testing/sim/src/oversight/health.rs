@@ -67,8 +67,8 @@ impl HealthCheck {
         if now.since(since) < OUTAGE {
             return Ok(());
         }
-        let ((mut findings, first), mut poll) =
-            (inquiry.unwrap_or_else(|| (PendingFindings::default(), now)), self.poll(world));
+        let (mut findings, first) = inquiry.unwrap_or_else(|| (PendingFindings::default(), now));
+        let mut poll = self.poll(world);
         findings.track(&mut poll, now);
         if findings.is_open(first) {
             self.inquiry = Some((findings, first));
@@ -87,7 +87,8 @@ impl HealthCheck {
 
     /// `None` while a region serves: it is not frozen, and a leader has applied its whole log, or more than at the last look.
     fn outage(&self, world: &World, region: RegionId, frozen: Option<LogIndex>) -> Option<Outage> {
-        let (ledger, earlier) = (world.stores_watch.ledger(), self.outages.get(&region));
+        let ledger = world.stores_watch.ledger();
+        let earlier = self.outages.get(&region);
         let mut applied = earlier.map_or(LogIndex(0), |earlier| earlier.applied);
         for (node, running) in world.nodes[..world.home()].iter().filter_map(|node| Some((node, at_work(world, node)?)))
         {
@@ -137,8 +138,8 @@ fn at_work<'a>(world: &World, node: &'a Node) -> Option<&'a Running> {
 fn of_coordinator(view: View<'_>) -> Poll {
     let store = |store: StoreView<'_>| {
         let state_name = if store.health == StoreHealth::Up { "Up" } else { "Disconnected" }.to_owned();
-        let (id, last_heartbeat) =
-            (store.record.description.id.0, store.last_heartbeat_unix_ms.saturating_mul(1_000_000));
+        let id = store.record.description.id.0;
+        let last_heartbeat = store.last_heartbeat_unix_ms.saturating_mul(1_000_000);
         Store {
             store: StoreIdentity { id, state_name, last_heartbeat, ..StoreIdentity::default() },
             ..Store::default()
@@ -211,7 +212,8 @@ mod tests {
         simulation.health.hides_vitals = hides_vitals;
         founding::found(&mut simulation)?;
         pass(&mut simulation, Duration::from_secs(8))?;
-        let (mut poll, mut findings) = (simulation.health.poll(&simulation.world), PendingFindings::default());
+        let mut poll = simulation.health.poll(&simulation.world);
+        let mut findings = PendingFindings::default();
         findings.track(&mut poll, simulation.world.now);
         assert!(
             !findings.is_open(simulation.world.now) && Overview::new(&poll, 0).problems.is_empty(),

@@ -76,7 +76,8 @@ pub(crate) fn open_hosting(world: &World, directives: &Directives, scheduling: &
         return Some(format!("the system region has members {:?}", system.peers));
     }
 
-    let (leader, evicted) = (world.nodes[world.coordinator_node()].store, &directives.evicted);
+    let leader = world.nodes[world.coordinator_node()].store;
+    let evicted = &directives.evicted;
     let may_lead = |store: StoreId| !evicted.contains(&store) && !scheduling.distrusted.contains(&store);
     if evicted.contains(&leader) && system.peers.iter().any(|peer| may_lead(peer.store_id)) {
         return Some(format!("store {leader} is evicted, and leads the system region"));

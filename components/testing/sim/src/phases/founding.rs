@@ -41,7 +41,8 @@ pub(crate) fn found(simulation: &mut Simulation) -> Result<(), Wrong> {
         simulation.world.ask_coordinator(|_| ()).is_some()
     })?;
     let allocated = Arc::new(Mutex::new(None));
-    let (slot, count) = (Arc::clone(&allocated), simulation.world.shape.machines as u32);
+    let slot = Arc::clone(&allocated);
+    let count = simulation.world.shape.machines as u32;
     simulation.world.run(home, true, |running, _| {
         let reply = Reply::new(move |result: Result<IdBatch, _>| *slot.lock() = Some(result.map(|ids| ids.last)));
         let coordinator = running.coordinator().expect("the coordinator's node runs one");
@@ -84,10 +85,12 @@ pub(crate) fn choose_way(simulation: &mut Simulation, way: WayIn, seed: u64) {
 /// Founds the cluster at one of its seeds. In some runs two people try at once, and in some the faults meet the first copies.
 fn found_by_init(simulation: &mut Simulation) -> Result<(), Wrong> {
     start_seeds(simulation)?;
-    let (seeds, deadline) = (simulation.world.hosting.seeds.len(), simulation.world.now + LIVENESS_BOUND);
+    let seeds = simulation.world.hosting.seeds.len();
+    let deadline = simulation.world.now + LIVENESS_BOUND;
     loop {
         let dice = &mut simulation.world.hosting.dice;
-        let (first, second) = (dice.place(seeds), dice.one_in(2).then(|| dice.place(seeds)));
+        let first = dice.place(seeds);
+        let second = dice.one_in(2).then(|| dice.place(seeds));
         let inits = [first]
             .into_iter()
             .chain(second)
@@ -115,13 +118,16 @@ pub(crate) fn start_seeds(simulation: &mut Simulation) -> Result<(), Wrong> {
 /// `ctl init` reaches a store that is not open yet.
 pub(crate) fn init(world: &mut World, at: usize) -> Result<Init, Wrong> {
     world.recorder.tell(at as u64 + 1, "init", String::new());
-    let (store, answer) = (convert::store_description(joining::description(world, at)), Init::default());
+    let store = convert::store_description(joining::description(world, at));
+    let answer = Init::default();
     let Process::Joining(joining) = &world.nodes[at].process else {
         return Err(format!("system: store {} is open before an init has founded the cluster", store.id));
     };
-    let (engines, instance) = (joining.engines.clone(), joining.ident.instance);
+    let engines = joining.engines.clone();
+    let instance = joining.ident.instance;
     let (replicas, kind) = (world.shape.replicas, world.shape.kind);
-    let (founding, slot) = (Founding { engines, instance, store, replicas, kind, asks_seeds: true }, answer.clone());
+    let founding = Founding { engines, instance, store, replicas, kind, asks_seeds: true };
+    let slot = answer.clone();
     hosted_tasks::with_hosted(world, at, |hosted, tasks| {
         let founded = hosted.found(founding);
         tasks.spawn(async move {

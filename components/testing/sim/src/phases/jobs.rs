@@ -51,8 +51,8 @@ fn await_jobs(simulation: &mut Simulation, what: &str) -> Result<(), Wrong> {
     let deadline = simulation.world.now + LIVENESS_BOUND;
     while simulation.clients.transactional.as_ref().is_some_and(|clients| !clients.are_idle()) {
         if simulation.world.now > deadline {
-            let (bound, failing) =
-                (LIVENESS_BOUND.as_secs(), transactions::with_state(&simulation.world, |state| state.failing.clone()));
+            let bound = LIVENESS_BOUND.as_secs();
+            let failing = transactions::with_state(&simulation.world, |state| state.failing.clone());
             return Err(format!(
                 "liveness: not within {bound} simulated seconds: {what}: {:?}",
                 failing.unwrap_or_default()

@@ -115,7 +115,8 @@ fn probe_call(world: &World, region: &RegionDescriptor, probe: Probe) -> Option<
     };
     let to = world.nodes.iter().filter(leads).max_by_key(term)?.store;
     let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
-    let (family, key) = (ColumnFamily::Lock, probe_key(region));
+    let family = ColumnFamily::Lock;
+    let key = probe_key(region);
     let request = match probe {
         Probe::Put => Request::Write(apply::build::batch(vec![apply::build::put(family, key, PROBE_VALUE)])),
         Probe::Get => Request::Read(Query::Get { family, key }),

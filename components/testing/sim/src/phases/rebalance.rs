@@ -36,7 +36,8 @@ const SPARE_COPIES: u64 = 8;
 
 /// The cluster of a seed, in which nothing runs yet. It has at least the stores and regions that are asked for.
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
-    let (seed, dice) = (settings.seed, &mut Dice::fork(settings.seed, "shape", 0));
+    let seed = settings.seed;
+    let dice = &mut Dice::fork(settings.seed, "shape", 0);
     let stores = settings.stores.max(dice.within(4, 5) as usize);
     let regions = settings.regions.max(dice.within(24, 48) as usize);
     let mut shape =
@@ -65,7 +66,8 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
 /// Runs on a settled cluster, and leaves the cluster settled. Only the profile `balance` has a scene.
 pub(super) fn play_scene(simulation: &mut Simulation) -> Result<(), Wrong> {
     let Some(scene) = simulation.balance.scene.take() else { return Ok(()) };
-    let (before, copies) = (await_balance(simulation)?, simulation.balance.swings.lock().copies);
+    let before = await_balance(simulation)?;
+    let copies = simulation.balance.swings.lock().copies;
     simulation.world.recorder.tell(0, "scene", format!("{scene:?}"));
     let settings = [("schedule.low-space-ratio", scene.low_space_ratio()), ("schedule.max-store-down-time", "30m")];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
@@ -99,8 +101,8 @@ fn begin_scene(simulation: &mut Simulation, scene: Scene, cluster: &Steady) -> R
         model.slow = simulation.world.nodes[..simulation.world.shape.stores].iter().map(|node| node.store).collect();
     }
     if let Some((at, percent)) = scene.crowded {
-        let (store, reports) =
-            (simulation.world.nodes[at].store, cluster.regions.values().map(|region| &region.report));
+        let store = simulation.world.nodes[at].store;
+        let reports = cluster.regions.values().map(|region| &region.report);
         let held = reports.filter(|report| report.peer_on(store).is_some()).map(|report| &*report.descriptor);
         model.crowd(store, model.bytes(held), percent);
     }
@@ -120,8 +122,9 @@ fn begin_scene(simulation: &mut Simulation, scene: Scene, cluster: &Steady) -> R
 
 /// Steps until the cluster is settled, and no allowed move passes a wide band.
 fn await_balance(simulation: &mut Simulation) -> Result<Steady, Wrong> {
-    let (deadline, mut busy_at, mut judged) =
-        (simulation.world.now + SETTLE_BOUND, simulation.world.now, simulation.balance.swings.lock().judged);
+    let deadline = simulation.world.now + SETTLE_BOUND;
+    let mut busy_at = simulation.world.now;
+    let mut judged = simulation.balance.swings.lock().judged;
     loop {
         let config = simulation.world.ask_coordinator(|view| view.placement().config().clone());
         let open = match (settle::what_is_open(simulation)?, config) {

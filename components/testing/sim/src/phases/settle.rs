@@ -117,7 +117,8 @@ pub(super) fn what_is_open(simulation: &mut Simulation) -> Result<Option<String>
         if let Some(busy) = what_is_under_way(&simulation.world, at) {
             return Ok(Some(busy));
         }
-        let (store, found) = (simulation.world.nodes[at].store, ask_peers(&mut simulation.world, at)?);
+        let store = simulation.world.nodes[at].store;
+        let found = ask_peers(&mut simulation.world, at)?;
         let Some(found) = found else {
             return Ok(Some(format!("a region of store {store} is too busy to answer")));
         };
@@ -165,7 +166,8 @@ fn ask_peers(world: &mut World, at: usize) -> Result<Option<Peers>, Wrong> {
     world.run(at, true, |running, _| {
         let handle = running.stepper.handle();
         for view in handle.all_regions() {
-            let (found, region) = (Arc::clone(&found), view.descriptor.id);
+            let found = Arc::clone(&found);
+            let region = view.descriptor.id;
             let tell = move |status: Option<RegionStatus>| {
                 let mut found = found.lock();
                 match status.zip(found.as_mut()) {

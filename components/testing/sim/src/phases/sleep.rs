@@ -81,7 +81,8 @@ fn rebuild_a_store(simulation: &mut Simulation) -> Result<(), Wrong> {
 fn stay_still(simulation: &mut Simulation, lasts: Duration) -> Result<(), Wrong> {
     // Settling gives stores up sooner than they report. Balancers would pass over each store between its heartbeats.
     settle::configure(&mut simulation.world, &[("schedule.max-store-down-time", "20s")])?;
-    let (start, mut deadline) = (simulation.world.now, simulation.world.now + BOUND);
+    let start = simulation.world.now;
+    let mut deadline = simulation.world.now + BOUND;
     let (mut since, mut stirs) = (simulation.world.now, simulation.world.stirs);
     while simulation.world.now < since + lasts {
         simulation.step()?;
@@ -190,7 +191,8 @@ mod tests {
     fn a_store_whose_log_writer_hangs_is_not_asleep() {
         let _guard = runtime::clock::simulate();
         let mut simulation = asleep();
-        let (start, (node, view)) = (simulation.world.now, simulation.world.led().remove(0));
+        let start = simulation.world.now;
+        let (node, view) = simulation.world.led().remove(0);
         faults::carry_out(&mut simulation.world, Fault::Stall { node, lasts: STALL }).unwrap();
         simulation
             .world

@@ -60,7 +60,8 @@ fn step_agent(world: &mut World, at: usize, input: Input) -> Result<(), Wrong> {
     let mut wake = None;
     world.run(at, true, |running, _| {
         let (Some(driver), life) = (&mut running.agent, &running.life) else { return };
-        let (now, mut out) = (life.cell.now(), Vec::new());
+        let now = life.cell.now();
+        let mut out = Vec::new();
         driver.agent.step(now, input, &mut out);
         out.into_iter().for_each(|output| life.give(Outgoing::Agent(output)));
         let is_earlier = |deadline: &Instant| driver.wakes_at.is_none_or(|planned| *deadline < planned);

@@ -32,7 +32,8 @@ pub(crate) fn lose_connection(world: &mut World, at: usize, to: usize) -> Result
 
 /// A packet arrives at a node.
 pub(crate) fn arrive(world: &mut World, packet: Packet) -> Result<(), Wrong> {
-    let (at, now) = (packet.to.0, world.now);
+    let at = packet.to.0;
+    let now = world.now;
     if world.nodes[at].is_paused(now) && !world.nodes[at].is_down() {
         world.schedule.plan(world.nodes[at].paused_until, Happening::Arrive(Box::new(packet)));
         return Ok(());
@@ -50,7 +51,8 @@ pub(crate) fn arrive(world: &mut World, packet: Packet) -> Result<(), Wrong> {
             welcome(world, packet.from, at, from, instance, life, attempt)
         }
         Cargo::Refused { attempt, is_banned } => {
-            let (from, by) = (packet.from.0, world.nodes[packet.from.0].store);
+            let from = packet.from.0;
+            let by = world.nodes[packet.from.0].store;
             let asked =
                 world.nodes[at].running_mut().is_some_and(|running| running.session(from).is_connecting(attempt));
             if asked && is_banned && world.nodes[at].loss == Some(Loss::Failed) {
@@ -170,7 +172,8 @@ fn take_messages(
         return Ok(());
     };
     world.run(at, true, |running, _| {
-        let (handle, life) = (running.stepper.handle(), &running.life);
+        let handle = running.stepper.handle();
+        let life = &running.life;
         signals.into_iter().for_each(|signal| handle.receive_signal(signal));
         for message in messages {
             let (name, numbers) = note_of(&message);

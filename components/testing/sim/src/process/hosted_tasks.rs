@@ -25,7 +25,8 @@ const TOLD: Kind = Kind { name: "told", numbers: "from answered" };
 
 pub(crate) fn new_tasks(world: &mut World, at: usize, life: &Life) -> Tasks {
     let runner = Runner::new(life.cell.clock.clone(), Dice::fork(world.hosting.dice.number(), "tasks", at as u64));
-    let (life, rests_until) = (life.clone(), Instant::ORIGIN);
+    let life = life.clone();
+    let rests_until = Instant::ORIGIN;
     Tasks { runner, life, hosted: None, wakes_at: None, rests_until }
 }
 
@@ -63,7 +64,8 @@ pub(super) fn start_hosted(world: &mut World, at: usize) -> Result<(), Wrong> {
         }
         Err(error) => return Err(format!("opening: store {} does not start: {error}", node.store)),
     };
-    let (coordinator, judge) = (hosted.next_coordinator(), world.tap.after_tick(node.store));
+    let coordinator = hosted.next_coordinator();
+    let judge = world.tap.after_tick(node.store);
     tasks.spawn(async move { coordinator.await.after_ticks(Box::new(judge)) });
     world.nodes[at].tasks = Some(Tasks { hosted: Some(hosted), ..tasks });
     with_tasks(world, at, |_| {})

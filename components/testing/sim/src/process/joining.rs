@@ -19,7 +19,8 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(100);
 
 /// A store's process has opened its engines, and turns to the coordinator.
 pub(crate) fn begin_join(world: &mut World, at: usize) -> Result<(), Wrong> {
-    let (description, finds_coordinator) = (description(world, at), routing::finds_coordinator(world, at));
+    let description = description(world, at);
+    let finds_coordinator = routing::finds_coordinator(world, at);
     let node = &mut world.nodes[at];
     let hosted = node.tasks.as_ref().and_then(|tasks| tasks.hosted.as_ref());
     let Process::Joining(joining) = &mut node.process else { return Ok(()) };

@@ -36,7 +36,8 @@ pub(super) fn open(world: &mut World, at: usize, life: Life, engines: Engines) -
         None => layer.as_ref().map(Unattached::layer),
     };
     let mut store_config = world.shape.store.clone();
-    let (processes, timeout) = (world.cluster().processes.clone(), world.cluster().timeout);
+    let processes = world.cluster().processes.clone();
+    let timeout = world.cluster().timeout;
     let clock = Arc::new(life.cell.clock.clone());
     let network = MemberNetwork::new(life.clone(), Timers::new(clock.clone()), processes.clone());
     let replicas = replicas(world, &network);
@@ -109,7 +110,9 @@ pub(crate) fn spawn_at_member(
 
 /// What a member needs for `replicas`, if its configuration asks for them.
 fn replicas(world: &World, network: &Arc<MemberNetwork>) -> Option<Replicas> {
-    let (cell, jobs, shape) = (&network.life.cell, Arc::downgrade(network), &world.shape);
+    let cell = &network.life.cell;
+    let jobs = Arc::downgrade(network);
+    let shape = &world.shape;
     world.static_cluster.as_ref()?.growth.as_ref().filter(|growth| growth.has_replicas(cell.store))?;
     let jobs = move |job: Box<dyn FnOnce() + Send>| {
         if let Some(network) = jobs.upgrade() {
@@ -128,7 +131,8 @@ fn replicas(world: &World, network: &Arc<MemberNetwork>) -> Option<Replicas> {
 /// The first members keep their first configuration, so one with an emptied disk creates its store again. A spare machine joins
 /// the members that there shall be. With a coordinator it names one other member, and an emptied disk may try to join too.
 fn member_config(world: &mut World, at: usize) -> MemberConfig {
-    let (store, is_wiped) = (world.nodes[at].store, world.nodes[at].loss == Some(Loss::Wiped));
+    let store = world.nodes[at].store;
+    let is_wiped = world.nodes[at].loss == Some(Loss::Wiped);
     let is_hosted = world.cluster().is_hosted();
     let joins = at >= world.shape.stores || is_hosted && is_wiped && !world.cluster().dice.one_in(3);
     let mut members: Vec<StoreId> = static_cluster::first_members(world).collect();
@@ -143,7 +147,8 @@ fn member_config(world: &mut World, at: usize) -> MemberConfig {
         }
         members.push(store);
     }
-    let (split_keys, data_dir) = (world.shape.split_keys.clone(), format!("the disk of store {store}").into());
+    let split_keys = world.shape.split_keys.clone();
+    let data_dir = format!("the disk of store {store}").into();
     MemberConfig { cluster: CLUSTER, store, members, split_keys, first_start: !joins, joins, data_dir, layer: None }
 }
 
@@ -153,7 +158,8 @@ pub(crate) fn at_any_member(
     but: Option<StoreId>,
     operate: impl FnOnce(&MemberProcess) -> Operation<()>,
 ) -> Result<oneshot::Receiver<bool>, Wrong> {
-    let (cluster, (sender, receiver)) = (world.cluster(), oneshot::channel());
+    let cluster = world.cluster();
+    let (sender, receiver) = oneshot::channel();
     let members: Vec<StoreId> = cluster.members.iter().copied().filter(|store| Some(*store) != but).collect();
     let store = *cluster.dice.pick(&members);
     let at = store.0 as usize - 1;

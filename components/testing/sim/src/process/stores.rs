@@ -46,7 +46,8 @@ pub(super) fn write_bootstrap(
 /// Opens a bootstrapped store. `unregistered` describes one whose start has not reached the coordinator.
 pub(super) fn open_store(world: &mut World, at: usize, unregistered: Option<metapb::Store>) -> Result<(), Wrong> {
     let coordinator = (world.nodes[at].part == Part::Coordinator).then(|| world.shape.coordinator_config());
-    let (now, config) = (world.now, world.shape.store.clone());
+    let now = world.now;
+    let config = world.shape.store.clone();
     let node = &mut world.nodes[at];
     node.show(now);
     node.cell.begin_event(Duration::ZERO, true);
@@ -72,7 +73,8 @@ pub(super) fn begin_work(world: &mut World, at: usize) {
     let life = running.life.number;
     let (tick, upkeep) = (world.shape.store.tick, world.shape.store.upkeep_interval);
     let mut first = |interval: Duration| world.dice.micros(0, interval.as_micros() as u64);
-    let (tick, upkeep) = (first(tick), first(upkeep));
+    let tick = first(tick);
+    let upkeep = first(upkeep);
     world.plan_by_own_clock(tick, at, life, Due::Tick);
     world.plan_by_own_clock(upkeep, at, life, Due::Upkeep);
     if world.nodes[at].part == Part::Coordinator {
@@ -96,7 +98,8 @@ pub(super) fn refused(world: &mut World, at: usize, error: &StoreError) -> Resul
     let expected = damaged || troubled;
     let words = error.to_string();
     world.recorder.tell(at as u64 + 1, "refused", words.clone());
-    let (store, event) = (node.store, Event::RefusedToOpen { error: words.clone(), expected });
+    let store = node.store;
+    let event = Event::RefusedToOpen { error: words.clone(), expected };
     world.recorder.observe(store, event);
     if !expected {
         world.look()?;
@@ -127,7 +130,8 @@ pub(crate) fn stop(world: &mut World, at: usize) -> Result<(), Wrong> {
     drop((running.server, running.agent, running.hosted, node.tasks.take()));
     let stopped = running.stepper.stop();
     drop(running.single);
-    let (store, crashed) = (node.store, node.cell.take_crash().is_some());
+    let store = node.store;
+    let crashed = node.cell.take_crash().is_some();
     if crashed {
         endings::ended(world, at);
         return Ok(());
@@ -151,12 +155,14 @@ pub(crate) fn stop(world: &mut World, at: usize) -> Result<(), Wrong> {
 }
 
 pub(crate) fn raft_round(world: &mut World, at: usize, poller: usize) -> Result<(), Wrong> {
-    let (shuffles, now) = (world.shape.shuffles, world.now);
+    let shuffles = world.shape.shuffles;
+    let now = world.now;
     let may_apply = world.nodes[at].apply_rests_until <= now;
     world.run(at, true, |running, dice| {
         // The other threads go on between the round's steps and its write.
         let turns = if dice.one_in(2) { 0 } else { dice.within(1, MOST_TURNS_IN_A_ROUND) };
-        let (applier, mut order) = (dice.place(running.apply.len()), dice.number());
+        let applier = dice.place(running.apply.len());
+        let mut order = dice.number();
         let is_applier_free = may_apply && running.apply[applier].free_at <= now;
         let meanwhile = |others: &mut Bystanders<'_>| {
             for _ in 0..turns {
@@ -176,7 +182,9 @@ pub(crate) fn raft_round(world: &mut World, at: usize, poller: usize) -> Result<
 }
 
 pub(crate) fn apply_round(world: &mut World, at: usize, poller: usize) -> Result<(), Wrong> {
-    let (shuffles, preempts, now) = (world.shape.shuffles, world.shape.preempts_apply, world.now);
+    let shuffles = world.shape.shuffles;
+    let preempts = world.shape.preempts_apply;
+    let now = world.now;
     world.run(at, true, |running, dice| {
         running.stepper.step_apply(poller, |length| pick(shuffles, dice, length));
         let away = if preempts && dice.one_in(4) { dice.millis(5, 40) } else { Duration::ZERO };
@@ -193,7 +201,8 @@ pub(crate) fn take_rounds(world: &mut World, at: usize, life: u64) -> Result<(),
         running.writer.is_planned = took;
     })?;
     if took {
-        let (wait, now) = (world.nodes[at].cell.draw_sync(), world.now);
+        let wait = world.nodes[at].cell.draw_sync();
+        let now = world.now;
         world.nodes[at].running_mut().into_iter().for_each(|running| running.written_at = now + wait);
         world.plan_due(wait, at, life, Due::WriteRounds);
     }

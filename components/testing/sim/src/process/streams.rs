@@ -69,7 +69,8 @@ pub(crate) fn open_stream(world: &mut World, at: usize, life: u64, shipment: u64
     }
     let mut offer = None;
     world.run(at, true, |running, _| {
-        let (ident, now) = (running.ident, running.life.cell.now());
+        let ident = running.ident;
+        let now = running.life.cell.now();
         let Some(outbound) = running.streams.open(shipment) else { return };
         outbound.heard_at = now;
         outbound.delivery.connected();
@@ -110,7 +111,8 @@ fn drive(
     shipment: u64,
     work: impl FnOnce(&mut Delivery) -> Result<(), snapshot::SendError>,
 ) -> Result<(), Wrong> {
-    let (mut chunk, mut next) = (None, Next::Wait);
+    let mut chunk = None;
+    let mut next = Next::Wait;
     world.run(at, true, |running, dice| {
         let now = running.life.cell.now();
         let Some(outbound) = running.streams.outbound.get_mut(&shipment) else { return };
@@ -327,7 +329,9 @@ pub(crate) fn check_intake(world: &mut World, from: usize, at: usize, stream: St
 
 /// Takes what waits of a stream: a chunk, or, when all is there, a look at it.
 pub(crate) fn unload(world: &mut World, from: usize, at: usize, stream: StreamId) -> Result<(), Wrong> {
-    let (mut answer, mut next, mut is_over) = (None, None, false);
+    let mut answer = None;
+    let mut next = None;
+    let mut is_over = false;
     world.run(at, true, |running, dice| {
         let now = running.life.cell.now();
         let key = (from, stream);

@@ -85,7 +85,8 @@ impl Links<Mvcc> for Tap {
 
 impl Oracle for Tap {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        let (tap, reply) = (self.clone(), self.oracle.timestamps(count));
+        let tap = self.clone();
+        let reply = self.oracle.timestamps(count);
         Box::pin(async move {
             let answer = reply.await;
             tap.hold(Mishap::HoldsTimestamps).await;
@@ -110,7 +111,9 @@ impl StagedCluster<'_> {
     /// Another client, and the tap on its connections.
     pub(super) fn tapped_client(&self) -> (Client, Tap) {
         let Parts { executor, links, oracle, .. } = &self.parts;
-        let (executor, links, oracle) = (Arc::clone(executor), Arc::clone(links), Arc::clone(oracle));
+        let executor = Arc::clone(executor);
+        let links = Arc::clone(links);
+        let oracle = Arc::clone(oracle);
         let tap = Tap { executor: Arc::clone(&executor), links, oracle, mishap: Arc::new(Mutex::new(Mishap::None)) };
         (Client::new(Host::new(executor, Arc::new(tap.clone())), Arc::new(tap.clone())), tap)
     }
@@ -130,7 +133,8 @@ impl StagedCluster<'_> {
         client: &Client,
         options: TxnOptions,
     ) -> Played<Pending<Result<Watched, Error>>> {
-        let (client, recorder) = (client.clone(), self.simulation.world.recorder.clone());
+        let client = client.clone();
+        let recorder = self.simulation.world.recorder.clone();
         let level = if options.isolation == Isolation::Serializable { Level::Serializable } else { Level::Snapshot };
         let txn = recorder.number_request();
         self.tell(TxnEvent::Begins { txn, purpose: Purpose::Other, level });
@@ -158,7 +162,8 @@ impl StagedCluster<'_> {
     }
 
     pub(super) fn scan(&mut self, watched: &Watched, range: KeyRange) -> Played {
-        let (transaction, scanned) = (watched.transaction.clone(), range.clone());
+        let transaction = watched.transaction.clone();
+        let scanned = range.clone();
         let pairs = self.run("a scan", Box::pin(async move { transaction.scan(scanned, 100).await }))?;
         self.did(watched, Op::Scan { range, pairs });
         Ok(())
@@ -193,7 +198,8 @@ impl StagedCluster<'_> {
 
     /// No time passes.
     pub(super) fn start_commit(&mut self, watched: Watched) -> Played<Pending<Result<(), Error>>> {
-        let (Watched { number: txn, transaction }, recorder) = (watched, self.simulation.world.recorder.clone());
+        let Watched { number: txn, transaction } = watched;
+        let recorder = self.simulation.world.recorder.clone();
         self.tell(TxnEvent::Commits { txn });
         self.spawn(Box::pin(async move {
             let outcome = transaction.commit().await;

@@ -25,7 +25,8 @@ pub(super) fn a_split_divides_a_commit(stage: &mut StagedCluster<'_>) -> Played 
 /// A reader begins. Then an older transaction commits, and the reader reads.
 pub(super) fn an_older_transaction_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (writer, reader) = (stage.begin()?, stage.begin()?);
+    let writer = stage.begin()?;
+    let reader = stage.begin()?;
     stage.write(&writer, &["a"]);
     let outcome = stage.commit(writer)?;
     require(outcome.is_ok(), "the commit must succeed", outcome)?;
@@ -37,10 +38,12 @@ pub(super) fn an_older_transaction_commits(stage: &mut StagedCluster<'_>) -> Pla
 pub(super) fn two_locks_close_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.tell(TxnEvent::Faults(false));
-    let (first, second) = (stage.begin()?, stage.begin()?);
+    let first = stage.begin()?;
+    let second = stage.begin()?;
     stage.start_lock(&first, "a")?;
     stage.start_lock(&second, "x")?;
-    let (waits, closes) = (stage.start_lock(&first, "x")?, stage.start_lock(&second, "a")?);
+    let waits = stage.start_lock(&first, "x")?;
+    let closes = stage.start_lock(&second, "a")?;
     let outcomes = (stage.wait(waits)?, stage.wait(closes)?);
     let has_one_victim = matches!(outcomes, (Ok(()), Err(Error::Deadlock { .. })));
     require(has_one_victim, "the wait that closes the cycle must fail, and no other", outcomes)
@@ -50,7 +53,8 @@ pub(super) fn two_locks_close_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
 pub(super) fn a_prewrite_closes_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.tell(TxnEvent::Faults(false));
-    let (holder, writer) = (stage.begin()?, stage.begin()?);
+    let holder = stage.begin()?;
+    let writer = stage.begin()?;
     stage.start_lock(&holder, "x")?;
     stage.write(&writer, &["a", "x"]);
     stage.start_commit(writer)?;
@@ -96,7 +100,8 @@ pub(super) fn a_commit_is_swept_in_doubt(stage: &mut StagedCluster<'_>) -> Playe
 /// Two transactions find a range empty, and each puts a key into it.
 pub(super) fn two_scans_miss_each_other(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (first, second) = (stage.begin()?, stage.begin()?);
+    let first = stage.begin()?;
+    let second = stage.begin()?;
     for (transaction, key) in [(&first, "a"), (&second, "b")] {
         stage.scan(transaction, KeyRange::new("a", "c"))?;
         stage.write(transaction, &[key]);

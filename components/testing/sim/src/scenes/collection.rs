@@ -92,7 +92,8 @@ pub(super) fn walks_follow_each_other(stage: &mut StagedCluster<'_>) -> Played {
         let age = (points.gc != Timestamp::ZERO).then_some(Timestamp(stage.timestamp()?).since(points.gc));
         require(age.is_none_or(|age| age < LIFE_TIME * 19 / 8), "the safe point must not grow old", age)?;
     }
-    let (client, present) = (stage.client.clone(), Timestamp(stage.timestamp()?));
+    let client = stage.client.clone();
+    let present = Timestamp(stage.timestamp()?);
     let points = stage.run("a resolve-locks pass", Box::pin(async move { client.collect(present).await }))?;
     require(points.gc >= present, "no barrier may hold the safe point", points)
 }

@@ -32,8 +32,10 @@ impl StagedCluster<'_> {
     }
 
     pub(super) fn split(&mut self, key: &str) -> Played {
-        let ((leader, view), row) = (self.leader(key.as_bytes())?, key::encode(key.as_bytes()));
-        let (region, keys) = (view.descriptor, vec![row.clone()]);
+        let (leader, view) = self.leader(key.as_bytes())?;
+        let row = key::encode(key.as_bytes());
+        let region = view.descriptor;
+        let keys = vec![row.clone()];
         self.simulation.world.run(leader, true, |running, _| {
             running.stepper.handle().split_at(region.id, region.epoch, keys, Responder::new(|_| {}));
         })?;
@@ -44,7 +46,8 @@ impl StagedCluster<'_> {
 
     /// Ends the second region in the first one.
     pub(super) fn merge(&mut self) -> Played {
-        let ((leader, source), (_, target)) = (self.leader(b"x")?, self.leader(b"a")?);
+        let (leader, source) = self.leader(b"x")?;
+        let (_, target) = self.leader(b"a")?;
         let into = target.descriptor.id;
         orders::merge_this(&mut self.simulation.world, leader, &source, into)?;
         self.until("the regions merge", |simulation| {
@@ -92,7 +95,8 @@ impl StagedCluster<'_> {
 
     /// One resolve-locks pass: both safe points pass all that has happened so far. No store knows them yet.
     pub(super) fn resolve_locks(&mut self) -> Played {
-        let (client, now) = (self.client.clone(), Timestamp(self.timestamp()?));
+        let client = self.client.clone();
+        let now = Timestamp(self.timestamp()?);
         let points = self.run("a resolve-locks pass", Box::pin(async move { client.collect(now).await }))?;
         require(points.gc == now, "a resolve-locks pass must reach its target", points)
     }
@@ -108,8 +112,8 @@ impl StagedCluster<'_> {
     /// Lets every store write all that it has to its disk.
     pub(super) fn flush(&mut self) -> Played {
         self.until("all stores have applied everything", |simulation| {
-            let (ledger, stores) =
-                (simulation.world.stores_watch.ledger(), &simulation.world.nodes[..simulation.world.home()]);
+            let ledger = simulation.world.stores_watch.ledger();
+            let stores = &simulation.world.nodes[..simulation.world.home()];
             ledger.regions().all(|(region, truth)| {
                 let applied = |store| ledger.state(store, region).map(|state| state.apply_state.applied);
                 stores.iter().all(|node| applied(node.store) == Some(truth.frontier()))

@@ -73,7 +73,8 @@ impl StagedCluster<'_> {
     pub(super) fn change(&mut self, key: &str, change: MemberChange) -> Played {
         let (leader, view) = self.leader(key.as_bytes())?;
         self.simulation.world.run(leader, true, |running, _| {
-            let (handle, region) = (running.stepper.handle(), &view.descriptor);
+            let handle = running.stepper.handle();
+            let region = &view.descriptor;
             handle.change_members(region.id, region.epoch, vec![change], Responder::new(|_| {}));
         })?;
         self.pass(MOMENT)
@@ -81,7 +82,8 @@ impl StagedCluster<'_> {
 
     /// Asks a leader for a split, and lets it get as far as it can. The region keeps the keys below `key`.
     pub(super) fn cut_at(&mut self, key: &str) -> Played {
-        let ((leader, view), id) = (self.leader(key.as_bytes())?, self.new_id());
+        let (leader, view) = self.leader(key.as_bytes())?;
+        let id = self.new_id();
         let peers = (1..=view.descriptor.peers.len() as u64).map(|number| PeerId(id + number)).collect();
         let child = NewRegion { key: key::encode(key.as_bytes()), id: RegionId(id), peers };
         self.simulation.world.run(leader, true, |running, _| {
@@ -98,7 +100,8 @@ impl StagedCluster<'_> {
 
     /// These nodes get no message of a key's region. All other messages pass.
     pub(super) fn deafen(&mut self, key: &str, nodes: &[usize]) -> Played {
-        let (region, stores): (_, Vec<_>) = (self.region(key)?, nodes.iter().copied().map(store).collect());
+        let region = self.region(key)?;
+        let stores: Vec<_> = nodes.iter().copied().map(store).collect();
         self.sift(move |message| message.region != region || !stores.contains(&message.to.store_id));
         Ok(())
     }

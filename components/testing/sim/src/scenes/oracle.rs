@@ -37,7 +37,8 @@ fn read_ahead_of_a_slow_oracle(stage: &mut StagedCluster<'_>) -> Played {
 pub(super) fn blind_writes_come_quickly(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     read_ahead_of_a_slow_oracle(stage)?;
-    let (first, second) = (stage.timestamp()?, stage.timestamp()?);
+    let first = stage.timestamp()?;
+    let second = stage.timestamp()?;
     let moved = stage.start(one_phase("a", first))?;
     stage.send(blind(prewrite("a", second)))?;
     let commit_ts = stage.timestamp()?;
@@ -75,7 +76,8 @@ pub(super) fn the_clock_is_set_back(stage: &mut StagedCluster<'_>) -> Played {
 pub(super) fn the_coordinator_restarts(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.resolve_locks()?;
-    let (home, client) = (stage.simulation.world.home(), stage.client.clone());
+    let home = stage.simulation.world.home();
+    let client = stage.client.clone();
     faults::rest_apply(&mut stage.simulation.world, home, MOMENT * 4);
     stage.restart(home)?;
     stage.run("the oracle", Box::pin(async move { client.safe_points().await })).map(drop)

@@ -28,7 +28,8 @@ pub(super) fn reads_meet_a_write(stage: &mut StagedCluster<'_>) -> Played {
 /// A commit in one phase waits for its latch behind a status check, which blocks no reader. A read passes both.
 pub(super) fn a_read_passes_a_queued_write(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (other, start_ts) = (stage.timestamp()?, stage.timestamp()?);
+    let other = stage.timestamp()?;
+    let start_ts = stage.timestamp()?;
     stage.stall_apply();
     stage.start(status(other, other))?;
     let write = stage.start(one_phase("a", start_ts))?;

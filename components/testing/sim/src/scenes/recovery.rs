@@ -47,7 +47,8 @@ pub(super) fn a_survivor_misses_the_commits(stage: &mut StagedCluster<'_>) -> Pl
 pub(super) fn a_removed_peer_survives(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.put("b")?;
-    let (region, now) = (stage.leader(b"a")?.1.descriptor, stage.timestamp()?);
+    let region = stage.leader(b"a")?.1.descriptor;
+    let now = stage.timestamp()?;
     let peer = region.peer_on(store(2)).map(|peer| peer.id).unwrap_or_default();
     stage.stall_apply();
     stage.change("a", MemberChange::remove(peer, store(2)))?;
@@ -257,7 +258,8 @@ pub(super) fn a_failed_store_has_a_lease(stage: &mut StagedCluster<'_>) -> Playe
         simulation.world.nodes[0].running().is_some_and(|running| running.stepper.handle().lease(region).is_some())
     })?;
     // So the store does not hear of its ban.
-    let (lasts, outgoing) = (Duration::from_secs(60), true);
+    let lasts = Duration::from_secs(60);
+    let outgoing = true;
     faults::carry_out(
         &mut stage.simulation.world,
         Fault::CutOff { node: 0, from_all: true, incoming: true, outgoing, lasts },

@@ -17,7 +17,8 @@ pub(super) fn a_prewrite_comes_after_its_commit(stage: &mut StagedCluster<'_>) -
     let repeat =
         PrewriteRequest { context: Some(Context { is_retry_request: true, ..Default::default() }), ..first.clone() };
     stage.send(repeat.clone())?;
-    let (commit_ts, other) = (stage.timestamp()?, stage.timestamp()?);
+    let commit_ts = stage.timestamp()?;
+    let other = stage.timestamp()?;
     stage.send(commit("a", start_ts, commit_ts))?;
     stage.send(repeat.clone())?;
     stage.send(first)?;
@@ -54,7 +55,9 @@ fn commit_behind_a_resolver(stage: &mut StagedCluster<'_>, start_ts: u64) -> Pla
 /// An async prewrite comes after a status check beyond its largest commit timestamp, and is repeated.
 pub(super) fn a_prewrite_falls_back(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (start_ts, max_commit_ts, now) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
+    let start_ts = stage.timestamp()?;
+    let max_commit_ts = stage.timestamp()?;
+    let now = stage.timestamp()?;
     stage.send(CheckTxnStatusRequest { rollback_if_not_exist: false, ..status(start_ts, now) })?;
     let late = PrewriteRequest { max_commit_ts, ..prewrite_async("a", start_ts) };
     let answer = stage.send(late.clone())?;
@@ -66,7 +69,9 @@ pub(super) fn a_prewrite_falls_back(stage: &mut StagedCluster<'_>) -> Played {
 pub(super) fn a_lock_comes_again(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
-    let (first, second, commit_ts) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
+    let first = stage.timestamp()?;
+    let second = stage.timestamp()?;
+    let commit_ts = stage.timestamp()?;
     stage.send(lock("a", first))?;
     let mut insert = lock("a", first);
     insert.mutations[0].set_assertion(Assertion::NotExist);

@@ -136,7 +136,8 @@ impl<'a> StagedCluster<'a> {
 
     /// The node that leads a key in the highest term, and its view of the region.
     pub(super) fn leader(&mut self, key: &[u8]) -> Played<(usize, RegionView)> {
-        let (row, mut found) = (key::encode(key), None);
+        let row = key::encode(key);
+        let mut found = None;
         self.until("the key has a leader", |simulation| {
             let led = simulation.world.led().into_iter().filter(|(_, view)| view.descriptor.range.contains(&row));
             found = led.max_by_key(|(_, view)| (view.descriptor.epoch.version, view.term));
@@ -154,7 +155,8 @@ impl<'a> StagedCluster<'a> {
     /// Sends a request once to a node, whether that node leads or not. No time passes.
     pub(super) fn post(&mut self, node: usize, request: impl Into<Request>, timeout: Duration) -> Played<Sent> {
         let request = request.into();
-        let (header, deadline) = (self.header(&first_key(&request))?, Some(self.simulation.world.now + timeout));
+        let header = self.header(&first_key(&request))?;
+        let deadline = Some(self.simulation.world.now + timeout);
         let call = Call { header, deadline, is_background: false, request };
         let reply = self.parts.links.send(self.simulation.world.nodes[node].store, call);
         self.spawn(reply)

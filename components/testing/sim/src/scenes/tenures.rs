@@ -64,7 +64,8 @@ pub(super) fn a_resolve_starts_again(stage: &mut StagedCluster<'_>) -> Played {
 /// A request's deadline passes while its entry waits for apply. Another request wants the same key.
 pub(super) fn a_client_gives_up(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (first, second) = (stage.timestamp()?, stage.timestamp()?);
+    let first = stage.timestamp()?;
+    let second = stage.timestamp()?;
     stage.stall_apply();
     stage.post(0, prewrite("a", first), MOMENT)?;
     stage.pass(MOMENT * 2)?;
@@ -99,7 +100,9 @@ pub(super) fn disks_fill_up(stage: &mut StagedCluster<'_>) -> Played {
     let is_refused = |result: &Result<_, _>| matches!(result, Err(RequestError::DiskFull { .. }));
     stage.simulation.world.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
     stage.open()?;
-    let (first, second, third) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
+    let first = stage.timestamp()?;
+    let second = stage.timestamp()?;
+    let third = stage.timestamp()?;
     let mutations = vec![mutation(Op::Put, "a", value_of(&[first], KEPT_BACK as usize))];
     stage.send(PrewriteRequest { mutations, ..prewrite("a", first) })?;
     stage.flush()?;
@@ -133,9 +136,11 @@ pub(super) fn a_range_delete_meets_a_commit(stage: &mut StagedCluster<'_>) -> Pl
 /// A raw and a transactional client come to two stores of an open cluster at one moment.
 pub(super) fn two_kinds_race(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
-    let (header, store) = (stage.header(b"x")?, stage.simulation.world.nodes[1].store);
+    let header = stage.header(b"x")?;
+    let store = stage.simulation.world.nodes[1].store;
     let put = (stage.parts.put_raw)(store, header, key::encode(b"x"));
-    let (raw, transactional) = (stage.spawn(put)?, stage.post(0, get("a", u64::MAX), INTERREGNUM)?);
+    let raw = stage.spawn(put)?;
+    let transactional = stage.post(0, get("a", u64::MAX), INTERREGNUM)?;
     let served = (stage.wait(raw)?.is_ok(), stage.wait(transactional)?.is_ok());
     require(served.0 != served.1, "exactly one of the two clients must be served", served)
 }

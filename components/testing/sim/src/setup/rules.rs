@@ -30,7 +30,8 @@ pub(crate) fn draw_rule(stores: usize, shape: &Shape, dice: &mut Dice) -> Rule {
         1..=3 if !borders.is_empty() => dice.pick(borders).clone(),
         _ => border(shape.kind, format!("key{:04}", dice.below(10_000)).into()),
     };
-    let (mut start, mut end) = (draw_border(), draw_border());
+    let mut start = draw_border();
+    let mut end = draw_border();
     if !end.is_empty() && start > end {
         std::mem::swap(&mut start, &mut end);
     }
@@ -162,7 +163,8 @@ mod tests {
 
     #[test]
     fn replicas_and_leaders_are_on_stores_that_fit() {
-        let (inside, outside) = (("c", "f"), ("f", ""));
+        let inside = ("c", "f");
+        let outside = ("f", "");
         assert_eq!(breach(&rule(ssd(), Vec::new()), &[], inside, &[1, 3]), "");
         assert_eq!(breach(&rule(ssd(), Vec::new()), &[], outside, &[1, 2]), "");
         assert!(breach(&rule(ssd(), Vec::new()), &[], inside, &[1, 2]).contains("a peer on store 2"));

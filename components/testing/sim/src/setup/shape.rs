@@ -68,7 +68,8 @@ impl Shape {
 
     /// A shape with given borders; `lone` says whether some regions shall have a single voter.
     pub(crate) fn with_split_keys(stores: usize, split_keys: Vec<Bytes>, lone: bool, dice: &mut Dice) -> Self {
-        let (regions, wants_lone) = (split_keys.len() + 1, lone);
+        let regions = split_keys.len() + 1;
+        let wants_lone = lone;
         let replicas = if stores > 3 && dice.one_in(2) { 3 } else { stores.min(placement::config::MAX_REPLICAS) };
         let mut lone = BTreeSet::new();
         if wants_lone && replicas > 1 {

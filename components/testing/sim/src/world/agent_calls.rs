@@ -52,7 +52,8 @@ pub(crate) fn call_coordinator(world: &mut World, at: usize, id: Option<CallId>,
 pub(crate) fn attempt(world: &mut World, at: usize, open: OpenCall) {
     let Some(life) = world.nodes[at].life().map(|life| life.number) else { return };
     let timeout = open.deadline.since(world.local_now(at)).min(ATTEMPT_TIMEOUT);
-    let (call, calls) = (open.call.clone(), &mut world.nodes[at].calls);
+    let call = open.call.clone();
+    let calls = &mut world.nodes[at].calls;
     calls.last_number += 1;
     let number = calls.last_number;
     calls.open.insert(number, open);

@@ -77,9 +77,11 @@ pub(super) fn send_signal(world: &mut World, at: usize, signal: Signal, after: D
 
 /// Does what a connection needs to get rid of what waits for it.
 pub(crate) fn push_session(world: &mut World, at: usize, to: usize, after: Duration) {
-    let (now, own) = (world.now + after, Endpoint(at));
+    let now = world.now + after;
+    let own = Endpoint(at);
     let Some(running) = world.nodes[at].running_mut() else { return };
-    let (life, ident) = (running.life.number, running.ident);
+    let life = running.life.number;
+    let ident = running.ident;
     let session = running.session(to);
     match session.step(now) {
         Step::Wait => {}
@@ -155,8 +157,10 @@ pub(super) fn ship(world: &mut World, at: usize, shipment: Shipment, after: Dura
     let now = running.life.cell.now();
     let (message, delivery, outcome) = shipment.into_parts();
     running.streams.shipments += 1;
-    let (number, life) = (running.streams.shipments, running.life.number);
-    let (message, heard_at) = (Arc::new(message), now);
+    let number = running.streams.shipments;
+    let life = running.life.number;
+    let message = Arc::new(message);
+    let heard_at = now;
     let outbound = Outbound { to, message, delivery, outcome, stream: 0, streams: 0, sent: 0, heard: 0, heard_at };
     running.streams.outbound.insert(number, outbound);
     world.plan_by_own_clock(after, at, life, Due::OpenStream { shipment: number });

@@ -76,7 +76,8 @@ pub(crate) fn take_up(world: &mut World, at: usize) -> Result<(), Wrong> {
             Outgoing::Frame(to, messages) => sending::send_frame(world, at, to, messages, after),
             Outgoing::Signal(signal) => sending::send_signal(world, at, signal, after),
             Outgoing::Reply(id, reply) => {
-                let (to, reply) = (world.clients_endpoint(), Box::new(reply));
+                let to = world.clients_endpoint();
+                let reply = Box::new(reply);
                 world.send(after, Packet { from: Endpoint(at), to, cargo: Cargo::Reply { id, reply } });
             }
             Outgoing::ToStore(store, answer) => {
@@ -86,7 +87,8 @@ pub(crate) fn take_up(world: &mut World, at: usize) -> Result<(), Wrong> {
             Outgoing::RemoteCall(store, remote_call) => {
                 // One for a store that does not exist is lost like any other.
                 if let Some(to) = world.nodes.iter().position(|node| node.part == Part::Store && node.store == store) {
-                    let (from, to) = (Endpoint(at), Endpoint(to));
+                    let from = Endpoint(at);
+                    let to = Endpoint(to);
                     world.send(after, Packet { from, to, cargo: Cargo::RemoteCall(remote_call) });
                 }
             }
@@ -159,7 +161,8 @@ fn run_tasks(world: &mut World, at: usize) {
         return;
     };
     server.wakes_at = Some(next);
-    let (after, life) = (next.since(running.life.cell.now()), running.life.number);
+    let after = next.since(running.life.cell.now());
+    let life = running.life.number;
     world.plan_by_own_clock(after, at, life, Due::Tasks(next));
 }
 
@@ -171,6 +174,7 @@ pub(crate) fn run_hosted(world: &mut World, at: usize) {
 
     let Some(next) = next.filter(|next| tasks.wakes_at.is_none_or(|planned| *next < planned)) else { return };
     tasks.wakes_at = Some(next);
-    let (after, life) = (next.since(tasks.life.cell.now()), tasks.life.number);
+    let after = next.since(tasks.life.cell.now());
+    let life = tasks.life.number;
     world.plan_by_own_clock(after, at, life, Due::Hosted(next));
 }

@@ -35,7 +35,8 @@ pub(super) fn build(cargo_flags: &[String]) -> io::Result<Vec<Job>> {
     // `features` names, RocksDB too.
     let flags = cargo_flags.iter().map(String::as_str);
     let examples = [&script, "test"].into_iter().chain(flags).chain(["--", "(line"]).map(str::to_owned).collect();
-    let (name, directory) = ("documentation".to_owned(), crate::root().to_owned());
+    let name = "documentation".to_owned();
+    let directory = crate::root().to_owned();
     let mut jobs = vec![Job { name, lane: Lane::Computing, command: examples, directory }];
     for program in &programs {
         jobs.extend(tests_of(program)?);

@@ -66,7 +66,8 @@ impl fmt::Display for Report {
             writeln!(out, "  {}: {}", outcome.name, times(outcome))?;
         }
         writeln!(out)?;
-        let (mut sum, mut failed) = (Counts::default(), 0);
+        let mut sum = Counts::default();
+        let mut failed = 0;
         for Outcome { name, verdict, output, .. } in &self.outcomes {
             // A test says so when this machine lacks a program or a right that the test needs.
             for line in output.lines().filter(|line| line.contains("skipped: ")) {
@@ -86,7 +87,8 @@ impl fmt::Display for Report {
                 }
             }
         }
-        let (word, seconds) = (if failed == 0 { "ok" } else { "FAILED" }, self.began.elapsed().as_secs_f64());
+        let word = if failed == 0 { "ok" } else { "FAILED" };
+        let seconds = self.began.elapsed().as_secs_f64();
         let Counts { passed, ignored } = sum;
         writeln!(
             out,
@@ -106,7 +108,8 @@ mod tests {
             let verdict = if number == 1 { Err("crashed".to_owned()) } else { Ok(Counts { passed: 1, ignored: 0 }) };
             let output =
                 if number == 0 { "skipped: no Go\n" } else { "some output\npanicked at\nthe cause\n" }.to_owned();
-            let (name, elapsed) = (format!("t{number}"), Duration::from_secs(number));
+            let name = format!("t{number}");
+            let elapsed = Duration::from_secs(number);
             let lines = report.add(Outcome { name, lane: Lane::Threads, verdict, output, elapsed, cpu: elapsed });
             assert_eq!(lines.contains("some output"), number == 1);
         }

@@ -124,7 +124,8 @@ fn a_dead_process_is_refused_everything() {
     let mut file = state.sst_writer(DATA, Path::new("file")).unwrap();
     file.put(b"a", b"1").unwrap();
     disk.crash_at(CrashPoint::NEWEST);
-    let (new_log, new_state) = (disk.open_log().unwrap(), disk.open_state().unwrap());
+    let new_log = disk.open_log().unwrap();
+    let new_state = disk.open_state().unwrap();
 
     assert!(try_append(&log, 9, 10, Durability::Synced).is_err());
     assert!(log.write(delete_to(8), Durability::Buffered).is_err());
@@ -172,7 +173,8 @@ fn an_orderly_end_keeps_the_log_and_of_the_state_what_was_flushed() {
     state.flush().unwrap();
     put_round(&state, 2);
     drop((log, state));
-    let (log, state) = (disk.open_log().unwrap(), disk.open_state().unwrap());
+    let log = disk.open_log().unwrap();
+    let state = disk.open_state().unwrap();
     assert_eq!(bounds(&log, 1), Some((8, 8)));
     assert_eq!(keys(&state, DATA), "1");
     write(&log, vec![append(1, 10, entries(9, 11, 5))]);

@@ -198,7 +198,8 @@ fn removing_what_is_old_frees_the_disk() {
 #[test]
 fn a_stall_runs_before_the_call_takes_effect_and_holds_no_lock() {
     let (disk, log, state) = open();
-    let (log, state) = (Arc::new(log), Arc::new(state));
+    let log = Arc::new(log);
+    let state = Arc::new(state);
     let stalls = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&stalls);
     let reader = Arc::clone(&log);
@@ -210,7 +211,8 @@ fn a_stall_runs_before_the_call_takes_effect_and_holds_no_lock() {
     try_append(&log, 6, 7, Durability::Synced).unwrap();
     assert_eq!(bounds(&*log, 1), Some((6, 6)));
     put_round(&state, 1);
-    let (count, reader) = (Arc::clone(&stalls), Arc::clone(&state));
+    let count = Arc::clone(&stalls);
+    let reader = Arc::clone(&state);
     let look = move || {
         assert_eq!(reader.persisted_round(WRITER).unwrap(), Round(0));
         count.fetch_add(1, Ordering::Relaxed);

@@ -30,7 +30,8 @@ const WRITER: WriterId = WriterId::Apply(0);
 
 fn open() -> (MemDisk, MemLogEngine, MemStateEngine) {
     let disk = MemDisk::default();
-    let (log, state) = (disk.open_log().unwrap(), disk.open_state().unwrap());
+    let log = disk.open_log().unwrap();
+    let state = disk.open_state().unwrap();
     (disk, log, state)
 }
 

@@ -67,7 +67,8 @@ fn a_crash_that_takes_nothing_changes_nothing() {
         let (disk, _log, state) = open();
         for step in 0..30_u64 {
             let key = |rng: &mut Rng| format!("{:02}", rng.below(30));
-            let (one, other) = (key(&mut rng), key(&mut rng));
+            let one = key(&mut rng);
+            let other = key(&mut rng);
             match rng.below(8) {
                 0 => state.flush().unwrap(),
                 1 => ingest(&state, Path::new(""), &step.to_string(), DATA, &[(&one, "ingested")]),

@@ -49,7 +49,8 @@ enum FoundingStep {
 impl Founding {
     /// Begins with the region that an earlier start has recorded, or with a new one.
     pub(super) fn begin(store: metapb::Store, recorded: Option<RegionDescriptor>) -> (Self, JoinOutput) {
-        let (store, is_recorded) = (Box::new(store), recorded.is_some());
+        let store = Box::new(store);
+        let is_recorded = recorded.is_some();
         let region = recorded.unwrap_or_default();
         let mut founding = Self { store, region, offers: 0, stage: FoundingStep::AllocatingRegionId };
         let output = if is_recorded { founding.offer() } else { JoinOutput::Call(Call::AllocId) };
@@ -70,7 +71,9 @@ impl Founding {
             }
             FoundingStep::AllocatingPeerId => {
                 let peers = vec![Peer::voter(PeerId(id(outcome?)), StoreId(self.store.id))];
-                let (id, range, epoch) = (self.region.id, KeyRange::all(), RegionEpoch::INITIAL);
+                let id = self.region.id;
+                let range = KeyRange::all();
+                let epoch = RegionEpoch::INITIAL;
                 self.region = RegionDescriptor { id, range, epoch, peers };
                 JoinOutput::Write(JoinWrite::FirstRegion(self.region.clone()))
             }

@@ -310,7 +310,8 @@ impl Join {
     fn store(&self) -> metapb::Store {
         let decided = self.records.bootstrapped.map(|ident| ident.kind).filter(|kind| *kind != ClusterKind::Open);
         let kind = decided.or(self.api).unwrap_or(ClusterKind::Open).to_string();
-        let (id, instance) = (self.ident.store.0, self.ident.instance.0);
+        let id = self.ident.store.0;
+        let instance = self.ident.instance.0;
         // U11: a coordinator that has lost the record of a member must not take the member for a new store.
         let state = if self.records.member().is_some() { NodeState::Serving } else { NodeState::Preparing };
         metapb::Store { id, kind, instance, node_state: state.into(), ..self.description.clone() }

@@ -44,7 +44,8 @@ impl Registration {
 
     pub(in crate::agent) fn describe(&mut self, description: metapb::Store, store: &StoreHandle) {
         if self.store.id == 0 {
-            let (id, instance) = (store.ident().store.0, store.ident().instance.0);
+            let id = store.ident().store.0;
+            let instance = store.ident().instance.0;
             let kind = store.kind().to_string();
             self.store = metapb::Store { id, instance, kind, node_state: NodeState::Serving.into(), ..description };
         }

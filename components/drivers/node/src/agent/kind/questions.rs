@@ -111,7 +111,8 @@ impl KindQuestions {
         out: &mut Vec<Output>,
     ) -> Vec<RegionHeartbeatResponse> {
         if self.current.is_none() && (self.next.len() > 0 || self.due.is_some_and(|due| due <= now)) {
-            let (wish, kind) = (self.next.wish(), env.store.kind());
+            let wish = self.next.wish();
+            let kind = env.store.kind();
             (self.current, self.due) = (Some(std::mem::take(&mut self.next)), None);
             if kind != ClusterKind::Open {
                 self.end(now, env, Some(kind));
@@ -151,7 +152,8 @@ impl KindQuestions {
 
 fn write(env: &AgentEnv, kind: ClusterKind, out: &mut Vec<Output>) {
     info!(env.logger, "the cluster has got its kind"; "kind" => %kind);
-    let (store, done) = (env.store.clone(), env.inbox.responder(Event::KindWritten));
+    let store = env.store.clone();
+    let done = env.inbox.responder(Event::KindWritten);
     // A store that cannot write fails by itself, and says why.
     out.push(Output::job(move || done.respond(store.decide_kind(kind).ok())));
 }

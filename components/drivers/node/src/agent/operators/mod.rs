@@ -70,7 +70,9 @@ pub(super) struct Operators {
 
 impl Operators {
     pub(super) fn new(election_timeout: Duration, split_requests: SplitRequests) -> Self {
-        let (running, waits, cancellations) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let running = BTreeMap::new();
+        let waits = BTreeMap::new();
+        let cancellations = BTreeMap::new();
         Self {
             election_timeout,
             coordinator: CoordinatorKind::default(),
@@ -87,7 +89,9 @@ impl Operators {
 
     /// Begins a step, unless it is stale, the region has a step already, or this build cannot do it.
     pub(super) fn begin(&mut self, env: &AgentEnv, message: &RegionHeartbeatResponse, out: &mut Vec<Output>) {
-        let (region, logger, counts) = (RegionId(message.region_id), &env.logger, &env.server_metrics.orders);
+        let region = RegionId(message.region_id);
+        let logger = &env.logger;
+        let counts = &env.server_metrics.orders;
         if let Some(error) = message.header.as_ref().and_then(|header| header.error.as_ref()) {
             // The coordinator knows the region better, from its newer leader: nothing is lost.
             debug!(logger, "a region's heartbeat was refused"; "region_id" => region.0, "reason" => &error.message);
@@ -113,7 +117,8 @@ impl Operators {
         }
         info!(logger, "an operator step begins"; "region_id" => region.0, "step" => ?step);
         self.running.insert(region, Arc::clone(&descriptor));
-        let (store, epoch) = (&env.store, descriptor.epoch);
+        let store = &env.store;
+        let epoch = descriptor.epoch;
         match step {
             Step::TransferLeader(to) => {
                 let inspected = |status: Option<RegionStatus>| StepAnswer::Inspected(to, status.map(Box::new));
@@ -306,7 +311,8 @@ fn propose_split(env: &AgentEnv, mut split: Box<RequestedSplit>) {
 
 /// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan would.
 fn find_middle(env: &AgentEnv, region: Arc<RegionDescriptor>) -> Output {
-    let (state, store) = (Arc::clone(&env.store.engines().state), env.store.downgrade());
+    let state = Arc::clone(&env.store.engines().state);
+    let store = env.store.downgrade();
     let done = responder(env, region.id, |found: Option<Result<Bytes, String>>| {
         StepAnswer::Middle(found.unwrap_or_else(|| Err("the search for the middle has not ended".to_owned())))
     });

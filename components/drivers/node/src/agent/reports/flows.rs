@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn what_passes_is_told_once_and_in_intervals_that_count() {
-        let (mut flows, region) = (RegionFlows::default(), RegionId(1));
+        let mut flows = RegionFlows::default();
+        let region = RegionId(1);
         let mut take = |keys, now| {
             let (passed, interval) = flows.take(region, written(keys), now);
             assert_eq!(queries(&passed.served).put, passed.flow.written_keys);
@@ -101,14 +102,16 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_put_back_is_noticed() {
-        let (mut flows, region) = (RegionFlows::default(), RegionId(1));
+        let mut flows = RegionFlows::default();
+        let region = RegionId(1);
         flows.take(region, written(5), 10);
         assert_eq!([9, 10].map(|now| flows.is_ahead_of(region, now)), [true, false]);
     }
 
     #[test]
     fn who_leads_again_begins_again() {
-        let (mut flows, region) = (RegionFlows::default(), RegionId(1));
+        let mut flows = RegionFlows::default();
+        let region = RegionId(1);
         flows.take(region, written(5), 10);
         flows.forget(region);
         assert_eq!(flows.take(region, written(500), 20).0, Traffic::default());

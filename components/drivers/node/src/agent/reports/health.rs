@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn who_is_behind_the_log_is_pending() {
-        let (mut silence, now) = (Silence::default(), Instant::ORIGIN);
+        let mut silence = Silence::default();
+        let now = Instant::ORIGIN;
         let health = silence.health(&status(6, Some(0), 8), &config(), now);
         assert!(health.is_fine(), "the log begins behind what it has: {health:?}");
         let health = silence.health(&status(6, Some(0), 7), &config(), now);
@@ -141,14 +142,16 @@ mod tests {
 
     #[test]
     fn who_is_silent_for_long_is_down() {
-        let (mut silence, now) = (Silence::default(), Instant::ORIGIN);
+        let mut silence = Silence::default();
+        let now = Instant::ORIGIN;
         assert!(silence.health(&status(6, Some(9), 20), &config(), now).is_fine());
         assert_eq!(silence.health(&status(6, Some(12), 20), &config(), now).down, down(12));
     }
 
     #[test]
     fn who_never_answered_is_down_in_the_end() {
-        let (mut silence, begun) = (Silence::default(), Instant::ORIGIN);
+        let mut silence = Silence::default();
+        let begun = Instant::ORIGIN;
         let mut at = |term, silent, seconds| {
             let now = begun + Duration::from_secs(seconds);
             silence.health(&status(term, silent, 20), &config(), now).down

@@ -9,7 +9,8 @@ use types::{KeyRange, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId, Sto
 /// but the first. pd-server would have to make an empty region where data lie, which it refuses to do.
 pub(super) fn refusal(store: StoreId, step: u64) -> StoreReport {
     let peer = |id, version, start: &'static [u8]| {
-        let (id, epoch) = (RegionId(id), RegionEpoch { conf_ver: 1, version });
+        let id = RegionId(id);
+        let epoch = RegionEpoch { conf_ver: 1, version };
         let peers = vec![Peer::voter(PeerId(id.0), store)];
         let region = metapb::Region::from(&RegionDescriptor { id, range: KeyRange::new(start, ""), epoch, peers });
         PeerReport { region_state: Some(RegionLocalState { region: Some(region) }) }

@@ -111,7 +111,8 @@ impl RegionReports {
         if self.round.is_some() {
             return;
         }
-        let (store, mut due) = (&env.store, std::mem::take(&mut self.due));
+        let store = &env.store;
+        let mut due = std::mem::take(&mut self.due);
         for region in self.turns.take(now, store) {
             if !planted!("size-measured-once") {
                 self.sizes.forget(region);
@@ -178,7 +179,8 @@ impl RegionReports {
     fn end_round(&mut self, now: Instant, env: &AgentEnv, out: &mut Vec<Output>) {
         let Round { due, statuses } = self.round.take().expect("a round ends once");
         for status in &statuses {
-            let (region, health) = (status.descriptor.id, self.silence.health(status, &self.config, now));
+            let region = status.descriptor.id;
+            let health = self.silence.health(status, &self.config, now);
             if due.contains(&region) || self.unhealthy.is_news(region, &health) {
                 out.push(Output::RegionHeartbeat(Box::new(self.heartbeat(env, status, &health))));
                 self.unhealthy.reported(region, health);
@@ -212,8 +214,10 @@ impl RegionReports {
     /// The traffic that a heartbeat tells. Our coordinator moves regions by it, so it must have passed under one leadership and
     /// through the present range.
     fn take_traffic(&mut self, env: &AgentEnv, status: &RegionStatus) -> (Traffic, TimeInterval) {
-        let (region, present) = (status.descriptor.id, (status.term, status.descriptor.epoch.version));
-        let (traffic, now) = (Traffic::of(&env.store, region), env.unix_seconds());
+        let region = status.descriptor.id;
+        let present = (status.term, status.descriptor.epoch.version);
+        let traffic = Traffic::of(&env.store, region);
+        let now = env.unix_seconds();
         let has_changed = self.reported.insert(region, present) != Some(present);
         if has_changed {
             self.warm.restart(region, traffic);

@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_disk_that_hangs_raises_the_score_without_a_finished_write() {
-        let (mut score, metrics) = (SlowScore::default(), StoreMetrics::new(&Registry::new(), 1.into()));
+        let mut score = SlowScore::default();
+        let metrics = StoreMetrics::new(&Registry::new(), 1.into());
         let scores =
             [1, 2, 3].map(|intervals| score.after(INTERVAL, &metrics.log_write_duration, INTERVAL * intervals));
         assert_eq!(scores, [2, 4, 8]);

@@ -65,7 +65,8 @@ mod tests {
     fn verdicts(seconds: &str) -> String {
         let mut slowness = Slowness::new(Instant::ORIGIN);
         let verdict = |second: char| {
-            let (now, wait) = (slowness.deadline(), Duration::from_millis(if second == 'x' { 251 } else { 249 }));
+            let now = slowness.deadline();
+            let wait = Duration::from_millis(if second == 'x' { 251 } else { 249 });
             assert!(slowness.sample(now, || wait));
             assert!(!slowness.sample(now + SAMPLE_INTERVAL / 2, || unreachable!("a second has one sample")));
             if slowness.is_slow() { 'S' } else { '.' }

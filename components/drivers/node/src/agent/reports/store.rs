@@ -262,7 +262,8 @@ impl StoreReports {
     /// Writes an answer, unless the disk has other work of a heartbeat. The next answer says the same, or something newer.
     fn remember(&mut self, env: &AgentEnv, told: Option<HeartbeatAnswer>, out: &mut Vec<Output>) {
         let Some(told) = told.filter(|_| self.disk_work.is_none()) else { return };
-        let (store, done) = (env.store.clone(), env.inbox.responder(|_: Option<()>| Event::Remembered));
+        let store = env.store.clone();
+        let done = env.inbox.responder(|_: Option<()>| Event::Remembered);
         // A store that cannot write fails by itself, and says why.
         out.push(Output::job(move || done.respond(store.remember_told(told).ok())));
         self.disk_work = Some(DiskWork::Remembering);
@@ -286,7 +287,8 @@ impl StoreReports {
     }
 
     fn stats(&self, now: Instant, env: &AgentEnv) -> StoreStats {
-        let (store, split) = (&env.store, &self.config.split);
+        let store = &env.store;
+        let split = &self.config.split;
         // The reserved space is not for data: a full disk has nothing left, and gets no replica.
         let DiskStatus { capacity, available, .. } = store.disk();
         let state = store.state();

@@ -82,7 +82,8 @@ impl WarmRegions {
 }
 
 fn is_warm(Traffic { flow, served }: Traffic, seconds: u64) -> bool {
-    let (reads, writes) = (served.gets + served.scans, served.puts + served.deletes + served.range_deletes);
+    let reads = served.gets + served.scans;
+    let writes = served.puts + served.deletes + served.range_deletes;
     Rates::over(seconds, reads, flow.read_bytes, writes, flow.written_bytes).at_leader() >= Rates::WARM
 }
 

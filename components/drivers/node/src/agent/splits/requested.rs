@@ -75,11 +75,13 @@ fn ordered(region: &RegionDescriptor, mut keys: Vec<Bytes>) -> Result<Vec<Bytes>
         return invalid(format!("{} keys to split at: give 1 to {MAX_KEYS}", keys.len()));
     }
     if let Some(long) = keys.iter().find(|key| key.len() > limits::MAX_KEY_BYTES) {
-        let (length, limit) = (long.len(), limits::MAX_KEY_BYTES);
+        let length = long.len();
+        let limit = limits::MAX_KEY_BYTES;
         return invalid(format!("a key of {length} bytes is longer than the limit of {limit}"));
     }
     if let Some(key) = keys.iter().find(|key| !region.range.contains(key)) {
-        let (key, range) = (key.clone(), region.range.clone());
+        let key = key.clone();
+        let range = region.range.clone();
         return Err(RequestError::KeyNotInRegion { key, region: region.id, range });
     }
     keys.sort_unstable();
@@ -126,8 +128,10 @@ mod tests {
 
     #[test]
     fn a_request_lasts_until_the_last_of_its_region_ends() {
-        let (requests, region) = (SplitRequests::default(), RegionId(1));
-        let (first, second) = (requests.begin(region), requests.begin(region));
+        let requests = SplitRequests::default();
+        let region = RegionId(1);
+        let first = requests.begin(region);
+        let second = requests.begin(region);
         drop(first);
         assert!(requests.has(region) && !requests.has(RegionId(2)));
         drop(second);

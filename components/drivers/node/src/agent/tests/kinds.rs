@@ -90,12 +90,15 @@ enum Coordinator {
 
 /// The kind that the store names when it registers, and the kind that it has afterwards; `None` if it does not start.
 fn join(own: Option<ClusterKind>, api: Option<ClusterKind>, coordinator: Coordinator) -> Option<(String, ClusterKind)> {
-    let (cluster, instance) = (ClusterId(7), InstanceId(9));
+    let cluster = ClusterId(7);
+    let instance = InstanceId(9);
     let bootstrapped = own.map(|kind| StoreIdent { cluster, store: StoreId(1), instance, kind });
     let records = JoinRecords { bootstrapped, ..JoinRecords::default() };
     let mut join =
         Join::new(records, cluster, instance, metapb::Store::default(), observe::discard_logger()).with_api(api);
-    let (mut outcome, mut named, mut written) = (Ok(Answer::Done), String::new(), own);
+    let mut outcome = Ok(Answer::Done);
+    let mut named = String::new();
+    let mut written = own;
     loop {
         outcome = match (join.step(outcome).ok()?, coordinator) {
             (JoinOutput::Call(Call::AllocId), _) => Ok(Answer::Id(1)),

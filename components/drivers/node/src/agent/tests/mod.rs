@@ -68,8 +68,11 @@ impl Bench {
 
     fn of_kind(bounds: Option<Bounds>, kind: ClusterKind) -> Self {
         let disk = MemDisk::default();
-        let (id, config, inbox) = (StoreId(1), StoreConfig::default(), Inbox::new(|| {}));
-        let (clock, wall_clock) = (ManualClock::new(), ManualWallClock::new(START_UNIX_MS));
+        let id = StoreId(1);
+        let config = StoreConfig::default();
+        let inbox = Inbox::new(|| {});
+        let clock = ManualClock::new();
+        let wall_clock = ManualWallClock::new(START_UNIX_MS);
         let engines = Engines::in_memory(&disk).unwrap();
         let regions = store::layout::static_regions(&[id], &["m".into()]).unwrap();
         let ident = StoreIdent { cluster: ClusterId(7), store: id, instance: InstanceId(9), kind };

@@ -16,7 +16,8 @@ fn claims() -> Claims {
 
 fn is_claimed(claims: &Claims, peer: u64) -> bool {
     let peer = Peer::voter(PeerId(peer), StoreId(1));
-    let (epoch, peers) = (RegionEpoch::INITIAL, vec![peer]);
+    let epoch = RegionEpoch::INITIAL;
+    let peers = vec![peer];
     let child = RegionDescriptor { id: CHILD, range: range("", "m"), epoch, peers };
     claims.claim(Birth { child: &child, peer, parent: PARENT, parent_peer: PeerId(10), index: LogIndex(9) })
 }
@@ -211,8 +212,10 @@ fn whose_keys_they_are_is_found_as_by_looking_at_everyone() {
             let at = rng.below(spans.len() as u64) as usize;
             let (parent, start, end) = spans[at];
             let mut look = |claims: &Claims| {
-                let (from, to) = (rng.below(40), rng.below(41));
-                let (region, range) = (RegionId(rng.below(30)), KeyRange { start: key(from), end: key(to) });
+                let from = rng.below(40);
+                let to = rng.below(41);
+                let region = RegionId(rng.below(30));
+                let range = KeyRange { start: key(from), end: key(to) };
                 let is_found = by_all(claims, region, &range);
                 assert_eq!(claims.inner.lock().overlaps(&range, &[region]), is_found, "seed {seed}: {region} {range}");
                 found += usize::from(is_found);
@@ -226,9 +229,11 @@ fn whose_keys_they_are_is_found_as_by_looking_at_everyone() {
                 }
                 continue;
             }
-            let (peer, middle) = (Peer::voter(PeerId(100 + id), StoreId(1)), (start + end) / 2);
+            let peer = Peer::voter(PeerId(100 + id), StoreId(1));
+            let middle = (start + end) / 2;
             let range = KeyRange { start: key(start), end: key(middle) };
-            let (epoch, peers) = (RegionEpoch::INITIAL, vec![peer]);
+            let epoch = RegionEpoch::INITIAL;
+            let peers = vec![peer];
             let child = RegionDescriptor { id: RegionId(id), range: range.clone(), epoch, peers };
             claims.claim(Birth { child: &child, peer, parent, parent_peer: PeerId(10), index: LogIndex(9) });
             (0..8).for_each(|_| look(&claims));

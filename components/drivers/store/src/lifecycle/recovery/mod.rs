@@ -55,7 +55,8 @@ impl Lifecycle {
 
     /// How many peers are recovery-fenced. Removed and fenced peers are in no table, and keep their keys too.
     pub(crate) fn recovery_fenced(&self) -> Result<usize, StoreError> {
-        let (recovery_fences, table) = (self.recovery_fences(), self.regions.table());
+        let recovery_fences = self.recovery_fences();
+        let table = self.regions.table();
         if recovery_fences.newest() == 0 {
             return Ok(0);
         }

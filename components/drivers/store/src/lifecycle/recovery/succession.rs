@@ -161,7 +161,8 @@ impl Succession {
     }
 
     fn write(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
-        let (lifecycle, Order { ends, successors, records, next_id, .. }) = (context.lifecycle, &*self.order);
+        let lifecycle = context.lifecycle;
+        let Order { ends, successors, records, next_id, .. } = &*self.order;
         let mut batch = StateBatch::default();
         match ends {
             // Until its children have started, a peer's claim has their keys too (D11).

@@ -49,7 +49,8 @@ pub(in crate::lifecycle) struct Survey {
 
 impl Survey {
     pub(in crate::lifecycle) fn new(asked: recovery::Survey, responder: RecoveryResponder, now: Instant) -> Self {
-        let (mut keys, from) = (KeySet::from_iter(asked.keys), asked.from);
+        let mut keys = KeySet::from_iter(asked.keys);
+        let from = asked.from;
         // Earlier pages have asked the leaders of these keys.
         if !from.is_empty() {
             keys.remove(&KeyRange::new("", from.clone()));
@@ -66,7 +67,8 @@ impl Survey {
     }
 
     pub(in crate::lifecycle) fn step(&mut self, lifecycle: &Lifecycle) -> Result<Step, StoreError> {
-        let (now, config) = (lifecycle.env.clock.now(), &lifecycle.env.config);
+        let now = lifecycle.env.clock.now();
+        let config = &lifecycle.env.config;
         if now < self.next_look {
             return Ok(Step::Blocked);
         }
@@ -143,7 +145,8 @@ impl Survey {
     }
 
     fn report(&self, lifecycle: &Lifecycle) -> Result<Report, StoreError> {
-        let (engines, recovery_fences) = (&lifecycle.env.engines, lifecycle.recovery_fences());
+        let engines = &lifecycle.env.engines;
+        let recovery_fences = lifecycle.recovery_fences();
         // One read of S has each key in one region, also while peers split and merge.
         let states = meta::read_regions(&*engines.state)?.into_iter();
         let mut held: BTreeMap<_, _> = states.map(|state| (state.descriptor.id, state)).collect();
@@ -156,7 +159,9 @@ impl Survey {
         let mut held: Vec<_> = held.into_values().filter(|state| is_wanted(&state.descriptor)).collect();
         held.sort_by(|left, right| left.descriptor.range.start.cmp(&right.descriptor.range.start));
 
-        let (mut report, mut bytes, stages) = (Report::default(), 0, std::mem::take(&mut *self.stages.lock()));
+        let mut report = Report::default();
+        let mut bytes = 0;
+        let stages = std::mem::take(&mut *self.stages.lock());
         for state in held {
             if bytes > PAGE_BYTES {
                 report.next = Some(state.descriptor.range.start);
@@ -189,7 +194,8 @@ pub(super) fn fenced_states(lifecycle: &Lifecycle) -> Result<impl Iterator<Item 
 
 /// A peer as both engines have it; `None` if it is being replaced or removed.
 pub(super) fn describe(lifecycle: &Lifecycle, state: &meta::RegionState) -> Result<Option<Replica>, StoreError> {
-    let (region, log) = (state.descriptor.id, &lifecycle.env.engines.log);
+    let region = state.descriptor.id;
+    let log = &lifecycle.env.engines.log;
     let stays = |holding: &Holding| !matches!(holding.state, PeerState::Replacing | PeerState::Leaving);
     let Some(holding) = lifecycle.claims.holding(region).filter(stays) else { return Ok(None) };
     let ApplyState { applied, applied_term, .. } = state.apply_state;

@@ -28,7 +28,8 @@ pub(super) async fn ask(
     let because = |cause: &str| NoAnswer::Because(cause.to_owned());
     let status = get("/status").await?;
     let Some(id) = status["store_id"].as_u64() else { return Some(Err(because("it is no store"))) };
-    let (config, regions) = (get("/config").await?, get("/regions").await?);
+    let config = get("/config").await?;
+    let regions = get("/regions").await?;
     let Ok(server) = serde_json::from_value::<ServerConfig>(config["server"].clone()) else {
         return Some(Err(because("its configuration does not say where it listens")));
     };

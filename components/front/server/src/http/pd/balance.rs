@@ -37,7 +37,8 @@ fn balance(view: &View<'_>) -> Balance {
 }
 
 fn scheduler(view: &View<'_>, scheduler: Scheduler) -> SchedulerNow {
-    let (status, pause) = (view.placement().scheduler(view.now(), scheduler), view.pause(scheduler));
+    let status = view.placement().scheduler(view.now(), scheduler);
+    let pause = view.pause(scheduler);
     SchedulerNow {
         name: scheduler.name().to_owned(),
         state: status.state.name().to_owned(),
@@ -53,8 +54,10 @@ fn scheduler(view: &View<'_>, scheduler: Scheduler) -> SchedulerNow {
 }
 
 fn store(view: &View<'_>, store: &StoreView<'_>) -> StoreBalance {
-    let (id, placement) = (store.record.description.id, view.placement());
-    let (counts, scores) = (view.store_counts(id), placement.scores(id));
+    let id = store.record.description.id;
+    let placement = view.placement();
+    let counts = view.store_counts(id);
+    let scores = placement.scores(id);
     let is_evicted = placement.evicted().contains(&id);
     StoreBalance {
         id: id.0,

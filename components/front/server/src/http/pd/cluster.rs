@@ -33,7 +33,8 @@ pub(super) async fn status(State(bridge): State<Bridge>) -> Answer {
 }
 
 pub(super) async fn members(State(bridge): State<Bridge>) -> Answer {
-    let (cluster, members) = (bridge.cluster().await?, bridge.members()?);
+    let cluster = bridge.cluster().await?;
+    let members = bridge.members()?;
     Ok(Json(json!({
         "header": { "cluster_id": cluster.0 },
         "members": members.all().map(shown).collect::<Vec<_>>(),

@@ -41,7 +41,8 @@ pub(super) async fn show(
 
 async fn column(bridge: &Bridge, borders: Borders, now: Instant) -> Result<Column, CoordinatorError> {
     let regions = bridge.query(|view| Ok(view.region_counts().known)).await?;
-    let (mut bands, mut covered) = (ColumnBuilder::new(regions as u64), Bytes::new());
+    let mut bands = ColumnBuilder::new(regions as u64);
+    let mut covered = Bytes::new();
     let mut add = |info: RegionInfo| {
         let range = &info.descriptor().range;
         let mut start = std::mem::replace(&mut covered, range.end.clone());
@@ -50,7 +51,9 @@ async fn column(bridge: &Bridge, borders: Borders, now: Instant) -> Result<Colum
             bands.push(Band::empty(std::mem::replace(&mut start, range.start.clone())));
         }
         let Rates { reads, writes } = rates(info.report.sample, info.heard.map_or(Duration::MAX, |at| now.since(at)));
-        let (reads, writes, bytes) = (reads.into(), writes.into(), info.report.bytes());
+        let reads = reads.into();
+        let writes = writes.into();
+        let bytes = info.report.bytes();
         bands.push(Band { regions: 1, reads, writes, bytes, ..Band::empty(start) });
     };
     walk(bridge, |page| page.into_iter().for_each(&mut add)).await?;

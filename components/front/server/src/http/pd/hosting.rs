@@ -66,7 +66,8 @@ pub(super) async fn transfer(State(bridge): State<Bridge>, Path(name): Path<Stri
     }
     // A new leader makes no operator for the system region before its own store has reported the region.
     bridge.wait_for(|view| view.system_region().is_some()).await?;
-    let (region, admin_request) = (membership.system.id, Box::new(AdminRequest::TransferLeader { to }));
+    let region = membership.system.id;
+    let admin_request = Box::new(AdminRequest::TransferLeader { to });
     bridge.ask(|reply| Request::Admin { region, admin_request, reply }).await?;
     Ok(done("The transfer has begun."))
 }

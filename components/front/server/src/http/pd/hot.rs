@@ -101,7 +101,8 @@ fn led_queries(view: &View<'_>, access: Access) -> BTreeMap<u64, u64> {
 
 /// The peers that do the work: the leader reads, and all peers write.
 fn peers(info: &RegionInfo, rates: Rates, access: Access) -> Vec<HotPeer> {
-    let (flow, descriptor) = (&info.report.flow, info.descriptor());
+    let flow = &info.report.flow;
+    let descriptor = info.descriptor();
     let queries = access.queries(rates);
     let (bytes, keys) = match access {
         Access::Read => (flow.bytes_read, flow.keys_read),
@@ -138,10 +139,12 @@ fn by_store(peers: impl IntoIterator<Item = HotPeer>) -> BTreeMap<u64, HotStore>
 /// Bytes and keys are those of each store's last heartbeat. Queries are those of the hot regions that the store leads.
 pub(super) async fn stores(State(bridge): State<Bridge>) -> Answer {
     let query = |view: View<'_>| {
-        let (read, written) = (led_queries(&view, Access::Read), led_queries(&view, Access::Write));
+        let read = led_queries(&view, Access::Read);
+        let written = led_queries(&view, Access::Write);
         let mut rates: BTreeMap<&'static str, BTreeMap<u64, u64>> = BTreeMap::new();
         for store in view.stores(true) {
-            let (id, stats) = (store.record.description.id.0, store.stats.cloned().unwrap_or_default());
+            let id = store.record.description.id.0;
+            let stats = store.stats.cloned().unwrap_or_default();
             let seconds = stats.interval.map_or(0, |time| time.end_timestamp.saturating_sub(time.start_timestamp));
             let rate = |amount: u64| amount.checked_div(seconds).unwrap_or(0);
             let queries = |stores: &BTreeMap<u64, u64>| stores.get(&id).copied().unwrap_or_default();

@@ -114,7 +114,8 @@ pub(super) async fn add(State(bridge): State<Bridge>, body: Result<Json<Operator
     if body.name == "scatter-regions" {
         return scatter(&bridge, body).await;
     }
-    let (name, region) = (body.name.clone(), RegionId(body.source_region_id.unwrap_or(body.region_id)));
+    let name = body.name.clone();
+    let region = RegionId(body.source_region_id.unwrap_or(body.region_id));
     let admin_request = admin_request(bridge.kind().await?, body)?;
     submit_with_retry(&bridge, region, admin_request).await?;
     info!(bridge.logger(), "operator asked for"; "name" => name, "region_id" => region.0);

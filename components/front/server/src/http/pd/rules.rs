@@ -39,7 +39,8 @@ pub(super) async fn list(State(bridge): State<Bridge>) -> Answer {
 }
 
 pub(super) async fn set(State(bridge): State<Bridge>, body: Result<Json<Vec<RuleBody>>, JsonRejection>) -> Answer {
-    let (bodies, kind) = (body?.0, bridge.kind().await?);
+    let bodies = body?.0;
+    let kind = bridge.kind().await?;
     let rules = bodies.into_iter().map(|body| rule(kind, body)).collect();
     bridge.ask(|reply| Change::SetRules { rules, reply }).await?;
     Ok(done("The rules are set."))

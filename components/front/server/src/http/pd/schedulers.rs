@@ -134,7 +134,8 @@ pub(super) async fn pause(
     name: Result<Path<String>, PathRejection>,
     body: Result<Json<Delay>, JsonRejection>,
 ) -> Answer {
-    let (name, seconds) = (name?.0, body?.0.delay);
+    let name = name?.0;
+    let seconds = body?.0.delay;
     let schedulers = if name == ALL { Scheduler::ALL.to_vec() } else { vec![named(&name)?] };
     if seconds == 0 {
         resume_each(&bridge, &schedulers).await?;

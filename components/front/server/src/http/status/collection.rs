@@ -51,7 +51,8 @@ impl CollectionStatus {
                 continue;
             };
             self.seen.lock().since.get_or_insert(self.store.now());
-            let (store, safe_point) = (self.store.clone(), tasks.gc_status().safe_points.gc);
+            let store = self.store.clone();
+            let safe_point = tasks.gc_status().safe_points.gc;
             match tokio::task::spawn_blocking(move || stale_locks(&store, safe_point)).await {
                 Ok(Ok(found)) => self.seen.lock().stale_locks = found,
                 Ok(Err(error)) => warn!(logger, "the search for old locks failed"; "reason" => %error),
@@ -83,7 +84,9 @@ impl CollectionStatus {
 fn stale_locks(store: &StoreHandle, safe_point: Timestamp) -> Result<StaleLocks, EngineError> {
     let range = IterRange { skip_cache: true, ..IterRange::new(KeyRange::all()) };
     let mut locks = store.engines().state.iter(ColumnFamily::Lock.into(), range)?;
-    let (mut found, mut read, mut is_on_lock) = (StaleLocks::default(), 0, locks.seek_to_first()?);
+    let mut found = StaleLocks::default();
+    let mut read = 0;
+    let mut is_on_lock = locks.seek_to_first()?;
     while is_on_lock && read < MAX_LOCKS {
         // A follower may not have applied the end of a lock yet.
         if Lock::decode(locks.value()).is_ok_and(|lock| lock.start_ts < safe_point)

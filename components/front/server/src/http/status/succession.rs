@@ -129,7 +129,8 @@ async fn needed_predecessor(
     if let Some(voter) = successor.awaited(&predecessors, &voters, &voters) {
         return Ok(Some(voter));
     }
-    let (mut from, mut has_gap) = (Bytes::new(), false);
+    let mut from = Bytes::new();
+    let mut has_gap = false;
     loop {
         let rest = KeyRange::new(from.clone(), Bytes::new());
         for route in pd.scan_regions(&rest, PAGE_REGIONS).await.map_err(|_| Unknown)? {

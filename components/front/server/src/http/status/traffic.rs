@@ -42,7 +42,9 @@ pub(super) async fn record(history: Arc<History<Point>>, metrics: Arc<ServerMetr
     let mut last = totals();
     let measure = || {
         let (then, reads, writes, errors) = std::mem::replace(&mut last, totals());
-        let (passed, reads, writes) = (last.0 - then, last.1.since(&reads), last.2.since(&writes));
+        let passed = last.0 - then;
+        let reads = last.1.since(&reads);
+        let writes = last.2.since(&writes);
         std::future::ready(Some(Point {
             reads: rate(reads.count, passed),
             writes: rate(writes.count, passed),

@@ -72,7 +72,8 @@ impl MemoryBudget for Reservation {
     /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those that have begun can
     /// be read to their end. The one that has more than half goes on like one that is alone, or large answers would stop each other.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {
-        let (answers, own) = (&self.answers, self.bytes.load(Ordering::Relaxed));
+        let answers = &self.answers;
+        let own = self.bytes.load(Ordering::Relaxed);
         if own + bytes > answers.max_single_bytes {
             let reason = format!(
                 "the answer would take more than {} bytes of memory: ask for fewer pairs, or raise server.memory-usage-limit",

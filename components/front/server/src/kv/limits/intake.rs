@@ -185,7 +185,8 @@ fn unpack(message: &[u8], ready: &mut Vec<u8>, held: &mut Held) -> Result<(), St
         ready.extend_from_slice(message);
         return Ok(());
     }
-    let (start, before) = (ready.len(), held.bytes);
+    let start = ready.len();
+    let before = held.bytes;
     ready.extend_from_slice(&[0; HEAD_BYTES]);
     let mut contents = GzDecoder::new(packed);
     loop {
@@ -298,7 +299,8 @@ mod tests {
     #[test]
     fn unfinished_messages_share_one_bound() {
         let intake = Intake::new(1000);
-        let (mut first, mut second) = (incoming(&intake, false), incoming(&intake, false));
+        let mut first = incoming(&intake, false);
+        let mut second = incoming(&intake, false);
         let large = Bytes::from(message(&[0; 900], false));
         first.take(large.slice(..700)).unwrap();
         assert_eq!(second.take(large.slice(..700)).unwrap_err().code(), tonic::Code::ResourceExhausted);

@@ -85,7 +85,8 @@ fn pages(
     }
     let family = column_family(family)?;
     // Bytes end no page: a store that has no memory for one refuses it.
-    let (limit, max_bytes) = (limit as usize, usize::MAX);
+    let limit = limit as usize;
+    let max_bytes = usize::MAX;
     Ok(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
 }
 
@@ -95,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_backward_scan_starts_at_its_upper_bound() {
-        let (low, high) = (Bytes::from_static(b"a"), Bytes::from_static(b"m"));
+        let low = Bytes::from_static(b"a");
+        let high = Bytes::from_static(b"m");
         assert_eq!(directed(low.clone(), high.clone(), false), KeyRange::new("a", "m"));
         assert_eq!(directed(high, low, true), KeyRange::new("a", "m"));
         assert_eq!(directed(Bytes::new(), Bytes::new(), true), KeyRange::all());

@@ -47,13 +47,15 @@ async fn try_destroy(evaluator: &Evaluator, request: UnsafeDestroyRangeRequest) 
 
 /// The parts of an encoded range that lie in the store's regions, as plain ranges.
 fn parts(store: &StoreHandle, range: &KeyRange) -> Result<Vec<KeyRange>, RequestError> {
-    let (mut parts, mut rest) = (Vec::new(), range.clone());
+    let mut parts = Vec::new();
+    let mut rest = range.clone();
     while let Some(view) = store.region_before(&rest.end) {
         let part = view.descriptor.range.intersect(&rest);
         if part.is_empty() {
             break;
         }
-        let (start, end) = (plain(&part.start)?, plain(&part.end)?);
+        let start = plain(&part.start)?;
+        let end = plain(&part.end)?;
         // The row of the empty key may be a border. As a plain end it would mean "no end"; and no key lies before it.
         if part.end.is_empty() || !end.is_empty() {
             parts.push(KeyRange { start, end });

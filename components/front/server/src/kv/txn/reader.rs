@@ -38,7 +38,8 @@ impl Evaluator {
             let (answer, reservation) = outcome.unwrap_or((Err(STOPPED), None));
             deliver(answer, reservation);
         });
-        let (evaluator, host) = (Arc::clone(self), client.host().clone());
+        let evaluator = Arc::clone(self);
+        let host = client.host().clone();
         host.spawn(async move {
             let outcome = match evaluator.learn_kind().await {
                 Ok(()) => evaluator.read_past_locks(&client, request, conditions).await,

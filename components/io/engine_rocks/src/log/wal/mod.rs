@@ -59,7 +59,8 @@ pub(super) fn repair(directory: &Path, in_tables: u64, logger: &Logger) -> Resul
     let (end, begins) = log.read(in_tables).map_err(io_error)?;
     if let End::Damaged { place, what } = end {
         let file = begins.partition_point(|begin| *begin <= place) - 1;
-        let (path, place) = (log.files[file].1.display(), place - begins[file]);
+        let path = log.files[file].1.display();
+        let place = place - begins[file];
         return Err(corruption(format!("{path}, byte {place}: {what}")));
     }
     // Behind all checks: a start that refuses changes nothing.
@@ -111,7 +112,8 @@ impl Log {
         let mut bytes = 0;
         for ((_, path), begin) in self.files.iter().zip(begins).rev() {
             let file = File::options().write(true).open(path)?;
-            let (length, wanted) = (file.metadata()?.len(), place.saturating_sub(*begin));
+            let length = file.metadata()?.len();
+            let wanted = place.saturating_sub(*begin);
             if length > wanted {
                 file.set_len(wanted)?;
                 file.sync_all()?;

@@ -45,13 +45,15 @@ impl History {
     /// The last write waits for the disk when the power goes, and some before it did not wait. An older build did not wait for
     /// clean-ups alone.
     fn new(rng: &mut Rng, is_old: bool) -> Self {
-        let (empty, directory) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+        let empty = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         drop(open(empty.path()).unwrap());
         copy(empty.path(), directory.path());
         let engine = open(directory.path()).unwrap();
         let mut history =
             Self { directory: empty, writes: Vec::new(), states: vec![None], synced: 0, entries: Vec::new() };
-        let (begun, unsynced) = (3 + rng.below(8), rng.below(5));
+        let begun = 3 + rng.below(8);
+        let unsynced = rng.below(5);
         for write in 0..=begun + unsynced {
             let is_synced = write < 2 || write == begun + unsynced || (write < begun && !rng.one_in(4));
             let op = if is_synced || !(is_old || rng.one_in(2)) {

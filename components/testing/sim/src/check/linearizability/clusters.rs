@@ -187,9 +187,11 @@ impl<'a, V: Datum> Clusters<'a, V> {
             };
             left.push(before);
             let begin = self.clusters[place].write_begin;
-            let (value, other) = (self.clusters[place].told(), self.clusters[before].next.replace(place));
+            let value = self.clusters[place].told();
+            let other = self.clusters[before].next.replace(place);
             if let Some(other) = other {
-                let (from, other) = (Shown(from), self.clusters[other].told());
+                let from = Shown(from);
+                let other = self.clusters[other].told();
                 self.found.push(format!("lost update: {from} was swapped twice, for {other} and for {value}"));
             }
             let before = &mut self.clusters[before];
@@ -245,7 +247,8 @@ impl<'a, V: Datum> Clusters<'a, V> {
             if let Some(later) = later.map(|later| &self.clusters[later])
                 && later.first_end < cluster.last_begin
             {
-                let (earlier, later) = (cluster.told(), later.told());
+                let earlier = cluster.told();
+                let later = later.told();
                 self.found.push(format!("stale read: {later} had been swapped for {earlier}"));
             }
             if later.is_none_or(|later| cluster.first_end < self.clusters[later].first_end) {
@@ -347,7 +350,8 @@ fn conflicts(chains: &[Chain]) -> Vec<String> {
 }
 
 fn conflict(span: &Chain, other: &Chain) -> String {
-    let (span_told, other_told) = (&span.told, &other.told);
+    let span_told = &span.told;
+    let other_told = &other.told;
     if other.spans() {
         return format!("reads went back in time: {span_told} and {other_told} must each be before the other");
     }

@@ -129,7 +129,8 @@ fn may_delete<V: Datum>(
     seen_by: &BTreeMap<&Option<V>, Moment>,
     number: &impl Fn(&Option<V>) -> usize,
 ) -> Option<(Moment, Event)> {
-    let (mut operation, mut from) = (delete, delete.begin);
+    let mut operation = delete;
+    let mut from = delete.begin;
     // Each step goes to the write of what was expected; a circle of them ends, as none of it can have happened.
     for _ in 0..=writes.len() {
         let Action::Swap { from: expected, .. } = &operation.action else { return Some((from, Event::MayDelete)) };
@@ -228,7 +229,8 @@ impl<'a, V: Datum> Search<'a, V> {
         let place = self.under_way.iter().position(|other| *other == Some(operation));
         let bit = 1 << place.expect("what ends has begun");
         let mut left: Vec<_> = self.configurations.iter().map(|(now, used)| (*now, *used)).collect();
-        let (mut tried, mut kept) = (Configurations::new(), Configurations::new());
+        let mut tried = Configurations::new();
+        let mut kept = Configurations::new();
         while let Some((now, used)) = left.pop() {
             if tried.get(&now).is_some_and(|fewest| *fewest <= used) {
                 continue;

@@ -61,7 +61,8 @@ impl Answers {
                 Ok(())
             }
             TxnEvent::SafePointsTold { call, points } => {
-                let (floor, known) = (self.questions.remove(call).unwrap_or_default(), history.safe_points);
+                let floor = self.questions.remove(call).unwrap_or_default();
+                let known = history.safe_points;
                 history.safe_points = SafePoints { gc: known.gc.max(points.gc), txn: known.txn.max(points.txn) };
                 let holds = floor.gc <= points.gc && floor.txn <= points.txn && points.gc <= points.txn;
                 require(holds, || format!("the oracle tells {points:?} after {floor:?}"))
@@ -94,7 +95,9 @@ fn check(
     let found: Option<KvPair>;
     let read = match (request, answer) {
         (Request::Get(get), Answer::Get(got)) if got.error.is_none() => {
-            let (key, value, commit_ts) = (get.key.clone(), got.value.clone(), got.commit_ts);
+            let key = get.key.clone();
+            let value = got.value.clone();
+            let commit_ts = got.commit_ts;
             found = (!got.not_found).then_some(KvPair { key, value, commit_ts, error: None });
             read(get.context.as_ref(), get.version, vec![only(&get.key)], found.as_slice())
         }

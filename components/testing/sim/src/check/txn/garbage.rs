@@ -29,7 +29,8 @@ pub(super) fn left_in(content: &BTreeMap<(Family, Bytes), Bytes>) -> Option<Stri
     if let Some((key, _, lock)) = pairs(ColumnFamily::Lock).next() {
         return Some(format!("key {key:?} keeps the lock of {:?}", Lock::decode(lock).map(|lock| lock.start_ts)));
     }
-    let (mut keys, mut long_values) = (BTreeSet::new(), BTreeSet::new());
+    let mut keys = BTreeSet::new();
+    let mut long_values = BTreeSet::new();
     for (key, stored, value) in pairs(ColumnFamily::Write) {
         let Some((row, at, is_rollback)) = mvcc::key::version(stored) else { continue };
         let put = Record::decode(value).ok().filter(|record| !is_rollback && matches!(record.kind, Kind::Put));

@@ -166,7 +166,8 @@ impl Transaction {
     fn read(&mut self, range: KeyRange, found: BTreeMap<Bytes, Bytes>) -> Result<(), String> {
         for (key, own) in self.writes.iter().filter(|(key, _)| range.contains(key)) {
             if found.get(key) != own.as_ref() {
-                let (found, own) = (shown(found.get(key)), shown(own.as_ref()));
+                let found = shown(found.get(key));
+                let own = shown(own.as_ref());
                 return Err(format!("reads {found} in key {key:?}, where it has written {own}"));
             }
         }

@@ -52,7 +52,8 @@ impl Purposes {
     fn add_list(&mut self, txn: u64, key: Bytes, list: Vec<u64>) -> Result<(), String> {
         let (longest, other) = self.lists.entry(key.clone()).or_default();
         if let Some(place) = list.iter().zip(longest.iter()).position(|(own, known)| own != known) {
-            let (own, known) = (list[place], longest[place]);
+            let own = list[place];
+            let known = longest[place];
             return Err(format!("has {own} at place {place} of list {key:?}, where transaction #{other} has {known}"));
         }
         if list.len() > longest.len() {

@@ -185,7 +185,8 @@ fn gc(row: &mut Row, collected: &[Timestamp], safe_point: Timestamp) -> Result<(
     if put_of(visible) == put_of(left) {
         return Ok(());
     }
-    let (before, after) = (put_of(visible), put_of(left));
+    let before = put_of(visible);
+    let after = put_of(left);
     Err(format!(
         "a GC pass changes the put that is visible at the GC safe point {safe_point} from {before:?} to {after:?}"
     ))

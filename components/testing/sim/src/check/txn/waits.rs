@@ -86,7 +86,9 @@ impl Waits {
 
     fn check_cycle(&self, cycle: &[WaitForEntry], history: &History) -> Result<(), Violation> {
         cycle.iter().zip(cycle.iter().cycle().skip(1)).try_for_each(|(edge, next)| {
-            let (waiter, holder, key) = (Timestamp(edge.txn), Timestamp(edge.wait_for_txn), &edge.key);
+            let waiter = Timestamp(edge.txn);
+            let holder = Timestamp(edge.wait_for_txn);
+            let key = &edge.key;
             ensure(NAME, next.txn == edge.wait_for_txn, || format!("a reported deadlock is no cycle: {cycle:?}"))?;
             let was_held =
                 !history.covers(key) || history.rows.get(key).is_some_and(|row| row.holders.contains(&holder));
@@ -122,7 +124,8 @@ impl Waits {
     fn closes(&self, path: &mut Vec<(Timestamp, Timestamp)>, from: Instant, to: Instant) -> bool {
         let last = path[path.len() - 1];
         let edge = &self.edges[&last];
-        let (from, to) = (from.max(edge.first), to.min(edge.last));
+        let from = from.max(edge.first);
+        let to = to.min(edge.last);
         if to.since(from) <= BOUND {
             return false;
         }

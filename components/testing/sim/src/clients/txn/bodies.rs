@@ -80,7 +80,8 @@ impl Attempt {
         if values.contains(&None) {
             return Err(Error::Aborted { reason: "the bank is not founded".to_owned() });
         }
-        let (from, to) = (amount(values[0].as_ref()), amount(values[1].as_ref()));
+        let from = amount(values[0].as_ref());
+        let to = amount(values[1].as_ref());
         let sum = self.user.within(0, from);
         self.put(keys[0].clone(), &[from - sum]);
         self.put(keys[1].clone(), &[to + sum]);
@@ -162,7 +163,8 @@ impl Attempt {
             self.write_blindly();
         }
         for index in self.user.choose(self.user.pick(&[1, 1, 2]), KEYS) {
-            let (key, number) = (plain_key(Job::Blind, index), self.user.number(Job::Blind));
+            let key = plain_key(Job::Blind, index);
+            let number = self.user.number(Job::Blind);
             if self.user.one_in(4) { self.delete(key) } else { self.put(key, &[number]) }
         }
     }
@@ -189,7 +191,8 @@ impl Attempt {
 
     /// The application thinks: mostly not at all, and seldom for so long that the safe point comes near.
     async fn linger(&self) {
-        let (user, is_disturbed) = (&self.user, self.user.port.shared.state.lock().is_disturbed);
+        let user = &self.user;
+        let is_disturbed = self.user.port.shared.state.lock().is_disturbed;
         if is_disturbed && user.one_in(user.mix().long_transactions_one_in) {
             user.rest(user.mix().gc.life_time * 3).await;
         } else if user.one_in(3) {

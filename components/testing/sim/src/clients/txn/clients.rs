@@ -89,9 +89,11 @@ impl TxnClients {
     /// A process without a program.
     pub(super) fn add(&mut self) -> Parts {
         let process = Process::new(&self.shared, &mut self.dice);
-        let (executor, port) = (process.runner.executor.clone(), Arc::clone(&process.port));
+        let executor = process.runner.executor.clone();
+        let port = Arc::clone(&process.port);
         self.others.push(process);
-        let (links, oracle) = (port.clone(), port.clone());
+        let links = port.clone();
+        let oracle = port.clone();
         Parts { executor, links, oracle, put_raw: Box::new(move |to, header, key| port.put_raw(to, header, key)) }
     }
 

@@ -146,7 +146,8 @@ impl User {
         let number = Attempt::announce(self, body.purpose(), level);
         let begun = Attempt::begin(self, number, style, options).await;
         let mut attempt = begun.inspect_err(|error| tell_end(self, number, Err(error), false))?;
-        let (outcome, has_writes) = (body.run(&mut attempt).await, attempt.has_writes);
+        let outcome = body.run(&mut attempt).await;
+        let has_writes = attempt.has_writes;
         attempt.end(outcome).await.map(|()| has_writes)
     }
 
@@ -154,7 +155,8 @@ impl User {
     async fn transact(self: &Arc<Self>, body: Body, level: Level, options: TxnOptions) -> Result<bool, Error> {
         let last: Mutex<Option<(u64, Transaction)>> = Mutex::default();
         let once = |transaction: Transaction| {
-            let (user, number) = (Arc::clone(self), Attempt::announce(self, body.purpose(), level));
+            let user = Arc::clone(self);
+            let number = Attempt::announce(self, body.purpose(), level);
             let earlier = last.lock().replace((number, transaction.clone()));
             if let Some((earlier, _)) = earlier {
                 tell_end(self, earlier, Err(&Error::Aborted { reason: "it runs again".to_owned() }), false);

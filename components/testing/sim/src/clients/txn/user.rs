@@ -50,7 +50,8 @@ impl User {
 
     /// `count` different numbers below `bound`, in any order.
     pub(super) fn choose(&self, count: u64, bound: u64) -> Vec<u64> {
-        let (mut left, mut dice): (Vec<u64>, _) = ((0..bound).collect(), self.dice.lock());
+        let mut left: Vec<u64> = (0..bound).collect();
+        let mut dice = self.dice.lock();
         (0..count).map(|_| left.swap_remove(dice.place(left.len()))).collect()
     }
 

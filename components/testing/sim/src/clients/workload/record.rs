@@ -140,7 +140,8 @@ impl WorkloadState {
                 Some((last, other)) if *last == register && *other == value => {}
                 Some((last, other)) if *last == register => {
                     // A moment in which the keys of a group differ never was.
-                    let (group, begin) = (self.history.register(register), pending.begin);
+                    let group = self.history.register(register);
+                    let begin = pending.begin;
                     let values = [*other, value];
                     let what = format!("torn batch: {group} held {values:?} at once, from {begin} to {end}");
                     return self.wrong("scans", what);

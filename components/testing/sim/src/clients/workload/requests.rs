@@ -43,11 +43,13 @@ impl WorkloadState {
                 (Request::Write(command), Some(Action::Swap { from: *from, to: *to }))
             }
             Task::Get { register, .. } | Task::Swap { register, swap: None } => {
-                let (register, key) = (self.history.register(*register), self.routing_key(task)?);
+                let register = self.history.register(*register);
+                let key = self.routing_key(task)?;
                 (Request::Read(Query::Get { family: register.family, key }), None)
             }
             &Task::Scan { family, ref walk, limit } => {
-                let (ranges, max_bytes) = (vec![walk.rest()?.clone()], usize::MAX);
+                let ranges = vec![walk.rest()?.clone()];
+                let max_bytes = usize::MAX;
                 let scan =
                     Scan { family, ranges, limit, max_bytes, reverse: false, key_only: false, skip_cache: false };
                 (Request::Read(Query::Scan(scan)), None)

@@ -49,9 +49,11 @@ impl Values {
             let start = stored[..stored.len().min(40)].escape_ascii();
             return Err(format!("a value of {} bytes has no number: {start}", stored.len()));
         };
-        let (padding, expected) = (&stored[point + 1..], self.padding(kind, number));
+        let padding = &stored[point + 1..];
+        let expected = self.padding(kind, number);
         if padding != expected {
-            let (have, want) = (padding.len(), expected.len());
+            let have = padding.len();
+            let want = expected.len();
             return Err(format!("value {number} is damaged: {have} bytes follow its number, and {want} others should"));
         }
         Ok(number)

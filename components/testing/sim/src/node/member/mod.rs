@@ -76,7 +76,9 @@ impl Guests for Executors {
         let pool = LocalPool::new();
         if let Some((programs, process)) = self.programs.as_ref().zip(self.processes.get(host.id())) {
             let MemberProcess { node, cluster, network } = process;
-            let (timers, clock, spawner) = (network.timers.clone(), host.clock(), pool.spawner());
+            let timers = network.timers.clone();
+            let clock = host.clock();
+            let spawner = pool.spawner();
             programs.started(OpenMember { node, cluster, timers, clock, spawner });
         }
         self.pools.insert(host.id(), pool);
@@ -93,7 +95,8 @@ impl Guests for Executors {
     }
 
     fn run(&mut self, store: StoreId) -> Option<Instant> {
-        let (network, pool) = (self.processes.get(store)?.network, self.pools.get_mut(&store)?);
+        let network = self.processes.get(store)?.network;
+        let pool = self.pools.get_mut(&store)?;
         network.timers.beat();
         loop {
             pool.run_until_stalled();

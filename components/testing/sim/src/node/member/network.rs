@@ -89,8 +89,11 @@ impl MemberNetwork {
         to: StoreId,
         serve: impl FnOnce(Member, Answer<T>) + Send + 'static,
     ) -> Result<T, CallError> {
-        let ((sender, receiver), has_arrived) = (oneshot::channel(), Arc::new(AtomicBool::new(false)));
-        let (processes, from, arrival) = (self.processes.clone(), self.life.cell.store, Arc::clone(&has_arrived));
+        let (sender, receiver) = oneshot::channel();
+        let has_arrived = Arc::new(AtomicBool::new(false));
+        let processes = self.processes.clone();
+        let from = self.life.cell.store;
+        let arrival = Arc::clone(&has_arrived);
         let call = RemoteCall::new(move |host| {
             let Some(member) = processes.get(host.id()).and_then(|process| process.network.member()) else { return };
             arrival.store(true, Ordering::Relaxed);

@@ -64,7 +64,8 @@ impl Port {
         store: Option<(Life, WeakStoreHandle)>,
         dice: Dice,
     ) -> Arc<Self> {
-        let (dice, health) = (Mutex::new(dice), Mutex::default());
+        let dice = Mutex::new(dice);
+        let health = Mutex::default();
         Arc::new_cyclic(|this| Self { this: this.clone(), shared, executor, store, dice, health })
     }
 
@@ -87,13 +88,16 @@ impl Port {
 
     /// `decides` marks the requests that can decide a transaction. They have more mishaps.
     fn draw_passage(&self, decides: bool) -> Passage {
-        let (mix, mut dice, none) = (&self.shared.mix, self.dice.lock(), Duration::ZERO);
+        let mix = &self.shared.mix;
+        let mut dice = self.dice.lock();
+        let none = Duration::ZERO;
         if !self.shared.state.lock().is_disturbed || !dice.chance(mix.mishaps * if decides { 2 } else { 1 } / 2) {
             return Passage::Answered { there: none, back: none };
         }
         // Late for another request, for the time of a lock, or for the safe point.
         let latest = *dice.pick(&[Duration::from_millis(20), mix.lock_ttl * 2, mix.gc.life_time * 3]);
-        let (late, after) = (dice.micros(0, latest.as_micros() as u64), dice.micros(100, 30_000));
+        let late = dice.micros(0, latest.as_micros() as u64);
+        let after = dice.micros(100, 30_000);
         match dice.below(8) {
             0 => Passage::Answered { there: late.min(SILENCE / 2), back: none },
             1 => Passage::Answered { there: none, back: late.min(SILENCE / 2) },
@@ -109,7 +113,9 @@ impl Port {
         if self.store.is_some() || self.health.lock().is_immune || !self.shared.state.lock().is_disturbed {
             return;
         }
-        let (mix, mut dice, mut health) = (&self.shared.mix, self.dice.lock(), self.health.lock());
+        let mix = &self.shared.mix;
+        let mut dice = self.dice.lock();
+        let mut health = self.health.lock();
         health.is_dead |= dice.chance(mix.deaths);
         if dice.chance(mix.stalls * if is_in_doubt { 40 } else { 1 }) {
             let longest = *dice.pick(&[mix.lock_ttl * 3, mix.gc.life_time * 4]);
@@ -125,8 +131,10 @@ impl Port {
         message: impl FnOnce(u64) -> Message,
         open: fn(TxnReply) -> Option<T>,
     ) -> Reply<T> {
-        let (number, passage) = (self.shared.recorder.number_request(), self.draw_passage(decides));
-        let (message, executor) = (message(number), Arc::clone(&self.executor));
+        let number = self.shared.recorder.number_request();
+        let passage = self.draw_passage(decides);
+        let message = message(number);
+        let executor = Arc::clone(&self.executor);
         match passage {
             Passage::Broken { after, copies } => {
                 copies.into_iter().for_each(|delay| self.post(Envelope { to, delay, message: message.clone() }));
@@ -217,7 +225,8 @@ impl Oracle for Port {
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {
-        let (port, call) = (self.this(), self.shared.recorder.number_request());
+        let port = self.this();
+        let call = self.shared.recorder.number_request();
         self.observe(TxnEvent::SafePointsAsked { call });
         let open = |told| if let TxnReply::SafePoints(points) = told { Some(points) } else { None };
         let reply = self.ask_oracle(Question::SafePoints, open);
@@ -229,7 +238,8 @@ impl Oracle for Port {
     }
 
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
-        let (port, advanced) = (self.this(), self.ask_oracle(Question::Advance(to), done));
+        let port = self.this();
+        let advanced = self.ask_oracle(Question::Advance(to), done);
         Box::pin(async move {
             advanced.await?;
             port.safe_points().await

@@ -102,7 +102,8 @@ impl Server {
         port.shared.state.lock().see_kind(kind, || format!("store {} has the kind {kind}", life.cell.store));
         if let Some((mvcc, queue)) = self.waiting.take().filter(|_| kind == ClusterKind::TXN) {
             let client = txn::Client::new(Host::new(Arc::clone(&port.executor), port.clone()), port.clone());
-            let (config, logger) = (port.shared.mix.gc.clone(), observe::discard_logger());
+            let config = port.shared.mix.gc.clone();
+            let logger = observe::discard_logger();
             tasks.get_or_init(|| txn::start(&client, life.cell.store, mvcc, queue, config, &logger));
         }
     }
@@ -111,7 +112,8 @@ impl Server {
     pub(crate) fn call(&self, call: LayerCall, back: WayBack) {
         let LayerCall { header, timeout, is_background, request } = call;
         let deadline = timeout.map(|timeout| self.entrance.life.cell.now() + timeout);
-        let (entrance, call) = (Arc::clone(&self.entrance), Call { header, deadline, is_background, request });
+        let entrance = Arc::clone(&self.entrance);
+        let call = Call { header, deadline, is_background, request };
         self.entrance.port.executor.spawn(Box::pin(async move {
             match entrance.admit(&call).await {
                 Ok(()) => entrance.serve(call, back),
@@ -174,8 +176,10 @@ impl Entrance {
         let tell =
             Responder::new(move |result: Result<Answer, RequestError>| back.answer(result.map(TxnReply::Served)));
         let held = tasks.gate().hold(&call.request, self.deadline(&call), tell);
-        let (shared, number) = (Arc::clone(&self.port.shared), self.port.shared.recorder.number_request());
-        let (region, version) = (call.header.region_id, call.header.epoch.version);
+        let shared = Arc::clone(&self.port.shared);
+        let number = self.port.shared.recorder.number_request();
+        let region = call.header.region_id;
+        let version = call.header.epoch.version;
         self.life.note(CALLED, &[number, region.0]);
         self.life.explain(|| format!("{:?}", call.request));
         self.life.observe(|| Event::Txn(TxnEvent::Called { call: number, request: Arc::new(call.request.clone()) }));

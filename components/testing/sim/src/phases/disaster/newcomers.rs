@@ -47,7 +47,8 @@ pub(super) fn strike_with_newcomers(
 
     doomed.iter().chain(&newcomers).for_each(|at| simulation.disaster.give_up(&mut simulation.world, *at));
     for at in newcomers {
-        let (store, has_joined) = (simulation.world.nodes[at].store, disaster::may_return(&simulation.world, at));
+        let store = simulation.world.nodes[at].store;
+        let has_joined = disaster::may_return(&simulation.world, at);
         let disaster = &mut simulation.disaster;
         if !has_joined || !disaster.dice.one_in(3) {
             disaster.unnamed.extend(disaster.failed.take(&store));

@@ -59,7 +59,8 @@ pub(super) fn return_together(simulation: &mut Simulation) -> Result<(), Wrong> 
 }
 
 fn await_stops(simulation: &mut Simulation, lost: &[usize]) -> Result<(), Wrong> {
-    let (earliest, deadline) = (simulation.world.now + FIRST_GOSSIP, simulation.world.now + STOP_BOUND);
+    let earliest = simulation.world.now + FIRST_GOSSIP;
+    let deadline = simulation.world.now + STOP_BOUND;
     loop {
         simulation.pass(INTERVAL)?;
         check_membership_lists(&simulation.world)?;

@@ -50,7 +50,8 @@ impl Forecast {
 
     /// Lets time pass, with the heartbeats of all stores.
     pub(crate) fn pass(&mut self, time: Duration) {
-        let (end, loads) = (self.now + time, self.cluster.loads().collect::<Vec<_>>());
+        let end = self.now + time;
+        let loads = self.cluster.loads().collect::<Vec<_>>();
         while self.now < end {
             self.now = end.min(self.now + HEARTBEAT_INTERVAL);
             for &(store, load) in &loads {

@@ -115,8 +115,10 @@ impl Model {
 
     pub(super) fn write_region(&self, heartbeat: &mut RegionHeartbeatRequest) {
         let Some(region) = &heartbeat.region else { return };
-        let (Figures { bytes, rates }, seconds) = (self.figures(&region.start_key), u64::from(SAMPLE_SECONDS));
-        let (get, put) = (u64::from(rates.reads) * seconds, u64::from(rates.writes) * seconds);
+        let Figures { bytes, rates } = self.figures(&region.start_key);
+        let seconds = u64::from(SAMPLE_SECONDS);
+        let get = u64::from(rates.reads) * seconds;
+        let put = u64::from(rates.writes) * seconds;
         heartbeat.approximate_size = bytes;
         heartbeat.interval = Some(TimeInterval { start_timestamp: 0, end_timestamp: seconds });
         heartbeat.query_stats = Some(QueryStats { get, put, ..QueryStats::default() });

@@ -36,7 +36,8 @@ impl Balance {
         }
         let copy = world.ask_coordinator(|view| (view.placement().clone(), view.now()));
         let (mut placement, now) = copy.ok_or("rest: the coordinator of a settled cluster does not serve")?;
-        let (cluster, mut config) = (self.steady(world, directives)?, placement.config().clone());
+        let cluster = self.steady(world, directives)?;
+        let mut config = placement.config().clone();
         // The settings of the heal phase may still be on their way to the coordinator's disk.
         config.halt_scheduling = false;
         config.replica_schedule_limit = PlacementConfig::default().replica_schedule_limit;
@@ -53,7 +54,9 @@ impl Balance {
 
 /// Carries out the operators that are still due. Then the cluster must be as it should be.
 fn catch_up(forecast: &mut Forecast) -> Result<(), Wrong> {
-    let (end, mut report_at, mut pause) = (forecast.now + CATCH_UP, forecast.now, IDLE_TICK);
+    let end = forecast.now + CATCH_UP;
+    let mut report_at = forecast.now;
+    let mut pause = IDLE_TICK;
     while forecast.now < end {
         forecast.pass(pause);
         if forecast.now >= report_at {
@@ -64,7 +67,9 @@ fn catch_up(forecast: &mut Forecast) -> Result<(), Wrong> {
         pause = if forecast.placement.operators().len() == 0 { IDLE_TICK } else { BUSY_TICK };
         forecast.finish_operators()?;
     }
-    let (cluster, config, minutes) = (&forecast.cluster, forecast.placement.config(), CATCH_UP.as_secs() / 60);
+    let cluster = &forecast.cluster;
+    let config = forecast.placement.config();
+    let minutes = CATCH_UP.as_secs() / 60;
     let open_move = || cluster.open_move(config).map(|step| format!("{step} is allowed, and passes the wide band"));
     let wrong = cluster.breach(config).or_else(open_move);
     wrong.map_or(Ok(()), |wrong| Err(format!("rest: after {minutes} steady minutes {wrong}")))
@@ -82,8 +87,9 @@ fn stay_at_rest(forecast: &mut Forecast) -> Result<(), Wrong> {
         }
         forecast.tick()?;
         if let Some(operator) = forecast.placement.operators().next() {
-            let (region, name, minutes) =
-                (operator.region(), operator.name(), forecast.now.since(start).as_secs() / 60);
+            let region = operator.region();
+            let name = operator.name();
+            let minutes = forecast.now.since(start).as_secs() / 60;
             return Err(format!(
                 "rest: after {minutes} minutes within the bands, region {region} gets the operator {name}"
             ));

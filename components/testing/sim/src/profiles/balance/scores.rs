@@ -70,7 +70,8 @@ pub(crate) struct Region {
 impl Region {
     /// The part of one replica in its store's sums, in the order of [`Measure::ALL`].
     fn share(&self, is_leader: bool) -> [f64; 3] {
-        let (reads, writes) = (f64::from(self.rates.reads), f64::from(self.rates.writes));
+        let reads = f64::from(self.rates.reads);
+        let writes = f64::from(self.rates.writes);
         let bytes = (self.report.approximate_bytes + REPLICA_BYTES) as f64;
         if is_leader { [reads + 3.0 * writes, bytes, 1.0] } else { [2.0 * writes, bytes, 0.0] }
     }
@@ -112,7 +113,8 @@ impl Move<'_> {
 impl fmt::Display for Move<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { measure, region, is_copy, from, to } = self;
-        let (what, id) = (if *is_copy { "a replica" } else { "the leader" }, region.report.id());
+        let what = if *is_copy { "a replica" } else { "the leader" };
+        let id = region.report.id();
         write!(f, "the move for {measure:?} of {what} of region {id} from store {from} to store {to}")
     }
 }
@@ -235,8 +237,11 @@ impl<'a> Scores<'a> {
             let takes_part = |store: &&Store| matches!(store.standing, Standing::Trusted | Standing::Suspect);
             self.stores.get(&id).filter(takes_part).ok_or(Objection::Excluded(id))
         };
-        let (from, to, measure) = (store(step.from)?, store(step.to)?, step.measure);
-        let (high, low) = (from.sum(measure) / from.weight(measure), to.sum(measure) / to.weight(measure));
+        let from = store(step.from)?;
+        let to = store(step.to)?;
+        let measure = step.measure;
+        let high = from.sum(measure) / from.weight(measure);
+        let low = to.sum(measure) / to.weight(measure);
         let amount = step.amount(measure);
         let mean_step = (amount / from.weight(measure) + amount / to.weight(measure)) / 2.0;
         if amount == 0.0 || high - low <= mean_step + measure.band(band) * rounding * (high + low) / 2.0 {
@@ -248,7 +253,9 @@ impl<'a> Scores<'a> {
             return if high > floor { Ok(()) } else { Err(Objection::Floor(high)) };
         }
 
-        let (from, to, amount) = (from.sum(Measure::Load), to.sum(Measure::Load), step.amount(Measure::Load));
+        let from = from.sum(Measure::Load);
+        let to = to.sum(Measure::Load);
+        let amount = step.amount(Measure::Load);
         let counts = |store: &&Store| match store.standing {
             Standing::Trusted => true,
             Standing::Suspect => trusts_suspects,
@@ -307,7 +314,8 @@ mod tests {
     /// Regions on the stores 1 to 3, which store 1 leads.
     fn regions(count: usize, rates: Rates) -> Vec<Region> {
         let peers: Vec<Peer> = (1..=3).map(|id| Peer::voter(PeerId(id), StoreId(id))).collect();
-        let (leader, descriptor) = (peers[0], Arc::new(RegionDescriptor { peers, ..RegionDescriptor::default() }));
+        let leader = peers[0];
+        let descriptor = Arc::new(RegionDescriptor { peers, ..RegionDescriptor::default() });
         vec![Region { report: RegionReport { descriptor, leader, ..RegionReport::default() }, rates }; count]
     }
 
@@ -320,7 +328,8 @@ mod tests {
         to: u64,
     ) -> Option<Objection> {
         let usual = (1..=3).map(|id| (StoreId(id), Standing::Trusted, StoreLoad::default()));
-        let (config, stores) = (PlacementConfig::default(), usual.chain([(StoreId(4), standing, load)]));
+        let config = PlacementConfig::default();
+        let stores = usual.chain([(StoreId(4), standing, load)]);
         let scores = Scores::new(&config, rules.iter().collect(), stores, regions.iter());
         let step = Move { measure, region: &regions[0], is_copy: to == 4, from: StoreId(1), to: StoreId(to) };
         scores.forbids(step, Band::Narrow)

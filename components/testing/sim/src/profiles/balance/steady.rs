@@ -56,10 +56,12 @@ impl Steady {
 
     /// How a region breaks a rule or an eviction, in words. All stores count as trusted.
     pub(super) fn breach(&self, config: &PlacementConfig) -> Option<String> {
-        let (rules, distrusted) = (self.rules.iter().collect(), &BTreeSet::new());
+        let rules = self.rules.iter().collect();
+        let distrusted = &BTreeSet::new();
         let wanted = Wanted { rules, replicas: config.max_replicas, evicted: &self.evicted, distrusted };
         self.regions.values().find_map(|Region { report, .. }| {
-            let (id, peers) = (report.id(), &report.descriptor.peers);
+            let id = report.id();
+            let peers = &report.descriptor.peers;
             let is_complete = peers.len() == wanted.replicas(&report.descriptor);
             let members = (!is_complete).then(|| format!("region {id} has the members {peers:?}"));
             members.or_else(|| wanted.breach(&report.descriptor, report.leader.store_id))
@@ -76,7 +78,8 @@ impl Steady {
 impl Balance {
     /// The cluster as it is. It must be settled.
     pub(crate) fn steady(&self, world: &World, directives: &Directives) -> Result<Steady, Wrong> {
-        let (model, led) = (self.model.lock().clone(), world.led());
+        let model = self.model.lock().clone();
+        let led = world.led();
         let mut regions = BTreeMap::new();
         for descriptor in world.living_regions()? {
             let id = descriptor.id;

@@ -51,7 +51,8 @@ impl Swings {
 
     /// Judges the operators that have begun since the last look. The last input of `placement` was a tick.
     pub(super) fn look(&mut self, placement: &Placement) -> Result<(), Wrong> {
-        let (judged, percent) = (self.judged, placement.config().low_space_percent);
+        let judged = self.judged;
+        let percent = placement.config().low_space_percent;
         let lowest_percent = percent.min(std::mem::replace(&mut self.low_space_percent, percent));
         let ended = placement.records().map(|record| &record.operator);
         for operator in placement.operators().chain(ended).filter(|operator| operator.id() > judged) {

@@ -121,8 +121,8 @@ impl Disaster {
         // A request of another driver may have set a new recovery fence.
         let is_recovery_fenced =
             |at: usize| world.nodes[at].running().is_some_and(|up| up.stepper.handle().cordoned() > 0);
-        let (is_unfinished, is_disturbed) =
-            (disaster::survivors(world).into_iter().any(is_recovery_fenced), !world.faults_are_over);
+        let is_unfinished = disaster::survivors(world).into_iter().any(is_recovery_fenced);
+        let is_disturbed = !world.faults_are_over;
         let person = &mut self.person;
         person.is_done &= !is_unfinished && person.runs.is_empty() && person.in_flight.is_empty();
         if !is_disturbed {
@@ -161,7 +161,8 @@ impl Disaster {
 
     /// Starts `raftyard ctl recover`, or calls `Store::recover` at a member.
     fn start_driver(&mut self, world: &mut World) -> Result<(), Wrong> {
-        let (mut survivors, failed) = (disaster::survivors(world), self.failed.clone());
+        let mut survivors = disaster::survivors(world);
+        let failed = self.failed.clone();
         survivors.retain(|at| *at < world.shape.stores);
         let counts = self.failed_nodes().into_iter().all(|at| world.nodes[at].is_away);
         let at = *self.person.dice.pick(&survivors);
@@ -173,7 +174,8 @@ impl Disaster {
             return Ok(());
         };
         world.recorder.tell(0, "driver starts", format!("without {failed:?}, at node {at}"));
-        let (recorder, person) = (world.recorder.clone(), &mut self.person);
+        let recorder = world.recorder.clone();
+        let person = &mut self.person;
         let (post, accept) = (person.post.clone(), person.accept);
         let wire = Arc::new(Spy { wire: around.wire.clone(), post: post.clone(), is_dry: accept.is_none() });
         let tell = Arc::new(move |step: &str| {
@@ -202,7 +204,8 @@ impl Disaster {
     fn env_of_ctl(&mut self, world: &mut World, at: usize) -> RecoveryEnv {
         let seeds = if self.person.dice.one_in(2) { at..at + 1 } else { 0..world.shape.stores };
         let seeds = seeds.map(|at| Destination::at(&world.nodes[at].address)).collect();
-        let (is_single, person) = (world.hosting.way == WayIn::Single, &mut self.person);
+        let is_single = world.hosting.way == WayIn::Single;
+        let person = &mut self.person;
         let carrier = Arc::new(Carrier { post: person.post.clone(), executor: person.runner.executor.clone() });
         RecoveryEnv {
             executor: person.runner.executor.clone(),

@@ -75,7 +75,8 @@ pub(super) struct Spy {
 
 impl Wire for Spy {
     fn ask(&self, to: &Destination, question: Question) -> layer::Reply<Answer> {
-        let (post, request) = (self.post.clone(), request_of(&question));
+        let post = self.post.clone();
+        let request = request_of(&question);
         post.lock().sent.extend(request.clone().map(|request| (request, self.is_dry)));
         let reply = self.wire.ask(to, question);
         Box::pin(async move {
@@ -96,7 +97,8 @@ pub(super) struct Carrier {
 
 impl Wire for Carrier {
     fn ask(&self, to: &Destination, question: Question) -> layer::Reply<Answer> {
-        let ((caller, answer), address) = (oneshot::channel(), to.address.clone());
+        let (caller, answer) = oneshot::channel();
+        let address = to.address.clone();
         self.post.lock().outbox.push(Letter::Store { address, question, caller });
         Box::pin(async move { answer.await.map_err(|_| BROKEN) })
     }
@@ -187,7 +189,8 @@ impl Disaster {
     }
 
     pub(crate) fn send_letter(&mut self, world: &mut World, letter: Letter) {
-        let (is_disturbed, person) = (!world.faults_are_over, &mut self.person);
+        let is_disturbed = !world.faults_are_over;
+        let person = &mut self.person;
         let is_late = is_disturbed && person.dice.one_in(LATE_ONE_IN);
         if is_late && person.dice.one_in(2) {
             return;
@@ -208,12 +211,16 @@ impl Disaster {
             let only_reads = matches!(kind, Kind::ReadRecords(_));
             return if only_reads { Ok(()) } else { Err(format!("recovery: a dry run sends {kind:?}")) };
         }
-        let (is_disturbed, person) = (!world.faults_are_over, &mut self.person);
+        let is_disturbed = !world.faults_are_over;
+        let person = &mut self.person;
         person.post.lock().has_sent_ban |= matches!(kind, Kind::Ban(_));
-        let (node, dice) = (request.store_id as usize - 1, &mut person.dice);
+        let node = request.store_id as usize - 1;
+        let dice = &mut person.dice;
         match dice.below(CRASHES_ONE_IN) {
             0 if is_disturbed => {
-                let (point, nth, machine) = (*dice.pick(&KILL_POINTS), dice.within(1, 4), dice.one_in(2));
+                let point = *dice.pick(&KILL_POINTS);
+                let nth = dice.within(1, 4);
+                let machine = dice.one_in(2);
                 faults::carry_out(world, Fault::KillInCall { node, point, nth, machine })?;
             }
             1 if is_disturbed && dice.one_in(2) => person.interrupt(),

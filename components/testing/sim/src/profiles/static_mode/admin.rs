@@ -77,14 +77,16 @@ pub(crate) fn open_replacement(world: &World) -> Option<String> {
 }
 
 fn begin_replacement(world: &mut World) {
-    let (sound, may_retire) =
-        (static_cluster::sound_members(world), !world.faults_are_over && !world.shape.has_disaster);
+    let sound = static_cluster::sound_members(world);
+    let may_retire = !world.faults_are_over && !world.shape.has_disaster;
     let cluster = world.cluster();
     let members: Vec<StoreId> = cluster.members.iter().copied().collect();
     let lost = members.iter().copied().find(|member| !sound.contains(member));
     let bought = sound.iter().copied().find(|store| !members.contains(store));
-    let (retires, retired) = (may_retire && cluster.dice.one_in(RETIRES_ONE_IN), *cluster.dice.pick(&members));
-    let (at, spare) = (retired.0 as usize - 1, world.spares().next());
+    let retires = may_retire && cluster.dice.one_in(RETIRES_ONE_IN);
+    let retired = *cluster.dice.pick(&members);
+    let at = retired.0 as usize - 1;
+    let spare = world.spares().next();
     let (from, to) = match (lost.zip(bought), spare) {
         (Some(pair), _) => pair,
         (None, Some(spare)) if retires && !world.nodes[at].is_away && static_cluster::can_replace(world, at) => {

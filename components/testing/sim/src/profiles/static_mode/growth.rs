@@ -28,7 +28,8 @@ pub(crate) fn growth(world: &mut World) -> &mut Growth {
 
 /// One step of the administrator.
 pub(super) fn administer_growth(world: &mut World) -> Result<(), Wrong> {
-    let (now, is_disturbed) = (world.now, !world.faults_are_over);
+    let now = world.now;
+    let is_disturbed = !world.faults_are_over;
     let is_due = world.cluster().dice.one_in(CHANGES_ONE_IN);
     let members: Vec<StoreId> = world.cluster().members.iter().copied().collect();
     let staying: Vec<StoreId> = members.iter().copied().filter(|store| !growth(world).is_leaving(*store)).collect();
@@ -139,7 +140,8 @@ pub(crate) fn join_member(world: &mut World) -> Result<StoreId, Wrong> {
 
 /// Begins to remove a member that has joined.
 pub(crate) fn dismiss_member(world: &mut World, store: StoreId) -> Result<(), Wrong> {
-    let (staying, replicas) = (staying_members(world), world.shape.replicas);
+    let staying = staying_members(world);
+    let replicas = world.shape.replicas;
     let others = staying.iter().filter(|other| **other != store).count();
     if !staying.contains(&store) || !world.cluster().begun.contains(&store) {
         return Err(format!("store {store} is no member, has not joined yet, or leaves already"));

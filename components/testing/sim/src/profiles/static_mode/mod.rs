@@ -22,7 +22,8 @@ use crate::world::static_cluster::{self, StaticCluster};
 
 /// Makes the stores members of a static cluster, before anything has happened. The coordinator's machine stays off.
 pub(crate) fn make_static(world: &mut World, mut dice: Dice, growth: Option<Growth>, members: Option<Members>) {
-    let (home, processes) = (world.home(), Processes::default());
+    let home = world.home();
+    let processes = Processes::default();
     world.nodes[home].is_in_service = false;
     world.moves_are_over = false;
     let (timeout, programs) = members.map(|members| (members.timeout, members.programs)).unzip();

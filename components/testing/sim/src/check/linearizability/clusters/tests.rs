@@ -80,7 +80,8 @@ fn swaps_stand_beside_what_they_replace() {
 #[test]
 fn agrees_with_trying_every_order() {
     let mut rng = Rng::new(7);
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for _ in 0..20_000 {
         let operations = some_history(&mut rng, false);
         let legal = every_order(&operations);

@@ -63,7 +63,8 @@ fn too_many_ways_are_undecided() {
 #[test]
 fn agrees_with_trying_every_order() {
     let mut rng = Rng::new(9);
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for round in 0..40_000 {
         let operations = some_history(&mut rng, round % 4 > 0);
         let legal = every_order(&operations);

@@ -11,7 +11,8 @@ fn get(version: u64) -> GetRequest {
 
 /// The value of the transaction with this start timestamp.
 fn got(start_ts: Option<u64>) -> Answer {
-    let (value, not_found) = (start_ts.map(text).unwrap_or_default(), start_ts.is_none());
+    let value = start_ts.map(text).unwrap_or_default();
+    let not_found = start_ts.is_none();
     Answer::Get(GetResponse { value, not_found, ..GetResponse::default() })
 }
 
@@ -68,7 +69,8 @@ fn a_scan_covers_its_range_up_to_its_limit_without_locked_keys() {
 #[test]
 fn a_read_of_the_newest_version_shows_what_was_committed_before_the_call() {
     let mut script = one_version();
-    let (first, second) = (script.call(get(u64::MAX)), script.call(get(u64::MAX)));
+    let first = script.call(get(u64::MAX));
+    let second = script.call(get(u64::MAX));
     script.lock("a", 20).and(script.lock("b", 20)).and(script.commit("b", 20, 25)).fine();
     script.answer(first, got(Some(10))).and(script.answer(second, got(Some(20)))).fine();
     script.serve(get(u64::MAX), got(Some(10))).violates("versions", "\"20\" of transaction 20, committed at 25");

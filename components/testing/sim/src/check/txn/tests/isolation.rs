@@ -117,7 +117,8 @@ fn an_unknown_end_is_judged_by_the_history() {
 #[test]
 fn values_keep_their_meaning() {
     assert_eq!(numbers_of(&value_of(&[1, 20], 300)), [1, 20]);
-    let (mut script, audit) = (Script::default(), Purpose::Audit { total: 10 });
+    let mut script = Script::default();
+    let audit = Purpose::Audit { total: 10 };
     script.mean(audit, &[get("a", None)]).and(script.mean(audit, &[get("a", Some(3)), get("b", Some(7))])).fine();
     script.mean(audit, &[get("a", Some(3)), get("b", Some(8))]).violates("isolation", "counts 11 in a bank of 10");
 

@@ -144,7 +144,8 @@ impl Script {
     }
 
     fn safe_point(&mut self, at: u64) -> Checked {
-        let (call, points) = (self.number(), SafePoints { gc: Timestamp(at), txn: Timestamp(at) });
+        let call = self.number();
+        let points = SafePoints { gc: Timestamp(at), txn: Timestamp(at) };
         self.tell(TxnEvent::SafePointsAsked { call }).fine();
         self.tell(TxnEvent::SafePointsTold { call, points })
     }

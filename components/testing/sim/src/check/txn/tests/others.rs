@@ -56,7 +56,8 @@ fn a_reported_wait_has_existed() {
         let answer = Answer::PessimisticLock(PessimisticLockResponse { errors, ..Default::default() });
         script.serve(PessimisticLockRequest::default(), answer)
     };
-    let (mut script, cycle) = (two_holders(), vec![edge(10, 20, "b"), edge(20, 10, "a")]);
+    let mut script = two_holders();
+    let cycle = vec![edge(10, 20, "b"), edge(20, 10, "a")];
     script.wait(10, "b").fine();
     report(&mut script, cycle.clone()).violates("waits", "20 waits for 10 at key b\"a\", and it never did");
     script.wait(20, "a").and(report(&mut script, cycle)).fine();
@@ -88,7 +89,8 @@ fn a_border_is_a_row() {
 
 #[test]
 fn all_stores_have_one_kind() {
-    let (mut kinds, put) = (Kinds::default(), [rollback("a", 10)]);
+    let mut kinds = Kinds::default();
+    let put = [rollback("a", 10)];
     kinds.seen(StoreId(1), ClusterKind::Open).fine();
     kinds.written(&put).violates("kinds", "before a store has a kind");
     kinds.seen(StoreId(1), ClusterKind::TXN).and(kinds.seen(StoreId(2), ClusterKind::Open)).fine();

@@ -49,7 +49,8 @@ fn a_lock_replaces_no_other_and_follows_no_end() {
 
 #[test]
 fn a_put_keeps_its_long_value() {
-    let (long, place) = (Lock { value: None, ..lock_of(Kind::Put, 10) }, key::value(&row("a"), Timestamp(10)));
+    let long = Lock { value: None, ..lock_of(Kind::Put, 10) };
+    let place = key::value(&row("a"), Timestamp(10));
     Script::default().prewrite(&[lock("a", &long)]).violates("versions", "has no value");
     let mut script = Script::default();
     script.prewrite(&[lock("a", &long), Mutation::Put(ColumnFamily::Default, place.clone(), text(10))]).fine();

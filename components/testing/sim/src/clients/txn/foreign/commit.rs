@@ -31,8 +31,8 @@ impl Foreign {
             return Ok(self.start_ts);
         }
         let outcome = self.decide_commit().await;
-        let (commit_ts, is_in_doubt) =
-            (outcome.as_ref().ok().copied(), outcome.as_ref().is_err_and(Error::is_undetermined));
+        let commit_ts = outcome.as_ref().ok().copied();
+        let is_in_doubt = outcome.as_ref().is_err_and(Error::is_undetermined);
         // The Rust clients roll back after every failed commit, even an unknown one (T14).
         if !is_in_doubt || self.style == Style::Rust {
             self.user.client.host().clone().spawn(async move { _ = self.end_keys(commit_ts).await });
@@ -46,7 +46,8 @@ impl Foreign {
         for (key, _) in &self.locks {
             // Go may name no key, and then means the whole region.
             let keys = if self.user.one_in(3) { Vec::new() } else { vec![key.clone()] };
-            let (start_version, for_update_ts) = (self.start_ts.0, self.for_update_ts.0);
+            let start_version = self.start_ts.0;
+            let for_update_ts = self.for_update_ts.0;
             _ = self.send(key, PessimisticRollbackRequest { start_version, for_update_ts, keys, context: None }).await;
         }
     }
@@ -145,9 +146,11 @@ impl Foreign {
     }
 
     async fn commit_primary(&self, primary: &Bytes, doubt: &Doubt) -> Result<Timestamp, Error> {
-        let (keys, start_version) = (vec![primary.clone()], self.start_ts.0);
+        let keys = vec![primary.clone()];
+        let start_version = self.start_ts.0;
         if self.user.one_in(8) {
-            let (primary_lock, advise_lock_ttl) = (primary.clone(), self.ttl_ms(self.user.client.timestamp().await?));
+            let primary_lock = primary.clone();
+            let advise_lock_ttl = self.ttl_ms(self.user.client.timestamp().await?);
             self.send(
                 primary,
                 TxnHeartBeatRequest { primary_lock, start_version, advise_lock_ttl, ..Default::default() },
@@ -193,7 +196,8 @@ impl Foreign {
     /// Commits all keys, or rolls them back. The regions come in any order.
     async fn end_keys(&mut self, committed: Option<(Timestamp, bool)>) -> Result<(), Error> {
         self.deadline = self.user.deadline();
-        let (this, start_version) = (&*self, self.start_ts.0);
+        let this = &*self;
+        let start_version = self.start_ts.0;
         let end = |keys: Vec<Bytes>| async move {
             match committed {
                 Some((_, false)) => {}

@@ -42,7 +42,8 @@ pub(super) struct Foreign {
 
 impl Foreign {
     pub(crate) async fn begin(user: Arc<User>, style: Style) -> Result<Self, Error> {
-        let (start_ts, deadline) = (user.client.timestamp().await?, user.deadline());
+        let start_ts = user.client.timestamp().await?;
+        let deadline = user.deadline();
         let (writes, locks, for_update_ts, context) = Default::default();
         Ok(Self { style, user, start_ts, deadline, writes, locks, for_update_ts, context })
     }
@@ -65,7 +66,8 @@ impl Foreign {
     pub(crate) async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>, Error> {
         self.deadline = self.user.deadline();
         loop {
-            let (context, version) = (Some(self.context.clone()), self.start_ts.0);
+            let context = Some(self.context.clone());
+            let version = self.start_ts.0;
             let answer =
                 self.send(&key, GetRequest { context, key: key.clone(), version, ..Default::default() }).await?;
             match answer.error {
@@ -80,7 +82,8 @@ impl Foreign {
         let mut found = BTreeMap::new();
         for batch in self.batches(keys.iter().cloned()).await? {
             loop {
-                let (context, version) = (Some(self.context.clone()), self.start_ts.0);
+                let context = Some(self.context.clone());
+                let version = self.start_ts.0;
                 let request = BatchGetRequest { context, keys: batch.clone(), version, ..Default::default() };
                 let answer = self.send_all(&batch, request).await?;
                 if let Some(pairs) = self.take_page(answer.error, answer.pairs).await? {
@@ -94,13 +97,15 @@ impl Foreign {
     /// All pairs of a range with two borders, in small pages.
     pub(super) async fn scan(&mut self, mut rest: KeyRange, reverse: bool) -> Result<Vec<(Bytes, Bytes)>, Error> {
         self.deadline = self.user.deadline();
-        let (limit, mut found) = (self.user.within(2, 12) as u32, Vec::new());
+        let limit = self.user.within(2, 12) as u32;
+        let mut found = Vec::new();
         while rest.start < rest.end {
             let (target, start_key, end_key) = match reverse {
                 true => (Target::before(key::encode(&rest.end), self.deadline), rest.end.clone(), rest.start.clone()),
                 false => (Target::at(key::encode(&rest.start), self.deadline), rest.start.clone(), rest.end.clone()),
             };
-            let (context, version) = (Some(self.context.clone()), self.start_ts.0);
+            let context = Some(self.context.clone());
+            let version = self.start_ts.0;
             let request = ScanRequest { context, start_key, end_key, limit, version, reverse, ..Default::default() };
             let (region, answer) = self.repeat(target, &[], request).await?;
             let Some(pairs) = self.take_page(answer.error, answer.pairs).await? else { continue };
@@ -132,7 +137,8 @@ impl Foreign {
     /// Locks a key, and reads its newest value.
     pub(super) async fn get_for_update(&mut self, key: Bytes) -> Result<Option<Bytes>, Error> {
         self.deadline = self.user.deadline();
-        let (place, is_forced) = (self.locks.len(), self.user.one_in(3));
+        let place = self.locks.len();
+        let is_forced = self.user.one_in(3);
         self.locks.push((key.clone(), None));
         loop {
             self.for_update_ts = self.for_update_ts.max(self.user.client.timestamp().await?);

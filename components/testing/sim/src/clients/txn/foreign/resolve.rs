@@ -57,7 +57,8 @@ impl Foreign {
                 self.finish(lock.lock_version, commit_version, &lock.key, is_lite).await
             }
             Status::Ended(_) | Status::Stale => {
-                let (start_version, keys) = (lock.lock_version, vec![lock.key.clone()]);
+                let start_version = lock.lock_version;
+                let keys = vec![lock.key.clone()];
                 let request =
                     PessimisticRollbackRequest { start_version, for_update_ts: u64::MAX, keys, context: None };
                 self.send(&lock.key, request).await.map(drop)
