@@ -41,7 +41,7 @@ const SETTINGS: [(&str, &str); 3] = [
 /// The space is back when the state engines hold less than this share of their largest size.
 const LEFT_SHARE: f64 = 0.1;
 /// After this time the bench reports the space as it is.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// The time for the last flush, and for the compaction after it.
 const LAST_FLUSH: Duration = Duration::from_secs(15);
 /// The most reads, and the longest time, for one median.
@@ -74,7 +74,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         }
         let (directory, runtime) = (directory(options)?, clients::runtime()?);
         let service = Service::transactional(directory.path(), 2, &SETTINGS, &runtime)?;
-        let client = service.transactions(&runtime)?.with_timeout(PATIENCE);
+        let client = service.transactions(&runtime)?.with_timeout(TIMEOUT);
         let mut site = Site { service, client, runtime: &runtime, read: key(0, 0) };
         for number in [0, u64::MAX] {
             runtime.block_on(write(&site.client, number..=number, true))?;
@@ -86,7 +86,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         let swept = || site.service.metric("raftyard_txn_swept_keys_total", &runtime);
         // A small amount of garbage may never reach a file.
         let mut largest = worst.mib.max(1.0);
-        while (site.mib() >= LEFT_SHARE * largest || swept()? < count as f64 / 2.0) && began.elapsed() < PATIENCE {
+        while (site.mib() >= LEFT_SHARE * largest || swept()? < count as f64 / 2.0) && began.elapsed() < TIMEOUT {
             largest = largest.max(site.mib());
             wait::pause(Duration::from_millis(200));
         }

@@ -163,7 +163,7 @@ pub fn parse_level(name: &str) -> Result<Level, LogError> {
 /// panic.
 pub fn closure_logger(least: Level, tell: impl Fn(Level, &str) + Send + Sync + 'static) -> Logger {
     let level = LevelControl(Arc::new(AtomicUsize::new(least.as_usize())));
-    Logger::root(Gate { level, inner: Told(AssertUnwindSafe(tell)) }.ignore_res(), o!())
+    Logger::root(Gate { level, inner: ClosureDrain(AssertUnwindSafe(tell)) }.ignore_res(), o!())
 }
 
 /// A logger for programs that have not said where to log: errors go to standard error, all else nowhere.
@@ -254,9 +254,9 @@ impl<D: Drain> Drain for Stamp<D> {
 }
 
 /// Hands lines to a closure.
-struct Told<F>(AssertUnwindSafe<F>);
+struct ClosureDrain<F>(AssertUnwindSafe<F>);
 
-impl<F: Fn(Level, &str)> Drain for Told<F> {
+impl<F: Fn(Level, &str)> Drain for ClosureDrain<F> {
     type Ok = ();
     type Err = Never;
 

@@ -108,7 +108,7 @@ fn answer(report: Report) -> Option<Answer> {
     Some(Ok(Response { report: Some(report), ..Response::default() }).into())
 }
 
-fn surroundings(answers: Vec<Option<Answer>>, has_coordinator: bool) -> RecoveryEnv {
+fn env_with(answers: Vec<Option<Answer>>, has_coordinator: bool) -> RecoveryEnv {
     let fake = Arc::new(Fake { answers, now: Arc::default() });
     RecoveryEnv {
         executor: fake.clone(),
@@ -133,7 +133,7 @@ fn outcome(
     has_coordinator: bool,
     accept: Option<Loss>,
 ) -> Result<Recovery, RecoverError> {
-    let env = surroundings(answers, has_coordinator);
+    let env = env_with(answers, has_coordinator);
     let failed = BTreeSet::from_iter(failed.iter().copied().map(StoreId));
     futures::executor::block_on(recover(env, failed, accept))
 }
@@ -206,7 +206,7 @@ fn renewed(old: Vec<Record>, voters: u64, range: KeyRange) -> Vec<Record> {
     let mut survey = Survey::default();
     survey.reports.insert(StoreId(1), Report { instance: 1, ..report(1, &[]) });
     survey.served.insert((region.id, 1), (StoreId(1), region));
-    let stores = Stores::new(surroundings(Vec::new(), false), [StoreId(2)].into());
+    let stores = Stores::new(env_with(Vec::new(), false), [StoreId(2)].into());
     records::decode(records::renew(old, system, 100, &stores, &survey).unwrap().into_iter()).unwrap()
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::support::{PATIENCE, TestStore, b, kind};
+use super::support::{TIMEOUT, TestStore, b, kind};
 use engine::memory::FaultPoint;
 use futures::StreamExt;
 use proto::kvrpcpb::*;
@@ -37,7 +37,7 @@ impl Stream {
     }
 
     pub async fn next(&mut self) -> Option<Result<BatchCommandsResponse, Status>> {
-        tokio::time::timeout(PATIENCE, self.responses.next()).await.expect("the stream answers")
+        tokio::time::timeout(TIMEOUT, self.responses.next()).await.expect("the stream answers")
     }
 
     /// Ends the requests. The answers go on.

@@ -1,6 +1,6 @@
 //! Health checks, over a socket.
 
-use super::support::{PATIENCE, TestStore};
+use super::support::{TIMEOUT, TestStore};
 use engine::memory::{Fault, FaultPoint};
 use futures::StreamExt;
 use proto::grpc::health::v1::HealthCheckRequest;
@@ -35,7 +35,7 @@ async fn who_watches_is_told_of_a_failure() {
     store.disk.inject(FaultPoint::LogSync, 1, Fault::Io);
     let put = RawPutRequest { context: store.context("k"), ..Default::default() };
     store.client().await.raw_put(put).await.unwrap();
-    let next = tokio::time::timeout(PATIENCE, statuses.next()).await.unwrap();
+    let next = tokio::time::timeout(TIMEOUT, statuses.next()).await.unwrap();
     assert_eq!(next.unwrap().unwrap().status(), ServingStatus::NotServing);
     let mut unknown = health.watch(request("nobody")).await.unwrap().into_inner();
     assert_eq!(unknown.next().await.unwrap().unwrap().status(), ServingStatus::ServiceUnknown);

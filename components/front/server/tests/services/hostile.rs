@@ -1,6 +1,6 @@
 //! What nobody in his right mind sends: garbage at the port, broken frames, broken protobuf.
 
-use super::support::{PATIENCE, TestStore, b};
+use super::support::{TIMEOUT, TestStore, b};
 use prost::Message;
 use proto::kvrpcpb::{RawGetRequest, RawPutRequest, RawPutResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,7 +22,7 @@ async fn throw(address: std::net::SocketAddr, bytes: &[u8]) {
     let _ = stream.write_all(bytes).await;
     let _ = stream.shutdown().await;
     let mut sink = Vec::new();
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut sink)).await.expect("the server closes");
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut sink)).await.expect("the server closes");
 }
 
 fn garbage(round: u64, length: usize) -> Vec<u8> {
@@ -94,7 +94,7 @@ async fn conversations_that_break_off_anywhere() {
     let get = RawGetRequest { context: store.context("whole"), key: b("whole"), ..Default::default() };
     let mut client = store.client().await;
     let written = async { while client.raw_get(get.clone()).await.unwrap().into_inner().not_found {} };
-    tokio::time::timeout(PATIENCE, written).await.expect("the call is served");
+    tokio::time::timeout(TIMEOUT, written).await.expect("the call is served");
 }
 
 #[tokio::test]

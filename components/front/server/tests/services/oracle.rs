@@ -1,4 +1,4 @@
-//! The surroundings of a single store's transactions: an oracle that a test controls, and no other store.
+//! The environment of a single store's transactions: an oracle that a test controls, and no other store.
 
 use std::future::ready;
 use std::sync::Arc;

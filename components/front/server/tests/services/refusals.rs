@@ -202,7 +202,7 @@ async fn a_client_that_does_not_read_holds_up_only_large_answers() {
     };
     assert_eq!(page.kvs.len(), 12, "nobody waited long enough to take it away");
     let served = async || kind(&client.raw_scan(scan(3)).await.unwrap().into_inner().region_error) == "none";
-    eventually_within(super::support::PATIENCE, "scans are served again", served).await;
+    eventually_within(super::support::TIMEOUT, "scans are served again", served).await;
 }
 
 #[tokio::test]

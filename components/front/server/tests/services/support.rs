@@ -42,7 +42,7 @@ use super::oracle::{TestOracle, attach};
 pub const CLUSTER: u64 = 7;
 pub const STORE: u64 = 3;
 /// Long enough for any machine; a test that meets it has failed.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct NoOutbox;
 
@@ -156,7 +156,7 @@ impl TestStore {
         let running = Store::open(config, engines, around).unwrap().start(&ThreadSpawner).unwrap();
         let handle = running.handle();
         while !handle.regions().iter().all(|view| view.role == Role::Leader) {
-            tokio::time::timeout(PATIENCE, changes.changed()).await.expect("every region gets a leader").unwrap();
+            tokio::time::timeout(TIMEOUT, changes.changed()).await.expect("every region gets a leader").unwrap();
         }
         let oracle = TestOracle::default();
         let transactions = (kind == ClusterKind::TXN).then(|| attach(&handle, clock, &oracle, &registry));
@@ -253,7 +253,7 @@ async fn settle(handle: &StoreHandle) {
             header,
             Responder::new(|snapshot: Result<RegionSnapshot, RequestError>| sender.send(snapshot.map(|_| ())).unwrap()),
         );
-        tokio::time::timeout(PATIENCE, receiver).await.expect("a leader serves reads").unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, receiver).await.expect("a leader serves reads").unwrap().unwrap();
     }
 }
 
