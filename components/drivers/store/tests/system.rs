@@ -186,7 +186,7 @@ fn a_founder_has_records_and_membership_list_or_begins_again() {
 fn a_membership_list_is_durable_raises_the_format_and_ends_surveys() {
     let mut cluster = Cluster::new(1, 1);
     assert!(store::survey(cluster.handle(0).engines()).is_ok() && !cluster.nodes[0].disk.is_format_raised());
-    cluster.handle(0).remember_membership_list("membership list".into()).unwrap();
+    cluster.handle(0).remember_roster("membership list".into()).unwrap();
     restart(&mut cluster, 0, CrashPoint::OLDEST);
     assert_eq!(store::stored_membership_list(cluster.handle(0).engines()).unwrap(), Some("membership list".into()));
     assert!(cluster.nodes[0].disk.is_format_raised());

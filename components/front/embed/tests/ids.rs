@@ -130,7 +130,7 @@ fn a_member_that_knows_a_coordinator_takes_no_ids_from_an_open_counter() {
     let members = Members::start(|config| config);
     let (store, region) = (&members.stores[0], first_region(&members.stores[0]));
     take(&allocator(store, network(&members)), &region, 1);
-    store.handle().remember_membership_list("a membership list".into()).unwrap();
+    store.handle().remember_roster("a membership list".into()).unwrap();
     assert_eq!(ask(&allocator(store, network(&members)), &region, 1), None);
 }
 

@@ -108,7 +108,7 @@ fn write(store: &StoreHandle, membership: &MembershipList) -> Result<(), StoreEr
     if !new_bans.is_empty() {
         store.adopt_bans(&new_bans)?;
     }
-    store.remember_membership_list(membership.encode())
+    store.remember_roster(membership.encode())
 }
 
 /// Makes the coordinator as soon as the store is open and has a membership list.

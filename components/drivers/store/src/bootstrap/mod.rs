@@ -69,7 +69,7 @@ pub fn bootstrap_system(
     make(engines, ident, regions, Content::System { region: system.id, records, membership: &membership })
 }
 
-/// The store's membership list, as [`bootstrap_system`] or [`remember_membership_list`](crate::StoreHandle::remember_membership_list)
+/// The store's membership list, as [`bootstrap_system`] or [`remember_roster`](crate::StoreHandle::remember_roster)
 /// got it last.
 ///
 /// # Errors

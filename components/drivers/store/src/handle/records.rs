@@ -73,14 +73,14 @@ impl StoreHandle {
         self.write_log(LogOp::PutTold(told)).map_err(|error| self.fail_by_log(error))
     }
 
-    /// Replaces the store's membership list, durably. From the first call on, releases without system regions refuse the store (C1). Only
-    /// one caller at a time.
+    /// Replaces the store's membership list, durably. From the first call on, releases without system regions refuse the store (C1).
+    /// Only one caller at a time. "Roster" is the released name of the list.
     ///
     /// Blocks on the log engine.
     ///
     /// # Errors
     /// The log engine's; the store fails by it as well.
-    pub fn remember_membership_list(&self, membership: Bytes) -> Result<(), StoreError> {
+    pub fn remember_roster(&self, membership: Bytes) -> Result<(), StoreError> {
         let raised = self.parts.env.engines.log.raise_format();
         raised
             .and_then(|()| self.write_log(LogOp::PutMembershipList(membership)))
