@@ -38,9 +38,10 @@ impl<'a> Fields<'a> {
         let attributes = elements(self.subject).filter_map(|set| content(set, Tag::Set)).flat_map(elements);
         let mut names = attributes.filter_map(|attribute| {
             let mut parts = elements(attribute.value());
-            (content(parts.next()?, Tag::ObjectIdentifier)? == COMMON_NAME).then(|| parts.next()).flatten()
+            (content(parts.next()?, Tag::ObjectIdentifier)? == COMMON_NAME).then(|| parts.next())
         });
-        std::str::from_utf8(names.next()?.value()).ok()
+        // A first name that cannot be read is no name: a later one must not take its place.
+        std::str::from_utf8(names.next()??.value()).ok()
     }
 
     /// The last second in which the certificate is valid, since the Unix epoch.
@@ -108,6 +109,17 @@ mod tests {
         params.distinguished_name.push(DnType::CommonName, "name");
         let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
         assert_eq!(Fields::of(certificate.der()).and_then(|fields| fields.common_name()), Some("name"));
+    }
+
+    #[test]
+    fn a_second_name_does_not_replace_an_unreadable_first_one() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        let rare = DnValue::UniversalString("guest".try_into().expect("any text is one"));
+        params.distinguished_name.push(DnType::CommonName, rare);
+        params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "admin");
+        let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+        assert_eq!(Fields::of(certificate.der()).map(|fields| fields.common_name()), Some(None));
     }
 
     proptest! {
