@@ -145,10 +145,13 @@ struct Line {
     command: PromptCommand,
 }
 
-/// The commands of `raftyard ctl`, for this playground. The options of every command, such as `--pd`, are left out.
+/// The commands of `raftyard ctl`, for this playground. Of the options of every command, only `--yes` is taken.
 #[derive(Parser)]
 #[command(bin_name = "ctl", no_binary_name = true)]
 pub struct CtlLine {
+    /// Do not ask before a command that lowers the number of copies or cannot be undone.
+    #[arg(long, short, global = true)]
+    pub yes: bool,
     #[command(subcommand)]
     pub command: CtlCommand,
 }

@@ -260,7 +260,9 @@ impl Session {
     fn ctl(&self, words: &[String]) -> Result<(), PlaygroundError> {
         let pd = self.cluster.coordinator_addresses().0.to_owned();
         match CtlLine::try_parse_from(words) {
-            Ok(line) => Ok(self.env.wait(ctl::run_async(CtlArgs::new(pd, line.command)))??),
+            Ok(line) => {
+                Ok(self.env.wait(ctl::run_async(CtlArgs { yes: line.yes, ..CtlArgs::new(pd, line.command) }))??)
+            }
             Err(help) if !help.use_stderr() => Ok(help.print()?),
             Err(error) => Err(CtlError::Usage(error.to_string().trim_start_matches("error:").trim().to_owned()).into()),
         }

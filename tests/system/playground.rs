@@ -179,7 +179,7 @@ fn the_prompt_takes_keys_as_they_are_and_runs_the_commands_of_ctl() {
         "scan 1",
         "scan b a",
         "get nothing",
-        "ctl scan --from b",
+        "ctl scan --from b --yes",
         "ctl help",
         "scheduler pause all",
         "ctl --pd 127.0.0.1:1 store",
@@ -190,7 +190,7 @@ fn the_prompt_takes_keys_as_they_are_and_runs_the_commands_of_ctl() {
         (r"ctl get a\\x41", "-"),
         ("scan 1", "-\n… and more, from 'b' on"),
         ("scan b a", "there is no key in this range"),
-        ("ctl scan --from b", "KEY  VALUE\nb    2"),
+        ("ctl scan --from b --yes", "KEY  VALUE\nb    2"),
         ("scheduler pause all", "until `scheduler resume all`"),
     ] {
         assert!(answer(&said, command).ends_with(end), "{command}:\n{said}");
