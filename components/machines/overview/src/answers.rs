@@ -353,24 +353,23 @@ impl From<RegionEpoch> for Epoch {
 pub struct Peer {
     pub id: u64,
     pub store_id: u64,
-    #[serde(skip_deserializing)]
     pub role: Option<Role>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub role_name: String,
 }
 
 /// The field `role` of a peer.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(untagged)]
 pub enum Role {
     Number(u8),
-    Name(&'static str),
+    Name(String),
 }
 
 impl Peer {
     /// A member as stores write it.
     pub fn of_store(peer: &types::Peer) -> Self {
-        let role = Some(Role::Name(role_names(peer.role).0));
+        let role = Some(Role::Name(role_names(peer.role).0.to_owned()));
         Self { id: peer.id.0, store_id: peer.store_id.0, role, role_name: String::new() }
     }
 
@@ -383,11 +382,11 @@ impl Peer {
     /// Whether the peer has a role, which is given in small letters: the coordinator writes `IncomingVoter`, a store
     /// `incoming_voter`.
     pub fn is(&self, role: &str) -> bool {
-        self.role_name
-            .bytes()
-            .filter(|letter| *letter != b'_')
-            .map(|letter| letter.to_ascii_lowercase())
-            .eq(role.bytes())
+        let name = match &self.role {
+            Some(Role::Name(name)) => name,
+            _ => &self.role_name,
+        };
+        name.bytes().filter(|letter| *letter != b'_').map(|letter| letter.to_ascii_lowercase()).eq(role.bytes())
     }
 }
 
@@ -611,6 +610,16 @@ mod tests {
         assert_eq!(json!(Peer::of_store(&peer)), json!({ "id": 7, "store_id": 2, "role": "incoming_voter" }));
         let numbered = json!({ "id": 7, "store_id": 2, "role": 2, "role_name": "IncomingVoter" });
         assert_eq!(json!(Peer::of_coordinator(&peer)), numbered);
+    }
+
+    /// While the coordinator is down, health reads the regions of the stores. A learner there is no voter.
+    #[test]
+    fn a_role_is_read_from_both_writers() {
+        let learner = types::Peer { id: 7.into(), store_id: 2.into(), role: PeerRole::Learner };
+        for written in [Peer::of_store(&learner), Peer::of_coordinator(&learner)] {
+            let read = Peer::deserialize(json!(written)).ok();
+            assert_eq!(read.map(|peer| (peer.is("learner"), peer.is("voter"))), Some((true, false)));
+        }
     }
 
     #[test]
