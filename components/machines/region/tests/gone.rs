@@ -249,3 +249,31 @@ fn a_split_begins_no_peer_that_its_store_must_not_have() {
     assert_eq!(cluster.answers.lock().unwrap().last().unwrap().1, Answer::Split(vec![2, 1]));
     assert!(cluster.members.values().all(Member::is_initialized));
 }
+
+/// The peer has room for two contacts, and has met two later peers. So it forgets member 4 as soon as an answer names that member.
+#[test]
+fn a_peer_with_full_contacts_asks_a_named_member_once_in_an_interval() {
+    let mut config = RegionConfig::default();
+    config.capacities.contacts = 2;
+    let interval = config.stale_ticks;
+    let mut cluster = Cluster::new(config, &[1, 2, 3], &[]);
+    let mut epoch = cluster.region_of(1).epoch;
+    epoch.conf_ver += 1;
+    let mut region = cluster.member(3).region.take().unwrap();
+    let answer = |region: &mut Region, members: &[u64]| -> Vec<u64> {
+        let members = members.iter().copied().map(voter).collect();
+        let asked = |effect| match effect {
+            Effect::Send(RegionMessage { to, note: Some(Note::WhoAreMembers), .. }) => Some(to.id.0),
+            _ => None,
+        };
+        step(region, vec![Input::Members { epoch, members }]).into_iter().filter_map(asked).collect()
+    };
+    let pass_interval = |region: &mut Region| step(region, (0..interval).map(|_| Input::Tick).collect());
+
+    pass_interval(&mut region);
+    assert_eq!(answer(&mut region, &[8, 9]), [8, 9]);
+    assert_eq!(answer(&mut region, &[4, 9]), [4]);
+    assert_eq!(answer(&mut region, &[4, 9]), [0; 0]);
+    pass_interval(&mut region);
+    assert_eq!(answer(&mut region, &[4, 9]), [4]);
+}

@@ -1,6 +1,6 @@
 //! Addresses of peers that are not in the region's descriptor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Peer, PeerId};
 
@@ -8,12 +8,14 @@ use types::{Peer, PeerId};
 #[derive(Debug)]
 pub(super) struct Contacts {
     peers: BTreeMap<PeerId, Peer>,
+    /// The peers that answers have named since the last periodic question.
+    named: BTreeSet<PeerId>,
     most: usize,
 }
 
 impl Contacts {
     pub(super) fn new(most: usize) -> Self {
-        Self { peers: BTreeMap::new(), most }
+        Self { peers: BTreeMap::new(), named: BTreeSet::new(), most }
     }
 
     /// Remembers a peer. The one with the smallest id, which is the oldest, gives way when there are too many.
@@ -22,6 +24,16 @@ impl Contacts {
         if self.peers.len() > self.most {
             self.peers.pop_first();
         }
+    }
+
+    /// Remembers a peer that an answer has named. Returns whether it is the first time since [`Self::forget_answers`].
+    pub(super) fn add_named(&mut self, peer: Peer) -> bool {
+        self.add(peer);
+        self.named.insert(peer.id)
+    }
+
+    pub(super) fn forget_answers(&mut self) {
+        self.named.clear();
     }
 
     /// All of them.

@@ -163,8 +163,12 @@ impl Members {
             return;
         }
         for member in members.iter().take(core.config().capacities.contacts) {
-            if member.id != core.peer().id && self.address(core, leader, member.id).is_none() {
-                self.contacts.add(*member);
+            if member.id == core.peer().id || self.address(core, leader, member.id).is_some() {
+                continue;
+            }
+            // Full contacts forget a member at once. Each answer would then bring new questions, without a pause or an end.
+            let is_new = self.contacts.add_named(*member);
+            if is_new {
                 core.send_note(*member, Note::WhoAreMembers, effects);
             }
         }
@@ -187,6 +191,7 @@ impl Members {
         self.leaderless_ticks = self.leaderless_ticks.saturating_add(1);
         if self.leaderless_ticks.is_multiple_of(self.ask_interval(core)) {
             info!(core.logger(), "no leader was heard of for long"; "ticks" => self.leaderless_ticks);
+            self.contacts.forget_answers();
             let known = core.descriptor().peers.iter().chain(self.contacts.all());
             for peer in known.filter(|peer| peer.id != core.peer().id) {
                 core.send_note(*peer, Note::WhoAreMembers, effects);
