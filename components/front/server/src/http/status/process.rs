@@ -3,6 +3,8 @@
 use std::fs;
 
 use observe::Registry;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Counter, Gauge, IntGaugeVec, Opts};
@@ -33,14 +35,13 @@ impl Collector for ProcessCollector {
 
     fn collect(&self) -> Vec<MetricFamily> {
         // A system without these files tells nothing.
-        let stat = fs::read_to_string("/proc/self/stat").ok();
-        let Some(stat) = stat.as_deref().and_then(Stat::parse) else { return Vec::new() };
+        let Ok(stat) = Stat::from_file("/proc/self/stat") else { return Vec::new() };
         let ticks = rustix::param::clock_ticks_per_second() as f64;
         let cpu =
             Counter::new("process_cpu_seconds_total", "Processor time that the process has used.").expect(ALLOWED);
-        cpu.inc_by(stat.cpu_ticks as f64 / ticks);
-        let start = booted().unwrap_or_default() as f64 + stat.start_ticks as f64 / ticks;
-        let resident = stat.resident_pages as f64 * rustix::param::page_size() as f64;
+        cpu.inc_by((stat.utime + stat.stime) as f64 / ticks);
+        let start = booted().unwrap_or_default() as f64 + stat.starttime as f64 / ticks;
+        let resident = stat.rss as f64 * rustix::param::page_size() as f64;
         // One of them is the directory itself, which is open only to be read here.
         let open = fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() - 1);
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
@@ -48,8 +49,8 @@ impl Collector for ProcessCollector {
         let gauges = [
             ("process_start_time_seconds", "When the process began, since the Unix epoch.", start),
             ("process_resident_memory_bytes", "Memory of the process that is in RAM.", resident),
-            ("process_virtual_memory_bytes", "Addresses that the process has reserved.", stat.virtual_bytes as f64),
-            ("process_threads", "Threads of the process.", stat.threads as f64),
+            ("process_virtual_memory_bytes", "Addresses that the process has reserved.", stat.vsize as f64),
+            ("process_threads", "Threads of the process.", stat.num_threads as f64),
             ("process_open_fds", "Files and connections that the process has open.", open as f64),
             ("process_max_fds", "Files and connections that the process may have open.", limit),
         ];
@@ -68,43 +69,9 @@ fn booted() -> Option<u64> {
     stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok())
 }
 
-/// The fields of `/proc/self/stat` that matter here.
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    cpu_ticks: u64,
-    threads: u64,
-    start_ticks: u64,
-    virtual_bytes: u64,
-    resident_pages: u64,
-}
-
-impl Stat {
-    fn parse(text: &str) -> Option<Self> {
-        // The program's name stands in brackets, and may hold spaces and brackets. The third field follows it.
-        let (_, rest) = text.rsplit_once(')')?;
-        let fields: Vec<&str> = rest.split_whitespace().collect();
-        let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
-        Some(Self {
-            cpu_ticks: field(14)? + field(15)?,
-            threads: field(20)?,
-            start_ticks: field(22)?,
-            virtual_bytes: field(23)?,
-            resident_pages: field(24)?,
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_program_may_have_any_name() {
-        let text = "7 (a) b (c)) S 1 7 7 0 -1 4194560 9 0 0 0 120 30 0 0 20 0 5 0 777 8192 3 18446744073709551615";
-        let stat = Stat { cpu_ticks: 150, threads: 5, start_ticks: 777, virtual_bytes: 8192, resident_pages: 3 };
-        assert_eq!(Stat::parse(text), Some(stat));
-        assert_eq!(Stat::parse("7 (a) S 1"), None);
-    }
 
     #[test]
     fn the_process_tells_of_itself() {
@@ -117,6 +84,7 @@ mod tests {
         };
         assert!(value("process_resident_memory_bytes").is_some_and(|bytes| bytes > 1e6), "{text}");
         assert!(value("process_start_time_seconds").is_some_and(|seconds| seconds > 1.7e9), "{text}");
+        assert!(value("process_threads") >= Some(1.0), "{text}");
         assert!(value("process_open_fds") < value("process_max_fds"), "{text}");
         assert!(text.contains(&format!("raftyard_build_info{{version=\"{}\"}} 1", env!("CARGO_PKG_VERSION"))));
     }
