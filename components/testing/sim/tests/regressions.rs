@@ -73,7 +73,7 @@ fn a_leader_whose_machine_ends_with_a_snapshot_on_order() {
     passes(Settings::new(3_001_127, Profile::Calm));
 }
 
-/// A coordinator whose records could not be read once answered nothing any more. `metadata/src/tests/machine.rs`.
+/// A coordinator whose records could not be read once never answered again. `metadata/src/tests/machine.rs`.
 #[test]
 fn a_coordinator_whose_disk_fails_while_it_loads() {
     passes(Settings::new(3_000_821, Profile::Disk));

@@ -176,7 +176,8 @@ impl MembershipList {
             let is_sound = store_id != 0 && address.len() + status_address.len() <= MAX_DESCRIPTION_BYTES;
             let entry = Entry { is_removed, instance: instance.into(), start, address, status_address };
             let entry = if is_removed { Entry::removed(entry.is_banned()) } else { entry };
-            if !is_sound || stores.insert(StoreId(store_id), entry).is_some() {
+            let is_repeated = stores.insert(StoreId(store_id), entry).is_some();
+            if !is_sound || is_repeated {
                 return Err(invalid(format!("the entry of store {store_id} is impossible or repeated")));
             }
         }

@@ -55,7 +55,7 @@ fn elects_nobody(world: &World, at: usize) -> bool {
 }
 
 /// Whether every region keeps a majority without a store, by whichever of its configurations may hold in the end; and
-/// somebody can take the store's place; and what may come back of it does no harm.
+/// another store can take the store's place; and what may come back of it does no harm.
 fn may_be_lost(world: &World, at: usize, loss: Loss) -> bool {
     let lost = |store: StoreId| {
         let node = world.nodes.iter().find(|node| node.store == store);

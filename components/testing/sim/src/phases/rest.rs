@@ -38,7 +38,7 @@ pub(crate) fn come_to_rest_settled(simulation: &mut Simulation) -> Result<(), Wr
 /// Every member of every region has applied the same, and stays so.
 pub(crate) fn come_to_rest(simulation: &mut Simulation) -> Result<(), Wrong> {
     wait_for_rest(simulation)?;
-    // Logs that were kept for somebody are compacted now.
+    // Logs that were kept for a member are compacted now.
     simulation.pass(REST)?;
     wait_for_rest(simulation)
 }

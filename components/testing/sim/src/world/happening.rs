@@ -22,7 +22,7 @@ pub(crate) enum Happening {
     /// The operator starts a node.
     Start(usize),
     Fault,
-    /// Somebody moves something.
+    /// A person moves, splits or merges a region.
     Move,
     /// A person gives the coordinator a directive.
     Direct,

@@ -38,7 +38,7 @@ impl World {
         Ok(())
     }
 
-    /// Somebody says something to the coordinator itself.
+    /// A person sends a request to the coordinator itself.
     pub(crate) fn tell_operator(&mut self, say: impl FnOnce(&coordinator::Coordinator)) -> Result<(), Wrong> {
         let at = self.coordinator_node();
         if self.nodes[at].is_paused(self.now) {

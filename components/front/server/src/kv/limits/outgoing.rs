@@ -29,9 +29,12 @@ impl Reservations {
     }
 }
 
+/// An answer, and the reservations that its encoded form must keep.
+type Reserved<T> = (T, Reservations);
+
 /// The way of one answer, with its reservation, from a thread of the store to the call that waits for it.
 pub(crate) fn delivery<T: Send + 'static>()
--> (impl FnOnce(T, Option<Arc<Reservation>>) + Send, impl Future<Output = (T, Reservations)>) {
+-> (impl FnOnce(T, Option<Arc<Reservation>>) + Send, impl Future<Output = Reserved<T>>) {
     let (sender, receiver) = oneshot::channel();
     // The call may have been cancelled: then the answer is dropped.
     let deliver = move |answer, reservation| drop(sender.send((answer, reservation)));
