@@ -51,6 +51,7 @@ pub mod rebuild;
 pub mod records;
 pub mod routing;
 #[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
 pub mod view;
 
