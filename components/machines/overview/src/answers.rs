@@ -20,8 +20,9 @@ use crate::condition::RegionCondition;
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Stores {
-    pub count: usize,
     pub stores: Vec<Store>,
+    #[serde(skip_deserializing)]
+    pub count: usize,
 }
 
 /// A store as the coordinator knows it.
