@@ -73,9 +73,8 @@ const UNNAMED: &[&str] = &[
     "upgrade",
 ];
 
-/// Each bug of these checkers harms in several ways, and the seed decides which checker sees it first.
-const IN_A_RACE: &[&str] =
-    &["counters", "extents", "ids", "linearizability", "regions", "scans", "silence", "splits", "timestamps"];
+/// Each bug of these checkers harms in several ways, and as a rule another checker sees it first.
+const IN_A_RACE: &[&str] = &["regions", "scans", "timestamps"];
 
 /// These checkers have only tests with hand-made observations.
 const WITHOUT_A_BUG: &[&str] = &["applied", "election", "leftovers", "proposals", "resources"];

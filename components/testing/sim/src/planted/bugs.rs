@@ -83,7 +83,7 @@ bugs! {
         &[("absence", "keeps a log of")];
     a_split_that_is_skipped: "split-skipped", "D10", Calm about Overtake,
         "A peer takes a snapshot over a committed split that it has not applied, or goes with it, unless it replays.",
-        &[("splits", "drops its log with the split"), ("opening", "is not ready for that here")];
+        &[("splits", "drops its log with the split")];
     swaps_that_read_the_engine: "swap-reads-engine", "D12", Calm,
         "A compare-and-swap reads the state engine and misses what its own round wrote.",
         &[("replay", "does not hold what its log"), ("counters", "")];
@@ -104,7 +104,7 @@ bugs! {
         &[WENT_BACK, ("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")];
     ids_without_a_swap: "ids-without-swap", "D16", Static,
         "A member of a static cluster uses a block of ids although its swap has found another value in the counter.",
-        &[("ids", "takes peer"), ("ledger", "is born again")];
+        &[("ids", "takes peer")];
     timestamps_from_the_clock: "timestamps-from-clock", "D16", Everything,
         "A new leadership takes its timestamps from the clock, and does not go on above the durable bound.",
         &[WENT_BACK];
@@ -119,7 +119,7 @@ bugs! {
         &[("ledger", "is not frozen as the entry says")];
     a_source_that_is_not_drained: "source-not-drained", "D13", Calm about Merge,
         "A store gives a region's keys to the neighbour before the store's own peer has applied the region's log.",
-        &[("opening", "its freeze is entry"), ("silence", "whose state it does not have")];
+        &[("silence", "whose state it does not have")];
     keys_that_go_with_a_merged_region: "merged-keys-cleared", "D13", Calm about Merge,
         "What is left of a region that has ended in its neighbour is removed with the keys.",
         &[("replay", "does not hold what its log")];
@@ -143,13 +143,13 @@ bugs! {
         &[("reports", "keys in place of")];
     reads_of_a_parent_that_is_split: "split-serves-parent", "V2", Calm,
         "A region's data count as whole until its split is adopted, while apply has split them already.",
-        &[("extents", "its state engine has made"), ("linearizability", ""), ("scans", "")];
+        &[("extents", "its state engine has made")];
     reads_that_are_not_confirmed: "read-unconfirmed", "an old leader may not know of a newer one", Network,
         "A leader serves reads without having its leadership confirmed.",
         STALE_READ;
     reads_before_what_they_must_see_is_applied: "read-before-applied", "a read sees what was acknowledged before", Disk,
         "A confirmed read does not wait until what was committed is applied.",
-        STALE_READ;
+        &[("counters", "stale read")];
     a_lease_that_counts_from_the_answer: "lease-from-answer", "P3", Network,
         "A support counts from the arrival of the liveness heartbeat's response.",
         &[OUTLIVES];
@@ -185,7 +185,7 @@ bugs! {
         &[("leases", "has applied only")];
     an_index_that_is_told_late: "index-told-late", "V6", Clock,
         "A follower's read waits only for entries whose apply has been reported.",
-        STALE_READ;
+        &[("linearizability", "")];
     followers_that_ask_no_questions: "no-question", "Q4", Calm,
         "Fortified peers never ask whether their leader still leads.",
         &[("sleep", ""), ("settling", "")];
