@@ -86,7 +86,7 @@ pub struct CommittedCommand {
     pub region: RegionId,
     /// The entry that holds it.
     pub index: LogIndex,
-    /// Its hash, as of [`digest::command_hash`].
+    /// Its hash, as of [`command_hash`](crate::observation::digest::command_hash).
     pub hash: u64,
 }
 
