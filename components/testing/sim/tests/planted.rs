@@ -58,9 +58,13 @@ fn every_bug_is_hunted_once() {
 const UNNAMED: &[&str] = &[
     "absence",
     "counters",
+    "directives",
     "garbage",
+    "health",
     "linearizability",
+    "liveness",
     "members",
+    "recovery",
     "reports",
     "rest",
     "scans",
@@ -76,8 +80,9 @@ const UNNAMED: &[&str] = &[
 /// Each bug of these checkers harms in several ways, and as a rule another checker sees it first.
 const IN_A_RACE: &[&str] = &["regions", "scans", "timestamps"];
 
-/// These checkers have only tests with hand-made observations.
-const WITHOUT_A_BUG: &[&str] = &["applied", "election", "leftovers", "proposals", "resources"];
+/// No hunt proves these checkers. All but `liveness` and `recovery` have a hand-made test.
+const WITHOUT_A_BUG: &[&str] =
+    &["applied", "directives", "election", "health", "leftovers", "liveness", "proposals", "recovery", "resources"];
 
 /// A hunt that several checkers may end proves none of them for certain. So a checker needs a hunt that no other checker may end.
 #[test]
