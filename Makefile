@@ -49,7 +49,7 @@ dashboards: setup ## start a playground under load and a Prometheus that watches
 	@$(PROGRAM); exec etc/prometheus/playground.sh "$$program" playground $(ARGS)
 
 build: setup ## build all code: program, tests, examples and benches; target/cargo-timings shows where the time went
-	$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --bins --tests --examples --bench '*' --timings
+	$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --lib --bins --tests --examples --bench '*' --timings
 
 # The crate `features` keeps the features of the whole workspace, so one crate's tests need no other build.
 PACKAGE = $(shell sed -n 's/^name = "\(raftyard.*\)"/\1/p' components/*/$(CRATE)/Cargo.toml 2>/dev/null | head -n 1)
