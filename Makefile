@@ -21,6 +21,8 @@ endif
 # Set by the targets for production alone.
 RELEASE :=
 CARGO := scripts/cargo
+# The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
+LAST_RELEASE := 8a7b3ace
 
 .PHONY: help run dashboards build test s3 page picture chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
 
@@ -94,13 +96,11 @@ balance: setup ## watch clusters of real processes balance themselves with defau
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
 	BALANCE_IN_FULL=1 $(SYSTEM_TESTS) balance:: $(ARGS)
 
-upgrade: FROM ?= 8a7b3ace
-upgrade: setup ## upgrade a cluster of the released version FROM=8a7b3ace process by process, under load; builds that version first
-	test -f target/released/$(FROM)/Cargo.toml || \
-	  { mkdir -p target/released/$(FROM); git archive $(FROM) | tar -x -C target/released/$(FROM); }
-	$(CARGO) build --locked --manifest-path target/released/$(FROM)/Cargo.toml --target-dir target/released/$(FROM)/target --bin raftyard
+upgrade: FROM ?= $(LAST_RELEASE)
+upgrade: setup ## upgrade a cluster of the last release, or of the commit FROM, process by process under load; builds that version first
+	released=$$(scripts/released $(FROM) $(FEATURES)); \
 	if grep -q "message Absorb" target/released/$(FROM)/proto/raftyard/log.proto; then export RAFTYARD_RELEASED_MERGES=1; fi; \
-	RAFTYARD_RELEASED=$(CURDIR)/target/released/$(FROM)/target/debug/raftyard $(SYSTEM_TESTS) a_released_version $(ARGS)
+	RAFTYARD_RELEASED=$$released $(SYSTEM_TESTS) a_released_version $(ARGS)
 
 power-cuts: CUTS ?= 100
 power-cuts: setup ## cut the power of a cluster's disk CUTS=100 times, and see that all stores start with all data; as root
@@ -146,8 +146,10 @@ fix: setup ## format, and repair what clippy can repair
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-bench: setup ## measure; ARGS goes to the benches
+bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_BEFORE (empty for none); ARGS goes to the benches
 	@# The bench belongs to the package of the program, which the profile leaves unoptimised.
+	@$(if $(filter --list,$(ARGS)),,export RAFTYARD_BENCH_BEFORE=$${RAFTYARD_BENCH_BEFORE-$$(scripts/released $(LAST_RELEASE) $(FEATURES) \
+	  || echo 'the bench goes on without the last release' >&2)};) \
 	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --config profile.dev.package.raftyard.opt-level=2 --workspace --bench '*' -- $(ARGS)
 
 release deb: RELEASE := --release

@@ -13,14 +13,12 @@ pub struct CpuTime {
     pub total: Duration,
     /// Its living threads, by the part of their name before the first digit: `raft`, `apply`, `rocksdb:low` …
     pub groups: BTreeMap<String, Duration>,
-    /// How often the living threads of other processes have got a core.
-    pub wake_ups: u64,
 }
 
 impl CpuTime {
     /// What this process used up to now.
     pub fn now() -> Self {
-        Self { total: process_time(), groups: thread_times(Path::new("/proc/self/task")).0, wake_ups: 0 }
+        Self { total: process_time(), groups: thread_times(Path::new("/proc/self/task")) }
     }
 
     /// What other processes, named for what they are, and this one used up to now. Of the others, threads that have
@@ -28,9 +26,7 @@ impl CpuTime {
     pub fn with_others<'a>(others: impl Iterator<Item = (&'a str, u32)>) -> Self {
         let mut sum = Self::now();
         for (name, id) in others {
-            let (groups, wake_ups) = thread_times(&Path::new("/proc").join(id.to_string()).join("task"));
-            sum.wake_ups += wake_ups;
-            for (group, time) in groups {
+            for (group, time) in thread_times(&Path::new("/proc").join(id.to_string()).join("task")) {
                 sum.total += time;
                 *sum.groups.entry(format!("{name}/{group}")).or_default() += time;
             }
@@ -47,8 +43,7 @@ impl Sub for CpuTime {
         let since =
             |group: &str, now: Duration| now.saturating_sub(earlier.groups.get(group).copied().unwrap_or_default());
         let groups = self.groups.into_iter().map(|(group, now)| (group.clone(), since(&group, now))).collect();
-        let wake_ups = self.wake_ups.saturating_sub(earlier.wake_ups);
-        Self { total: self.total.saturating_sub(earlier.total), groups, wake_ups }
+        Self { total: self.total.saturating_sub(earlier.total), groups }
     }
 }
 
@@ -74,18 +69,17 @@ fn duration(time: libc::timeval) -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_usec.unsigned_abs() as u32 * 1000)
 }
 
-/// The CPU time of each group of threads, and the wake-ups of all.
-fn thread_times(tasks: &Path) -> (BTreeMap<String, Duration>, u64) {
-    let (mut groups, mut wake_ups) = (BTreeMap::new(), 0);
+/// The CPU time of each group of threads.
+fn thread_times(tasks: &Path) -> BTreeMap<String, Duration> {
+    let mut groups = BTreeMap::new();
     for task in fs::read_dir(tasks).into_iter().flatten().flatten() {
         let read = |name: &str| fs::read_to_string(task.path().join(name));
         // A thread may end while it is looked at.
         let (Ok(name), Ok(scheduled)) = (read("comm"), read("schedstat")) else { continue };
-        let field = |at| scheduled.split_whitespace().nth(at).and_then(|field| field.parse().ok()).unwrap_or(0);
-        *groups.entry(group_of(&name)).or_default() += Duration::from_nanos(field(0));
-        wake_ups += field(2);
+        let nanos = scheduled.split_whitespace().next().and_then(|field| field.parse().ok()).unwrap_or(0);
+        *groups.entry(group_of(&name)).or_default() += Duration::from_nanos(nanos);
     }
-    (groups, wake_ups)
+    groups
 }
 
 fn group_of(name: &str) -> String {

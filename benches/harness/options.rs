@@ -1,9 +1,11 @@
 //! What the caller wants measured, and how long.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
+
+use crate::sides::service::this_build;
 
 /// Fewer rounds than this say nothing about spread; they are for trying a change out.
 const ROUNDS: usize = 5;
@@ -22,11 +24,13 @@ pub struct Options {
     pub rounds: usize,
     /// Where data goes.
     pub directory: PathBuf,
+    /// The program `raftyard` that this build is compared with.
+    pub before: Option<PathBuf>,
     /// Also measure what takes minutes by itself.
     pub large: bool,
     /// How many stores the model of placement has, if not the usual number.
     pub stores: Option<u64>,
-    /// The keys of `garbage` and `sustained`, and the regions of `walks`, if not the usual numbers.
+    /// The keys of `garbage` and `sustained`, the regions of `walks` and the clients of `hot`, if not the usual numbers.
     pub size: Option<u64>,
     /// Whether `sustained` has one store instead of three.
     pub single: bool,
@@ -51,12 +55,17 @@ impl Options {
         if stores != 0 && !(10..=10_000).contains(&stores) {
             return Err(format!("RAFTYARD_BENCH_STORES={stores}: must be from 10 to 10000"));
         }
+        let before = std::env::var_os("RAFTYARD_BENCH_BEFORE").filter(|path| !path.is_empty()).map(PathBuf::from);
+        if let Some(program) = before.as_ref().filter(|program| !program.is_file()) {
+            return Err(format!("RAFTYARD_BENCH_BEFORE={}: no such program", program.display()));
+        }
         let default_directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
         let mut options = Self {
             measured: Duration::from_secs_f64(seconds),
             warm_up: Duration::from_secs_f64(seconds * WARM_UP_SHARE),
             rounds: environment("RAFTYARD_BENCH_ROUNDS", ROUNDS)?.max(1),
             directory: environment("RAFTYARD_BENCH_DIR", default_directory)?,
+            before,
             large: false,
             stores: (stores != 0).then_some(stores),
             size: None,
@@ -88,6 +97,13 @@ impl Options {
         Ok(options)
     }
 
+    /// The names and programs of the builds that take turns. This build is the first.
+    pub fn builds(&self) -> Vec<(&'static str, &Path)> {
+        let mut builds = vec![("after", this_build())];
+        builds.extend(self.before.as_deref().map(|program| ("before", program)));
+        builds
+    }
+
     /// Whether a target is to be measured, or a part of it.
     pub fn wants(&self, id: &str) -> bool {
         let id = id.to_lowercase();
@@ -115,6 +131,10 @@ impl fmt::Display for Options {
             self.warm_up.as_secs_f64(),
             self.directory.display()
         )?;
+        match &self.before {
+            Some(program) => write!(f, "\nbefore: {}", program.display())?,
+            None => write!(f, "\nno other build to compare with: the ratios ÷ before are left out")?,
+        }
         if self.rounds < ROUNDS {
             write!(f, "\nfewer than {ROUNDS} rounds: the figures below are a glance, not a measurement")?;
         }

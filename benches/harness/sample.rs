@@ -75,11 +75,6 @@ impl Sample {
         groups.map(|(_, time)| time.as_secs_f64()).sum::<f64>() * 1e6 / self.writes as f64
     }
 
-    /// How often a thread of another process has got a core, for each write.
-    pub fn wake_ups(&self) -> f64 {
-        self.cpu.wake_ups as f64 / self.writes as f64
-    }
-
     /// Fsyncs for each thousand writes, for each store.
     pub fn syncs_per_thousand(&self) -> f64 {
         self.engines.syncs as f64 * 1e3 / self.writes as f64 / REPLICAS as f64

@@ -47,19 +47,6 @@ impl Cluster {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn with_idle(directory: &Path, regions: usize, idle: usize) -> Result<Arc<Self>, String> {
-        Self::with_config(directory, regions, idle, |config| config)
-    }
-
-    /// The same with a change to each store's configuration.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub fn with_config(
-        directory: &Path,
-        regions: usize,
-        idle: usize,
-        change: fn(Config) -> Config,
-    ) -> Result<Arc<Self>, String> {
         let network = Arc::new(LocalNetwork::new());
         let members: Vec<StoreId> = (1..=REPLICAS as u64).map(StoreId).collect();
         let mut stores = Vec::new();
@@ -68,7 +55,7 @@ impl Cluster {
                 .members(members.clone())
                 .split_keys((1..regions + idle).map(first_key))
                 .first_start(true);
-            stores.push(Store::open(change(config)).map_err(|error| error.to_string())?);
+            stores.push(Store::open(config).map_err(|error| error.to_string())?);
         }
         let handles: Vec<StoreHandle> = stores.iter().map(|store| store.handle().clone()).collect();
         let routes = handles[0].regions().into_iter().take(regions).enumerate().map(|(at, view)| Route {
@@ -85,11 +72,6 @@ impl Cluster {
         })?;
         cluster.spread_leaders()?;
         Ok(Arc::new(cluster))
-    }
-
-    /// All stores.
-    pub fn stores(&self) -> &[Store] {
-        &self.stores
     }
 
     /// The store that leads a region.

@@ -70,6 +70,16 @@ pub fn key(region: usize, number: u64) -> Bytes {
     Bytes::from(format!("{region:05}{:011x}", number & 0xfff_ffff_ffff))
 }
 
+/// What [`key`] has made a key of.
+pub fn region_and_number(key: &[u8]) -> (usize, u64) {
+    let (region, number) = key.split_at(5);
+    let read = |digits: &[u8], base: u32| {
+        let value = |digit: &u8| char::from(*digit).to_digit(base).expect("a key has only digits");
+        digits.iter().fold(0, |sum, digit| sum * u64::from(base) + u64::from(value(digit)))
+    };
+    (read(region, 10) as usize, read(number, 16))
+}
+
 /// The first key of a region.
 pub fn first_key(region: usize) -> Bytes {
     Bytes::from(format!("{region:05}"))

@@ -21,6 +21,11 @@ use crate::harness::wait;
 /// Longest that the stores may take to lead every region.
 const START: Duration = Duration::from_secs(60);
 
+/// The program `raftyard` that was built with the bench.
+pub fn this_build() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_raftyard"))
+}
+
 /// Three stores and a coordinator, each a process; or three stores that host the coordinator.
 pub struct Service {
     /// The single coordinator, then the stores.
@@ -77,7 +82,7 @@ impl Service {
         settings: &[(&'static str, &str)],
         runtime: &Runtime,
     ) -> Result<Self, String> {
-        Self::transactional_of(Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, regions, settings, runtime)
+        Self::transactional_of(this_build(), directory, regions, settings, runtime)
     }
 
     /// The same with another build.
@@ -103,7 +108,7 @@ impl Service {
     /// As [`start`](Self::start).
     pub fn hosted(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
         let settings = vec![("STORAGE__API", "txn".to_owned())];
-        let mut service = Self::plan(Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, Some(settings))?;
+        let mut service = Self::plan(this_build(), directory, Some(settings))?;
         service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();
         service.start_stores()?;
         let (security, body) = (Security::plain(), Bytes::from("{}"));

@@ -1,119 +1,80 @@
 //! HOT: the stores' CPU for a request over the protocol, beside the build that `RAFTYARD_BENCH_BEFORE` names.
 //!
-//! Each turn has a fresh cluster of processes. The clients' CPU does not count.
+//! Each turn has a fresh cluster of processes. The CPU of the clients and of the coordinator does not count.
 
-use std::path::{Path, PathBuf};
-
-use bytes::Bytes;
-use client::{RawClient, ScanOptions};
-use futures::{StreamExt, TryStreamExt, stream};
-use tokio::runtime::Runtime;
-use types::KeyRange;
-use types::seed::Rng;
-
-use super::turns::{directory, figures};
-use crate::harness::clients::{self, Client};
-use crate::harness::load::{Keys, Load};
+use super::requests::{self, Work};
+use super::turns::figures;
+use crate::harness::load::Load;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::{Contender, Spread, take_turns};
 use crate::harness::sample::Sample;
-use crate::sides::batched::Batched;
-use crate::sides::key;
-use crate::sides::service::Service;
 
-const VALUE_BYTES: usize = 256;
-/// The keys of the stores that are scanned, and of one scan.
-const KEYS: usize = 100_000;
-const SCAN_KEYS: usize = 50;
-const BATCH_KEYS: usize = 250;
+const RAW_VALUE_BYTES: usize = 256;
+/// Short enough to stand in the lock and in the version.
+const TRANSACTIONAL_VALUE_BYTES: usize = 200;
 
-#[derive(Clone, Copy)]
-enum Work {
-    Scan,
-    Put,
-    Transaction,
+struct Part {
+    name: &'static str,
+    request: &'static str,
+    work: Work,
+    clients: usize,
+    regions: usize,
+    /// The goals for the CPU ÷ before, and for the rate ÷ before.
+    cpu: Goal,
+    rate: Goal,
 }
 
-/// The name of a part, its request in words, its work, its clients and regions, and the goal for its CPU ÷ before.
-const PARTS: [(&str, &str, Work, usize, usize, f64); 5] = [
-    ("scan", "a scan of 50 keys", Work::Scan, 64, 16, 0.5),
-    ("many", "a put on 1,024 regions", Work::Put, 256, 1024, 0.65),
-    ("few", "a put on 16 regions", Work::Put, 256, 16, 1.0),
-    ("lone", "a put of a lone client", Work::Put, 1, 16, 0.6),
-    ("txn", "a transaction of one key", Work::Transaction, 64, 16, 1.0),
+/// A part on 16 regions, with a goal for its CPU.
+const fn part(name: &'static str, request: &'static str, work: Work, clients: usize, cpu: f64) -> Part {
+    Part { name, request, work, clients, regions: 16, cpu: Goal::AtMost(cpu), rate: Goal::None }
+}
+
+const PARTS: [Part; 10] = [
+    part("few", "a raw put on 16 regions", Work::RawPut, 256, 0.7),
+    Part { regions: 1024, ..part("many", "a raw put on 1,024 regions", Work::RawPut, 256, 0.7) },
+    part("batch", "a batch put of 60 keys", Work::RawBatchPut, 32, 0.6),
+    part("get", "a raw get", Work::RawGet, 256, 0.6),
+    part("scan", "a raw scan of 50 keys", Work::RawScan, 64, 0.65),
+    part("txn-get", "a transactional get", Work::GetFresh, 256, 0.7),
+    part("txn-2pc", "a two-phase commit of one key", Work::TwoPhases, 256, 0.75),
+    part("txn-1pc", "a one-phase commit of one key", Work::OnePhase, 256, 1.0),
+    Part {
+        rate: Goal::AtLeast(3.0),
+        ..part("locks-near", "a pessimistic transaction of five keys in one region", Work::LocksInOneRegion, 16, 1.0)
+    },
+    part("locks-apart", "a pessimistic transaction in five regions", Work::LocksInManyRegions, 16, 1.0),
 ];
 
-/// Measures all parts.
+/// Measures all parts. A part that fails does not end the others.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
-    for (name, request, work, writers, regions, goal) in PARTS {
-        if !options.wants_part(&format!("hot-{name}")) {
-            continue;
-        }
-        println!(" {request}");
-        let load = Load { writers, regions, value_bytes: VALUE_BYTES, rate: None };
-        let mut builds = vec![("after", PathBuf::from(env!("CARGO_BIN_EXE_raftyard")))];
-        builds.extend(std::env::var_os("RAFTYARD_BENCH_BEFORE").map(|program| ("before", program.into())));
-        let contender =
-            |(name, program): (_, PathBuf)| Contender::new(name, move || turn(&program, work, load, options));
-        let samples = take_turns(options, &mut builds.into_iter().map(contender).collect::<Vec<_>>())?;
-        let mut add = |id, what: String, figure: fn(&Sample) -> f64, goal| {
-            report.add(id, what, Spread::of(figures(&samples[0], figure)), Goal::None);
-            if let Some(before) = samples.get(1) {
-                report.add("", "  ÷ before", Spread::of_ratio(&samples[0], before, figure), goal);
-            }
-        };
-        add("HOT", format!("µs of the stores' CPU for {request}"), Sample::stores_cpu, Goal::AtMost(goal));
-        add("", "such requests/s".to_owned(), Sample::rate, Goal::None);
-        if writers == 1 {
-            add("", "wake-ups of the stores' threads for it".to_owned(), Sample::wake_ups, Goal::AtMost(0.5));
+    for part in PARTS.iter().filter(|part| options.wants_part(&format!("hot-{}", part.name))) {
+        let clients = options.size.map_or(part.clients, |size| size as usize);
+        println!(" hot-{}: {}, {clients} clients", part.name, part.request);
+        if let Err(cause) = compare(part, clients, options, report) {
+            println!("  failed: {cause}");
+            report.failed("HOT", &format!("{}: {cause}", part.name));
         }
     }
     Ok(())
 }
 
-fn turn(program: &Path, work: Work, load: Load, options: &Options) -> Result<Sample, String> {
-    let (directory, runtime) = (directory(options)?, clients::runtime()?);
-    let service = match work {
-        Work::Scan | Work::Put => Service::start(program, directory.path(), load.regions, &runtime)?,
-        Work::Transaction => Service::transactional_of(program, directory.path(), load.regions, &[], &runtime)?,
-    };
-    let processes = service.processes();
-    match work {
-        Work::Scan => {
-            let client = service.connect(1, &runtime)?.client;
-            fill(&client, load, &runtime)?;
-            clients::run(&runtime, &[Scanner(client)], processes, load, options)
+fn compare(part: &Part, clients: usize, options: &Options, report: &mut Report) -> Result<(), String> {
+    let value_bytes = if part.work.is_raw() { RAW_VALUE_BYTES } else { TRANSACTIONAL_VALUE_BYTES };
+    let load = Load { writers: clients, regions: part.regions, value_bytes, rate: None };
+    let contender = |(name, program)| Contender::new(name, move || requests::turn(program, part.work, load, options));
+    let samples = take_turns(options, &mut options.builds().into_iter().map(contender).collect::<Vec<_>>())?;
+    let mut add = |id, what: String, figure: fn(&Sample) -> f64, goal| {
+        report.add(id, what, Spread::of(figures(&samples[0], figure)), Goal::None);
+        if let Some(before) = samples.get(1) {
+            let what = format!("  ÷ before ({:.1})", Spread::of(figures(before, figure)).median);
+            report.add("", what, Spread::of_ratio(&samples[0], before, figure), goal);
         }
-        Work::Put => clients::run(&runtime, &[service.connect(1, &runtime)?], processes, load, options),
-        Work::Transaction => clients::run(&runtime, &[Committer(service.batched(&runtime)?)], processes, load, options),
-    }
-}
-
-fn fill(client: &RawClient, load: Load, runtime: &Runtime) -> Result<(), String> {
-    let (mut values, mut rng) = (Keys::new(load, 0), Rng::new(0));
-    let mut batch = |number| {
-        (0..BATCH_KEYS).map(|_| (key(number % load.regions, rng.next_u64()), values.next().value)).collect::<Vec<_>>()
     };
-    let puts = stream::iter(0..KEYS / BATCH_KEYS).map(|number| client.batch_put(batch(number)));
-    runtime.block_on(puts.buffer_unordered(load.regions).try_collect()).map_err(|error| error.to_string())
-}
-
-/// Scans 50 keys from the drawn one on.
-#[derive(Clone)]
-pub(super) struct Scanner(pub(super) RawClient);
-
-impl Client for Scanner {
-    async fn request(&self, key: Bytes, _: Bytes) -> bool {
-        self.0.scan(KeyRange::new(key, ""), SCAN_KEYS, ScanOptions::default()).await.is_ok()
-    }
-}
-
-#[derive(Clone)]
-struct Committer(Batched);
-
-impl Client for Committer {
-    async fn request(&self, key: Bytes, value: Bytes) -> bool {
-        self.0.put(key, value).await
+    add("HOT", format!("µs of the stores' CPU for {}", part.request), Sample::stores_cpu, part.cpu);
+    add("", format!("such requests/s, {clients} clients"), Sample::rate, part.rate);
+    match samples.iter().flatten().map(|sample| sample.failures).sum::<u64>() {
+        0 => Ok(()),
+        failures => Err(format!("{failures} requests failed")),
     }
 }

@@ -2,7 +2,6 @@
 
 mod backups;
 mod bytes_written;
-mod embedded;
 mod garbage;
 mod hot_paths;
 mod idle;
@@ -13,6 +12,7 @@ mod placement;
 mod protocol;
 mod reads;
 mod regions;
+mod requests;
 mod restart;
 mod snapshots;
 mod storm;
@@ -51,22 +51,25 @@ pub const ALL: &[Target] = &[
     Target { id: "R7", what: "what idle regions cost", measure: idle::measure },
     Target { id: "R8", what: "writes over the network protocol against etcd", measure: protocol::measure },
     Target { id: "NET", what: "messages between stores, near and far", measure: links::measure },
-    Target { id: "R10", what: "linearizable reads against raw; reads over the protocol", measure: reads::measure },
+    Target { id: "R10", what: "linearizable reads against raw", measure: reads::measure },
     Target { id: "R11", what: "how long a region's writes go unanswered", measure: unavailability::measure },
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "SUSTAINED", what: "writes to stores with gigabytes", measure: sustained::measure },
-    Target { id: "HOT", what: "CPU of scans, puts and transactions beside another build", measure: hot_paths::measure },
+    Target { id: "HOT", what: "CPU of requests beside the last release", measure: hot_paths::measure },
     Target { id: "INSTRUCTIONS", what: "instructions of a write, by callgrind", measure: instructions::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },
-    Target { id: "TXN", what: "transactions against raw requests, and against etcd", measure: transactions::measure },
+    Target {
+        id: "TXN",
+        what: "transactions against etcd, and their gets against raw gets",
+        measure: transactions::measure,
+    },
     Target {
         id: "TSO",
         what: "timestamps of a hosted coordinator against the single one",
         measure: timestamps::measure,
     },
-    Target { id: "EMBEDDED", what: "transactions of embedded stores against raw puts", measure: embedded::measure },
     Target { id: "SWEEPS", what: "updates with GC against updates without", measure: transactions::sweeps },
     Target { id: "WALKS", what: "regions that a resolve-locks pass wakes", measure: walks::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },

@@ -11,12 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::RawClient;
+use client::{RawClient, ScanOptions};
 use futures::future::join_all;
 use tokio::runtime::Runtime;
+use types::KeyRange;
 use types::seed::Rng;
 
-use super::hot_paths::Scanner;
+use super::requests::SCAN_KEYS;
 use super::turns::directory;
 use crate::harness::clients::{self, Client};
 use crate::harness::cpu::CpuTime;
@@ -64,7 +65,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
             continue;
         }
         let turn = |program: PathBuf| turn(&program, keys, value_bytes, options);
-        let before = std::env::var_os("RAFTYARD_BENCH_BEFORE").map(|program| turn(program.into())).transpose()?;
+        let before = options.before.clone().map(turn).transpose()?;
         let after = turn(env!("CARGO_BIN_EXE_raftyard").into())?;
         report.add("SUSTAINED", format!("keys with values of {value_bytes} B"), Spread::of([keys as f64]), Goal::None);
         let if_large = |goal| if value_bytes == 1024 { goal } else { Goal::None };
@@ -230,5 +231,15 @@ impl Writer {
 impl Client for Writer {
     async fn request(&self, key: Bytes, value: Bytes) -> bool {
         self.client.put(key, value).await.inspect(|()| _ = self.written.fetch_add(1, Ordering::Relaxed)).is_ok()
+    }
+}
+
+/// Scans from the drawn key on.
+#[derive(Clone)]
+struct Scanner(RawClient);
+
+impl Client for Scanner {
+    async fn request(&self, key: Bytes, _: Bytes) -> bool {
+        self.0.scan(KeyRange::new(key, ""), SCAN_KEYS as usize, ScanOptions::default()).await.is_ok()
     }
 }

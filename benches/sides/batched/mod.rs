@@ -1,7 +1,9 @@
-//! A small client of TiKV's protocol for raw requests and transactions alike, so that their ratios compare the stores.
+//! A small client of TiKV's protocol for raw requests and transactions alike, so that figures compare stores and not clients.
 //!
 //! Like client-go, it sends all requests for a store on `BatchCommands` streams, and shares questions for timestamps. It resolves no
 //! locks: no client of a bench dies.
+
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, RwLock};
@@ -11,24 +13,20 @@ use bytes::Bytes;
 use client::PdClient;
 use futures::StreamExt;
 use futures::channel::{mpsc, oneshot};
-use futures::future::join_all;
-use proto::kvrpcpb::{CommitRequest, Context, GetRequest, Mutation, PrewriteRequest, RawGetRequest, RawPutRequest};
+use proto::kvrpcpb::{Context, KvPair, RawBatchPutRequest, RawGetRequest, RawPutRequest, RawScanRequest};
 use proto::tikvpb::BatchCommandsRequest;
 use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Endpoint;
-use types::{KeyRange, StoreId, Timestamp};
+use types::{KeyRange, StoreId};
 
 /// Most requests in one frame.
 const FRAME_REQUESTS: usize = 128;
 /// How often a request is sent to a region that refuses it, and the pause between two tries.
 const TRIES: usize = 200;
 const PAUSE: Duration = Duration::from_millis(20);
-/// How often a transaction is run again after a conflict.
-const CONFLICTS: usize = 100;
-const LOCK_TTL_MS: u64 = 3000;
 
 /// Takes a request and the way back to a store's stream.
 type Stream = mpsc::UnboundedSender<(Command, oneshot::Sender<Reply>)>;
@@ -85,58 +83,23 @@ impl Batched {
         matches!(self.call(&key, &build).await, Some(Reply::RawGet(reply)) if !reply.value.is_empty())
     }
 
-    /// A new timestamp.
-    pub async fn timestamp(&self) -> Option<Timestamp> {
-        self.0.oracle.as_ref()?.timestamp().await.ok()
+    /// A raw put of several keys of one region.
+    pub async fn raw_batch_put(&self, pairs: &[(Bytes, Bytes)]) -> bool {
+        let pair =
+            |(key, value): &(Bytes, Bytes)| KvPair { key: key.clone(), value: value.clone(), ..Default::default() };
+        let build = |context| {
+            let pairs = pairs.iter().map(pair).collect();
+            Command::RawBatchPut(RawBatchPutRequest { context, pairs, ..Default::default() })
+        };
+        matches!(self.call(&pairs[0].0, &build).await, Some(Reply::RawBatchPut(reply)) if reply.error.is_empty())
     }
 
-    /// Whether a read at a timestamp finds a value.
-    pub async fn get(&self, key: Bytes, at: Timestamp) -> bool {
-        let build =
-            |context| Command::Get(GetRequest { context, key: key.clone(), version: at.0, ..Default::default() });
-        matches!(self.call(&key, &build).await, Some(Reply::Get(reply)) if !reply.value.is_empty())
-    }
-
-    /// Writes one key with a one-phase commit.
-    pub async fn put(&self, key: Bytes, value: Bytes) -> bool {
-        for _ in 0..CONFLICTS {
-            let Some(start) = self.timestamp().await else { return false };
-            let request = PrewriteRequest { try_one_pc: true, ..prewrite(&key, &value, &key, start) };
-            let build = |context| Command::Prewrite(PrewriteRequest { context, ..request.clone() });
-            let Some(Reply::Prewrite(reply)) = self.call(&key, &build).await else { return false };
-            if reply.errors.iter().all(|error| error.conflict.is_none()) {
-                return reply.one_pc_commit_ts != 0;
-            }
-        }
-        false
-    }
-
-    /// Writes keys of different regions with an async commit. As in client-go, the commits follow after the return.
-    pub async fn put_all(&self, keys: Vec<Bytes>, value: Bytes) -> bool {
-        let Some(start) = self.timestamp().await else { return false };
-        let mut locks = Vec::new();
-        for key in &keys {
-            let secondaries = if *key == keys[0] { keys[1..].to_vec() } else { Vec::new() };
-            locks.push(self.lock(key, PrewriteRequest { secondaries, ..prewrite(key, &value, &keys[0], start) }));
-        }
-        let least: Option<Vec<u64>> = join_all(locks).await.into_iter().collect();
-        let Some(commit_version) = least.and_then(|least| least.into_iter().max()) else { return false };
-        for key in keys {
-            let client = self.clone();
-            tokio::spawn(async move {
-                let (keys, start_version) = (vec![key.clone()], start.0);
-                let request = CommitRequest { keys, start_version, commit_version, ..Default::default() };
-                client.call(&key, &|context| Command::Commit(CommitRequest { context, ..request.clone() })).await;
-            });
-        }
-        true
-    }
-
-    /// Prewrites one key of an async commit. Returns its least commit timestamp.
-    async fn lock(&self, key: &Bytes, request: PrewriteRequest) -> Option<u64> {
-        let build = |context| Command::Prewrite(PrewriteRequest { context, ..request.clone() });
-        let Reply::Prewrite(reply) = self.call(key, &build).await? else { return None };
-        (reply.errors.is_empty() && reply.min_commit_ts != 0).then_some(reply.min_commit_ts)
+    /// Whether a raw scan finds keys. It ends with the region of its first key.
+    pub async fn raw_scan(&self, start: Bytes, limit: u32) -> bool {
+        let build = |context| {
+            Command::RawScan(RawScanRequest { context, start_key: start.clone(), limit, ..Default::default() })
+        };
+        matches!(self.call(&start, &build).await, Some(Reply::RawScan(reply)) if !reply.kvs.is_empty())
     }
 
     /// Sends a request to the leader of a key, until the answer is no region error.
@@ -177,23 +140,13 @@ impl Batched {
     }
 }
 
-fn prewrite(key: &Bytes, value: &Bytes, primary: &Bytes, start: Timestamp) -> PrewriteRequest {
-    PrewriteRequest {
-        mutations: vec![Mutation { key: key.clone(), value: value.clone(), ..Default::default() }],
-        primary_lock: primary.clone(),
-        start_version: start.0,
-        min_commit_ts: start.next().0,
-        lock_ttl: LOCK_TTL_MS,
-        txn_size: 1,
-        use_async_commit: true,
-        ..Default::default()
-    }
-}
-
 fn is_refusal(reply: &Reply) -> bool {
     match reply {
         Reply::RawPut(reply) => reply.region_error.is_some(),
         Reply::RawGet(reply) => reply.region_error.is_some(),
+        Reply::RawBatchPut(reply) => reply.region_error.is_some(),
+        Reply::RawScan(reply) => reply.region_error.is_some(),
+        Reply::PessimisticLock(reply) => reply.region_error.is_some(),
         Reply::Get(reply) => reply.region_error.is_some(),
         Reply::Prewrite(reply) => reply.region_error.is_some(),
         Reply::Commit(reply) => reply.region_error.is_some(),

@@ -1,0 +1,154 @@
+//! The requests of a client like client-go, and a turn with one kind of them on a fresh cluster of processes.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use tokio::runtime::Runtime;
+use types::Timestamp;
+
+use super::turns::directory;
+use crate::harness::clients::{self, Client};
+use crate::harness::load::{Keys, Load};
+use crate::harness::options::Options;
+use crate::harness::sample::Sample;
+use crate::sides::batched::Batched;
+use crate::sides::service::Service;
+use crate::sides::{key, region_and_number};
+
+/// The keys of a scan.
+pub const SCAN_KEYS: u32 = 50;
+/// The keys of a batch put. With values of 256 B these are the 16 KiB at which client-go cuts the keys of a region into requests.
+const BATCH_KEYS: u64 = 60;
+/// The keys of a pessimistic transaction.
+const LOCKED_KEYS: u64 = 5;
+/// Reads go to so many keys in each region, and updates to so many.
+const READ_KEYS: u64 = 4096;
+const UPDATED_KEYS: u64 = 256;
+/// The keys of one request of a fill, and the requests at once.
+const FILL_KEYS: u64 = 64;
+const FILLERS: usize = 16;
+/// An odd factor. Its multiples scatter consecutive numbers, and repeat none below a power of two.
+const SCATTER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// What each request of a turn does. Only an update writes a key that exists.
+#[derive(Clone, Copy, Debug)]
+pub enum Work {
+    /// A raw put.
+    RawPut,
+    /// A raw put of scattered keys of one region.
+    RawBatchPut,
+    /// A raw get.
+    RawGet,
+    /// A raw scan.
+    RawScan,
+    /// A transaction of one key, committed in one phase.
+    OnePhase,
+    /// The same in two phases.
+    TwoPhases,
+    /// A transaction that rewrites a key in one phase.
+    Update,
+    /// A pessimistic transaction in one region, committed in one phase.
+    LocksInOneRegion,
+    /// A pessimistic transaction with a region for each key, committed in two phases.
+    LocksInManyRegions,
+    /// A transactional get of the newest version.
+    GetNewest,
+    /// A transactional get at a new timestamp.
+    GetFresh,
+}
+
+impl Work {
+    /// Whether the work needs a raw cluster.
+    pub fn is_raw(self) -> bool {
+        matches!(self, Self::RawPut | Self::RawBatchPut | Self::RawGet | Self::RawScan)
+    }
+
+    /// Whether the work needs a fill.
+    pub fn reads(self) -> bool {
+        matches!(self, Self::RawGet | Self::RawScan | Self::GetNewest | Self::GetFresh)
+    }
+}
+
+/// A client that does one kind of work.
+#[derive(Clone)]
+pub struct Worker {
+    /// Its connections.
+    pub client: Batched,
+    /// Its work.
+    pub work: Work,
+    /// The regions of the cluster.
+    pub regions: usize,
+}
+
+impl Client for Worker {
+    async fn request(&self, drawn: Bytes, value: Bytes) -> bool {
+        let client = &self.client;
+        let (region, number) = region_and_number(&drawn);
+        let existing = || key(region, number % READ_KEYS);
+        let new = |region, at: u64| key(region, number.wrapping_add(at.wrapping_mul(SCATTER)));
+        let several = |count| (0..count).map(|at| new(region, at)).collect::<Vec<_>>();
+        match self.work {
+            Work::RawPut => client.raw_put(drawn, value).await,
+            Work::RawBatchPut => {
+                let pairs: Vec<_> = several(BATCH_KEYS).into_iter().map(|key| (key, value.clone())).collect();
+                client.raw_batch_put(&pairs).await
+            }
+            Work::RawGet => client.raw_get(existing()).await,
+            Work::RawScan => client.raw_scan(existing(), SCAN_KEYS).await,
+            Work::OnePhase => client.put(drawn, value).await,
+            Work::TwoPhases => client.put_in_two_phases(vec![(drawn, value)]).await.is_some(),
+            Work::Update => client.put(key(region, number % UPDATED_KEYS), value).await,
+            Work::LocksInOneRegion => client.put_pessimistically(&[several(LOCKED_KEYS)], &value).await.is_some(),
+            Work::LocksInManyRegions => {
+                let group = |at| vec![new((region + at as usize) % self.regions, at)];
+                client.put_pessimistically(&(0..LOCKED_KEYS).map(group).collect::<Vec<_>>(), &value).await.is_some()
+            }
+            Work::GetNewest => client.get(existing(), Timestamp::MAX).await,
+            Work::GetFresh => match client.timestamp().await {
+                Some(now) => client.get(existing(), now).await,
+                None => false,
+            },
+        }
+    }
+}
+
+/// One turn of a build.
+///
+/// # Errors
+/// When the cluster does not start, or a request fails.
+pub fn turn(program: &Path, work: Work, load: Load, options: &Options) -> Result<Sample, String> {
+    let directory = directory(options)?;
+    let runtime = clients::runtime()?;
+    let service = if work.is_raw() {
+        Service::start(program, directory.path(), load.regions, &runtime)?
+    } else {
+        Service::transactional_of(program, directory.path(), load.regions, &[], &runtime)?
+    };
+    let worker = Worker { client: service.batched(&runtime)?, work, regions: load.regions };
+    if work.reads() {
+        fill(&worker, load, &runtime)?;
+    }
+    clients::run(&runtime, &[worker], service.processes(), load, options)
+}
+
+/// Writes the keys that reads go to. They come in a scattered order, because keys in their own order would be neighbours in memory.
+fn fill(worker: &Worker, load: Load, runtime: &Runtime) -> Result<(), String> {
+    let mut values = Keys::new(load, 0);
+    let firsts = (0..READ_KEYS).step_by(FILL_KEYS as usize);
+    let writes =
+        firsts.flat_map(|first| (0..load.regions).map(move |region| (region, first))).map(|(region, first)| {
+            let keys =
+                (first..first + FILL_KEYS).map(move |number| key(region, number.wrapping_mul(SCATTER) % READ_KEYS));
+            let pairs: Vec<_> = keys.map(|key| (key, values.next().value)).collect();
+            async move {
+                if worker.work.is_raw() {
+                    worker.client.raw_batch_put(&pairs).await
+                } else {
+                    worker.client.put_in_two_phases(pairs).await.is_some()
+                }
+            }
+        });
+    let is_filled = runtime.block_on(stream::iter(writes).buffer_unordered(FILLERS).all(std::future::ready));
+    if is_filled { Ok(()) } else { Err("a write of the fill failed".to_owned()) }
+}
