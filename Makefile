@@ -18,6 +18,8 @@ FEATURES :=
 else
 $(error ALLOCATOR=$(ALLOCATOR) is unknown: choose jemalloc or system)
 endif
+# Whether the program for production is built with a profile: auto (where the tools are there), yes or no.
+PGO ?= auto
 # Set by the targets for production alone.
 RELEASE :=
 CARGO := scripts/cargo
@@ -30,7 +32,9 @@ LAST_RELEASE := 8a7b3ace
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
   | sed -nE 's/.*"executable":"([^"]+)".*/\1/p' | tail -n 1
 # The program needs neither the simulator nor what embedded stores have between processes.
-PROGRAM = program=$$($(call executable,$(RELEASE) --bin raftyard --no-default-features --features cli$(if $(RELEASE), --features s3)))
+ONLY_PROGRAM := --bin raftyard --no-default-features --features cli
+PROGRAM = program=$$($(call executable,$(ONLY_PROGRAM)))
+RELEASE_PROGRAM = program=$$(PGO=$(PGO) scripts/release $(CARGO_FLAGS) $(FEATURES) $(ONLY_PROGRAM) --features s3)
 # Tools and tests select the whole workspace. Their crates then have the same features, and are built once.
 SIMULATOR = simulator=$$($(call executable,--workspace --example raftyard-sim)); "$$simulator"
 RUNNER = runner=$$($(call executable,--workspace --example run-tests)); "$$runner"
@@ -152,15 +156,15 @@ bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_B
 	  || echo 'the bench goes on without the last release' >&2)};) \
 	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --config profile.dev.package.raftyard.opt-level=2 --workspace --bench '*' -- $(ARGS)
 
-release deb: RELEASE := --release
+release deb: RELEASE := yes
 # Such a program must run on other machines.
 release deb: export ROCKSDB := compiled
-release: setup ## build the program for production, as target/release/raftyard, with RocksDB inside
-	@$(PROGRAM); echo "$$program"
+release: setup ## build the program for production, as target/release/raftyard, with RocksDB inside; PGO=no for no profile
+	@$(RELEASE_PROGRAM); echo "$$program"
 
 deb: DEB_DIR ?= target
 deb: setup ## make a Debian package of the program for production in DEB_DIR=target
-	@$(PROGRAM); etc/debian/build "$$program" $(DEB_DIR)
+	@$(RELEASE_PROGRAM); etc/debian/build "$$program" $(DEB_DIR)
 
 clean: ## remove everything that was built, RocksDB included
 	cargo clean
