@@ -26,7 +26,7 @@ CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 8a7b3ace
 
-.PHONY: help run dashboards build test s3 page picture chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
+.PHONY: help run dashboards build test s3 page picture chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release deb clean setup
 
 # Builds one executable and prints its path.
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
@@ -155,6 +155,13 @@ bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_B
 	@$(if $(filter --list,$(ARGS)),,export RAFTYARD_BENCH_BEFORE=$${RAFTYARD_BENCH_BEFORE-$$(scripts/released $(LAST_RELEASE) $(FEATURES) \
 	  || echo 'the bench goes on without the last release' >&2)};) \
 	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --config profile.dev.package.raftyard.opt-level=2 --workspace --bench '*' -- $(ARGS)
+
+# For `.ci/run`, with ARGS=--check or ARGS=--record. The bench is that of `make build`, so nothing is built again.
+counts: export WANTED := valgrind
+counts: setup
+	@case $$(scripts/rocksdb) in *-conda/lib) rocksdb=conda-forge;; *-compiled/lib) rocksdb=compiled;; *) rocksdb=other;; esac; \
+	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $(ALLOCATOR)" \
+	  $(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --workspace --bench '*' -- instructions $(ARGS)
 
 release deb: RELEASE := yes
 # Such a program must run on other machines.

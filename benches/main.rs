@@ -10,7 +10,7 @@
 //! memory). `RAFTYARD_BENCH_BEFORE` (another build of `raftyard`, measured beside this one; `make bench` builds the last release for it,
 //! and an empty value asks for none).
 //! `RAFTYARD_BENCH_STORES` (the size of the model of `placement`, with 1,000 regions for
-//! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of `garbage`
+//! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of `bytes`, `garbage`
 //! and `sustained`, the regions of `walks`, and the clients of `hot`.
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).

@@ -13,6 +13,17 @@ const SECONDS: f64 = 3.0;
 /// The part of a turn before it is measured: caches fill, memtables rotate for the first time.
 const WARM_UP_SHARE: f64 = 1.0 / 3.0;
 
+/// What `instructions` does with the committed figures, which are those of CI's build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Figures {
+    /// Nothing.
+    Ignore,
+    /// Fails when a count is far from its figure.
+    Check,
+    /// Writes the counts as the new figures.
+    Record,
+}
+
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -30,12 +41,14 @@ pub struct Options {
     pub large: bool,
     /// How many stores the model of placement has, if not the usual number.
     pub stores: Option<u64>,
-    /// The keys of `garbage` and `sustained`, the regions of `walks` and the clients of `hot`, if not the usual numbers.
+    /// The keys of `bytes`, `garbage` and `sustained`, the regions of `walks` and the clients of `hot`, if not the usual numbers.
     pub size: Option<u64>,
     /// Whether `sustained` has one store instead of three.
     pub single: bool,
     /// Whether callgrind runs this process, for `instructions`.
     pub counted: bool,
+    /// What `instructions` does with the committed figures.
+    pub figures: Figures,
     /// Only name the targets.
     pub list: bool,
     wanted: Vec<String>,
@@ -71,6 +84,7 @@ impl Options {
             size: None,
             single: false,
             counted: false,
+            figures: Figures::Ignore,
             list: false,
             wanted: Vec::new(),
         };
@@ -81,6 +95,8 @@ impl Options {
                 "--large" => options.large = true,
                 "--single" => options.single = true,
                 "--counted" => options.counted = true,
+                "--check" => options.figures = Figures::Check,
+                "--record" => options.figures = Figures::Record,
                 "--list" => options.list = true,
                 flag if flag.starts_with("--size=") => {
                     let size = flag["--size=".len()..].parse().ok().filter(|size| *size >= 2);

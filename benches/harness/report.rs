@@ -37,6 +37,24 @@ impl fmt::Display for Goal {
     }
 }
 
+/// A figure of a build that takes one turn.
+#[derive(Clone, Copy, Debug)]
+pub struct Figure {
+    /// Its name.
+    pub what: &'static str,
+    /// Its value.
+    pub value: f64,
+    /// What it should be in this build.
+    pub goal: Goal,
+}
+
+impl Figure {
+    /// A figure without a goal.
+    pub fn plain(what: &'static str, value: f64) -> Self {
+        Self { what, value, goal: Goal::None }
+    }
+}
+
 struct Row {
     id: &'static str,
     what: String,
@@ -64,6 +82,15 @@ impl Report {
             target: format!("{goal}{missed}"),
             spread: format!("{figure:.digits$}"),
         });
+    }
+
+    /// Adds the figures of this build. The same figures of the other build stand in brackets.
+    pub fn compare(&mut self, after: &[Figure], before: Option<&[Figure]>) {
+        for Figure { what, value, goal } in after {
+            let before = before.into_iter().flatten().find(|figure| figure.what == *what);
+            let brackets = before.map(|before| format!(" (before: {:.2})", before.value)).unwrap_or_default();
+            self.add("", format!("{what}{brackets}"), Spread::of([*value]), *goal);
+        }
     }
 
     /// Notes that a target was not measured, and why.

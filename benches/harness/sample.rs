@@ -12,20 +12,12 @@ use super::cpu::CpuTime;
 pub struct EngineUse {
     /// Fsyncs of the log engines.
     pub syncs: u64,
-    /// Bytes that went into write-ahead logs.
-    pub log_bytes: u64,
-    /// Bytes that the state engines' flushes wrote.
-    pub flushed_bytes: u64,
 }
 
 impl EngineUse {
     /// What happened after `earlier`.
     pub fn since(self, earlier: Self) -> Self {
-        Self {
-            syncs: self.syncs - earlier.syncs,
-            log_bytes: self.log_bytes - earlier.log_bytes,
-            flushed_bytes: self.flushed_bytes - earlier.flushed_bytes,
-        }
+        Self { syncs: self.syncs - earlier.syncs }
     }
 }
 

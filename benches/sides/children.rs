@@ -5,6 +5,12 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use crate::harness::wait;
+
+/// Only a hang keeps a process from stopping for so long.
+const STOP: Duration = Duration::from_secs(120);
 
 /// A process that is ended when this is dropped.
 pub struct Process {
@@ -34,6 +40,25 @@ impl Process {
     pub fn for_what(&self) -> (&str, u32) {
         let name = self.name.trim_end_matches(|last: char| last.is_ascii_digit()).trim_end_matches('-');
         (name, self.child.id())
+    }
+
+    /// Asks all processes to stop, and waits for their ends.
+    ///
+    /// # Errors
+    /// When a process does not end, or ends with an error.
+    pub fn stop_all(mut processes: Vec<Self>) -> Result<(), String> {
+        processes.iter_mut().try_for_each(Self::check)?;
+        for process in &processes {
+            // SAFETY: the call takes numbers alone. The id is still the child's, because no wait has seen its end.
+            unsafe { libc::kill(process.child.id().cast_signed(), libc::SIGTERM) };
+        }
+        for mut process in processes {
+            wait::until("the stop of a process", STOP, || process.check().is_err())?;
+            if !process.child.wait().is_ok_and(|status| status.success()) {
+                return process.check();
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the process is still there.

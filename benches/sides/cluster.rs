@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use embed::{Config, LocalNetwork, Store};
-use engine::{Family, IterRange};
 use region::Role;
 use store::StoreHandle;
 use types::{ColumnFamily, RegionEpoch, RegionId, RequestError, RequestHeader, Responder, StoreId};
@@ -94,23 +93,6 @@ impl Cluster {
     /// The engines'.
     pub fn flush(&self) -> Result<(), String> {
         self.handles.iter().try_for_each(|handle| handle.engines().state.flush()).map_err(|error| error.to_string())
-    }
-
-    /// Keys of users that the first store holds.
-    ///
-    /// # Errors
-    /// The engine's.
-    pub fn keys_written(&self) -> Result<u64, String> {
-        let in_words = |error: engine::EngineError| error.to_string();
-        let state = &self.handles[0].engines().state;
-        let range = IterRange { key_only: true, ..IterRange::default() };
-        let mut iter = state.iter(Family::User(ColumnFamily::Default), range).map_err(in_words)?;
-        let (mut keys, mut valid) = (0, iter.seek_to_first().map_err(in_words)?);
-        while valid {
-            keys += 1;
-            valid = iter.next().map_err(in_words)?;
-        }
-        Ok(keys)
     }
 
     /// Elections fall as chance will have it; a measured turn begins with a third of the leaders on each store.

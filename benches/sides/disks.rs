@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use engine_rocks::{LogEngineConfig, RocksLogEngine, RocksStateEngine, StateEngineConfig};
+use engine_rocks::{Keys, LogEngineConfig, RocksLogEngine, RocksStateEngine, StateEngineConfig};
 use snapshot::{DataDisk, Directory};
 use store::Engines;
 
@@ -13,10 +13,10 @@ use crate::harness::sample::EngineUse;
 ///
 /// # Errors
 /// The engines'.
-pub fn open(directory: &Path) -> Result<Engines, String> {
+pub fn open(directory: &Path, keys: Keys) -> Result<Engines, String> {
     let logger = observe::discard_logger;
     let log = RocksLogEngine::open(&directory.join("log"), &LogEngineConfig::default(), logger());
-    let state = RocksStateEngine::open(&directory.join("state"), &StateEngineConfig::default(), logger());
+    let state = RocksStateEngine::open_for(keys, &directory.join("state"), &StateEngineConfig::default(), logger());
     let in_words = |error: engine::EngineError| error.to_string();
     let files = Directory::open(&directory.join("snapshots")).map_err(|error| error.to_string())?;
     Ok(Engines {
@@ -29,12 +29,5 @@ pub fn open(directory: &Path) -> Result<Engines, String> {
 
 /// What engines have done since they were opened, summed.
 pub fn engine_use<'a>(engines: impl Iterator<Item = &'a Engines>) -> EngineUse {
-    engines.fold(EngineUse::default(), |sum, engines| {
-        let (log, state) = (engines.log.statistics(), engines.state.statistics());
-        EngineUse {
-            syncs: sum.syncs + log.syncs,
-            log_bytes: sum.log_bytes + log.bytes_written,
-            flushed_bytes: sum.flushed_bytes + state.flushed_bytes,
-        }
-    })
+    EngineUse { syncs: engines.map(|engines| engines.log.statistics().syncs).sum() }
 }

@@ -10,6 +10,7 @@ pub mod probed;
 pub mod raw;
 pub mod service;
 pub mod stepped;
+pub mod written;
 
 use std::sync::mpsc::Sender;
 

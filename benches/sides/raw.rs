@@ -94,7 +94,7 @@ impl Side for Raw {
 
 impl Replica {
     fn open(at: usize, directory: &Path, regions: usize) -> Result<Self, String> {
-        let engines = disks::open(directory)?;
+        let engines = disks::open(directory, engine_rocks::Keys::Raw)?;
         let (queue, jobs) = channel();
         let (synced, to_apply) = channel();
         let passed = Arc::new(Mutex::new(Vec::new()));

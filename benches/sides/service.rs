@@ -26,6 +26,28 @@ pub fn this_build() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_raftyard"))
 }
 
+/// The cluster that a turn wants.
+#[derive(Clone, Copy)]
+pub struct Launch<'a> {
+    /// The build of `raftyard`.
+    pub program: &'a Path,
+    /// Up to three stores. Each has a replica of every region.
+    pub stores: usize,
+    /// The regions at the start.
+    pub regions: usize,
+    /// Whether the cluster is transactional, or raw.
+    pub is_transactional: bool,
+    /// The stores' settings, as environment variables without their prefix: `GC__LIFE_TIME`.
+    pub settings: &'a [(&'static str, &'a str)],
+}
+
+impl<'a> Launch<'a> {
+    /// Three raw stores with default settings.
+    pub fn raw(program: &'a Path, regions: usize) -> Self {
+        Self { program, stores: REPLICAS, regions, is_transactional: false, settings: &[] }
+    }
+}
+
 /// Three stores and a coordinator, each a process; or three stores that host the coordinator.
 pub struct Service {
     /// The single coordinator, then the stores.
@@ -38,32 +60,32 @@ pub struct Service {
     addresses: Vec<(String, String)>,
     /// Where clients and stores look for the coordinator.
     endpoints: Vec<String>,
-    /// `None` for a raw cluster. Otherwise the stores' settings, as environment variables without their prefix.
-    transactional: Option<Vec<(&'static str, String)>>,
+    is_transactional: bool,
+    settings: Vec<(&'static str, String)>,
 }
 
 impl Service {
-    /// Starts a fresh cluster of this build of `raftyard` in a directory; every region serves when this returns. Where leaders are is chance's.
+    /// Starts a fresh raw cluster in a directory; every region serves when this returns. Where leaders are is chance's.
     ///
     /// # Errors
     /// When a process does not start, or a region does not serve.
     pub fn start(program: &Path, directory: &Path, regions: usize, runtime: &Runtime) -> Result<Self, String> {
-        Self::with_stores(REPLICAS, program, directory, regions, runtime)
+        Self::launch_with(&Launch::raw(program, regions), directory, runtime)
     }
 
-    /// The same with up to three stores.
+    /// The same for any cluster.
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub fn with_stores(
-        stores: usize,
-        program: &Path,
-        directory: &Path,
-        regions: usize,
-        runtime: &Runtime,
-    ) -> Result<Self, String> {
-        let mut service = Self::launch(stores, program, directory, regions, None)?;
-        let mut left: Vec<usize> = (0..regions).collect();
+    pub fn launch_with(launch: &Launch<'_>, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
+        let mut service = Self::plan(launch, directory)?;
+        service.start_coordinator(launch.regions)?;
+        service.start_stores()?;
+        if launch.is_transactional {
+            service.await_transactions(runtime)?;
+            return Ok(service);
+        }
+        let mut left: Vec<usize> = (0..launch.regions).collect();
         service.await_service(|service| {
             let Ok(client) = service.connect(1, runtime) else { return false };
             left.retain(|region| !runtime.block_on(client.request(key(*region, 0), Bytes::from("first write"))));
@@ -72,7 +94,7 @@ impl Service {
         Ok(service)
     }
 
-    /// The same for a transactional cluster. A setting of the stores is named like `GC__LIFE_TIME`.
+    /// The same for a transactional cluster of this build.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -82,24 +104,8 @@ impl Service {
         settings: &[(&'static str, &str)],
         runtime: &Runtime,
     ) -> Result<Self, String> {
-        Self::transactional_of(this_build(), directory, regions, settings, runtime)
-    }
-
-    /// The same with another build.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
-    pub fn transactional_of(
-        program: &Path,
-        directory: &Path,
-        regions: usize,
-        settings: &[(&'static str, &str)],
-        runtime: &Runtime,
-    ) -> Result<Self, String> {
-        let settings = settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        let mut service = Self::launch(REPLICAS, program, directory, regions, Some(settings))?;
-        service.await_transactions(runtime)?;
-        Ok(service)
+        let launch = Launch { is_transactional: true, settings, ..Launch::raw(this_build(), regions) };
+        Self::launch_with(&launch, directory, runtime)
     }
 
     /// A transactional cluster of one region, whose stores host the coordinator.
@@ -107,8 +113,9 @@ impl Service {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn hosted(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let settings = vec![("STORAGE__API", "txn".to_owned())];
-        let mut service = Self::plan(this_build(), directory, Some(settings))?;
+        let settings = &[("STORAGE__API", "txn")];
+        let launch = Launch { is_transactional: true, settings, ..Launch::raw(this_build(), 1) };
+        let mut service = Self::plan(&launch, directory)?;
         service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();
         service.start_stores()?;
         let (security, body) = (Security::plain(), Bytes::from("{}"));
@@ -127,39 +134,34 @@ impl Service {
         Ok(service)
     }
 
-    fn plan(
-        program: &Path,
-        directory: &Path,
-        transactional: Option<Vec<(&'static str, String)>>,
-    ) -> Result<Self, String> {
+    fn plan(launch: &Launch<'_>, directory: &Path) -> Result<Self, String> {
         let addresses = free_addresses(2 * (REPLICAS + 1))?;
         let addresses: Vec<_> = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
-        let endpoints = vec![addresses[REPLICAS].0.clone()];
-        let (program, directory) = (program.to_owned(), directory.to_owned());
-        Ok(Self { processes: Vec::new(), stores: REPLICAS, program, directory, addresses, endpoints, transactional })
+        Ok(Self {
+            processes: Vec::new(),
+            stores: launch.stores,
+            program: launch.program.to_owned(),
+            directory: directory.to_owned(),
+            endpoints: vec![addresses[REPLICAS].0.clone()],
+            addresses,
+            is_transactional: launch.is_transactional,
+            settings: launch.settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
+        })
     }
 
-    fn launch(
-        stores: usize,
-        program: &Path,
-        directory: &Path,
-        regions: usize,
-        transactional: Option<Vec<(&'static str, String)>>,
-    ) -> Result<Self, String> {
-        let mut service = Self { stores, ..Self::plan(program, directory, transactional)? };
+    fn start_coordinator(&mut self, regions: usize) -> Result<(), String> {
         let split_keys: Vec<String> =
             (1..regions).map(|region| String::from_utf8_lossy(&first_key(region)).into()).collect();
-        let mut coordinator = service.command("coordinator", "coordinator", REPLICAS);
-        coordinator.env("RAFTYARD__COORDINATOR__REPLICAS", stores.to_string());
+        let mut coordinator = self.command("coordinator", "coordinator", REPLICAS);
+        coordinator.env("RAFTYARD__COORDINATOR__REPLICAS", self.stores.to_string());
         if !split_keys.is_empty() {
             coordinator.args(["--split-keys", &split_keys.join(",")]);
         }
-        if service.transactional.is_some() {
+        if self.is_transactional {
             coordinator.args(["--api", "txn"]);
         }
-        service.processes.push(Process::start("coordinator", &mut coordinator, &service.directory)?);
-        service.start_stores()?;
-        Ok(service)
+        self.processes.push(Process::start("coordinator", &mut coordinator, &self.directory)?);
+        Ok(())
     }
 
     fn command(&self, role: &str, name: &str, at: usize) -> Command {
@@ -174,7 +176,7 @@ impl Service {
             let name = format!("store-{at}");
             let mut store = self.command("server", &name, at);
             store.args(["--pd-endpoints", &self.endpoints.join(",")]);
-            store.envs(self.transactional.iter().flatten().map(|(name, value)| (format!("RAFTYARD__{name}"), value)));
+            store.envs(self.settings.iter().map(|(name, value)| (format!("RAFTYARD__{name}"), value)));
             self.processes.push(Process::start(name, &mut store, &self.directory)?);
         }
         Ok(())
@@ -197,7 +199,7 @@ impl Service {
         })
     }
 
-    /// Kills the stores of a transactional cluster, has `change` work on each data directory, and starts the stores again.
+    /// Stops the stores gracefully, has `change` work on each data directory, and starts the stores again.
     ///
     /// # Errors
     /// Those of `change`, or as [`start`](Self::start).
@@ -206,10 +208,16 @@ impl Service {
         runtime: &Runtime,
         change: impl FnMut(PathBuf) -> Result<(), String>,
     ) -> Result<(), String> {
-        self.processes.truncate(1);
+        Process::stop_all(self.processes.split_off(1))?;
         self.data_directories().try_for_each(change)?;
         self.start_stores()?;
-        self.await_transactions(runtime)
+        if self.is_transactional {
+            return self.await_transactions(runtime);
+        }
+        self.await_service(|service| {
+            let Ok(ServiceClient { client }) = service.connect(1, runtime) else { return false };
+            runtime.block_on(client.get(first_key(0))).is_ok()
+        })
     }
 
     /// The data directories of the stores.
@@ -225,6 +233,11 @@ impl Service {
     /// The stores and the coordinator.
     pub fn processes(&self) -> &[Process] {
         &self.processes
+    }
+
+    /// The stores of a cluster with a single coordinator.
+    pub fn stores(&self) -> &[Process] {
+        &self.processes[1..]
     }
 
     /// The sum of a metric over all stores and labels.
@@ -283,7 +296,7 @@ impl Service {
     /// # Errors
     /// When the coordinator does not answer.
     pub fn batched(&self, runtime: &Runtime) -> Result<Batched, String> {
-        let oracle = self.transactional.as_ref().map(|_| self.transactions(runtime)).transpose()?;
+        let oracle = self.is_transactional.then(|| self.transactions(runtime)).transpose()?;
         runtime.block_on(Batched::connect(self.pd(runtime)?, oracle))
     }
 }

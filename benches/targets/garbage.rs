@@ -1,6 +1,8 @@
 //! GARBAGE: one key with a million versions, and a million deleted keys. Reads must stay fast, and the space must come back without
 //! a command.
 //!
+//! `garbage-deletes-scan` has only the scans over the deleted keys, with default settings and in both builds. It waits for no GC.
+//!
 //! Three waits of ten minutes are shortened: `gc.life-time`, the time between a delete and the check that compacts its region, and
 //! the age at which memtables are flushed. The last deletions slow a scan down until that flush.
 //!
@@ -8,7 +10,7 @@
 //! key is rewritten for one turn, and the other versions are written into the engines of the stopped stores. That is the harder case for
 //! reads and GC passes, because all versions exist at once.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -22,11 +24,11 @@ use types::{ColumnFamily, KeyRange, Timestamp};
 
 use super::turns::directory;
 use crate::harness::options::Options;
-use crate::harness::report::{Goal, Report};
+use crate::harness::report::{Figure, Goal, Report};
 use crate::harness::rounds::Spread;
 use crate::harness::{clients, wait};
-use crate::sides::key;
-use crate::sides::service::Service;
+use crate::sides::service::{Launch, Service, this_build};
+use crate::sides::{key, written};
 
 const KEYS: u64 = 1_000_000;
 const VALUE_BYTES: usize = 64;
@@ -44,6 +46,8 @@ const LEFT_SHARE: f64 = 0.1;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The time for the last flush, and for the compaction after it.
 const LAST_FLUSH: Duration = Duration::from_secs(15);
+/// The time for the commits that a client sends after a transaction's end.
+const LAST_COMMITS: Duration = Duration::from_secs(1);
 /// The most reads, and the longest time, for one median.
 const READS: (usize, Duration) = (200, Duration::from_secs(1));
 
@@ -64,21 +68,45 @@ struct Look {
     mib: f64,
 }
 
-/// Measures the parts `garbage-rewrites` and `garbage-deletes`.
+/// Measures the parts `garbage-deletes-scan`, `garbage-rewrites` and `garbage-deletes-space`.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
-    type Make = fn(&mut Site<'_>, u64, &Options) -> Result<(), String>;
     let count = options.size.unwrap_or(KEYS);
-    for (part, make) in [("rewrites", rewrite as Make), ("deletes", delete)] {
-        if !options.wants_part(&format!("GARBAGE-{part}")) {
+    if options.wants_part("GARBAGE-deletes-scan") {
+        let turn = |program| scan_deleted(program, count, options);
+        let before = options.before.as_deref().map(turn).transpose()?;
+        let after = turn(this_build())?;
+        report.add("GARBAGE", "deleted keys", Spread::of([count as f64]), Goal::None);
+        report.compare(&after, before.as_deref());
+    }
+    collect(count, options, report)
+}
+
+fn scan_deleted(program: &Path, count: u64, options: &Options) -> Result<Vec<Figure>, String> {
+    println!("  {}", program.display());
+    let directory = directory(options)?;
+    let runtime = clients::runtime()?;
+    let mut site = Site::open(program, &[], directory.path(), &runtime)?;
+    delete(&mut site, count, options)?;
+    wait::pause(LAST_COMMITS);
+    let first = site.time(async |snapshot| site.scan(snapshot).await)?;
+    let repeated = site.median(async |snapshot| site.scan(snapshot).await)?;
+    println!("  the first scan took {first:.1} ms, the next ones {repeated:.1} ms");
+    Ok(vec![
+        Figure { what: "ms of the first scan over them", value: first, goal: Goal::AtMost(1200.0) },
+        Figure { what: "ms of this scan, repeated at new timestamps", value: repeated, goal: Goal::AtMost(10.0) },
+    ])
+}
+
+/// Waits until GC has brought the space back.
+fn collect(count: u64, options: &Options, report: &mut Report) -> Result<(), String> {
+    type Make = fn(&mut Site<'_>, u64, &Options) -> Result<(), String>;
+    for (id, part, make) in [("rewrites", "rewrites", rewrite as Make), ("deletes-space", "deletes", delete)] {
+        if !options.wants_part(&format!("GARBAGE-{id}")) {
             continue;
         }
-        let (directory, runtime) = (directory(options)?, clients::runtime()?);
-        let service = Service::transactional(directory.path(), 2, &SETTINGS, &runtime)?;
-        let client = service.transactions(&runtime)?.with_timeout(TIMEOUT);
-        let mut site = Site { service, client, runtime: &runtime, read: key(0, 0) };
-        for number in [0, u64::MAX] {
-            runtime.block_on(write(&site.client, number..=number, true))?;
-        }
+        let directory = directory(options)?;
+        let runtime = clients::runtime()?;
+        let mut site = Site::open(this_build(), &SETTINGS, directory.path(), &runtime)?;
         let first = site.look()?;
         make(&mut site, count, options)?;
         let (began, worst) = (Instant::now(), site.look()?);
@@ -171,34 +199,54 @@ fn add_versions(directory: &Path, row: &[u8], first: Timestamp, count: u64) -> e
     state.flush()
 }
 
-impl Site<'_> {
+impl<'a> Site<'a> {
+    fn open(
+        program: &Path,
+        settings: &[(&'static str, &str)],
+        directory: &Path,
+        runtime: &'a Runtime,
+    ) -> Result<Self, String> {
+        let launch = Launch { is_transactional: true, settings, ..Launch::raw(program, 2) };
+        let service = Service::launch_with(&launch, directory, runtime)?;
+        let client = service.transactions(runtime)?.with_timeout(TIMEOUT);
+        for number in [0, u64::MAX] {
+            runtime.block_on(write(&client, number..=number, true))?;
+        }
+        Ok(Self { service, client, runtime, read: key(0, 0) })
+    }
+
     fn look(&self) -> Result<Look, String> {
         let get_ms = self.median(async |snapshot| Ok(snapshot.get(self.read.clone()).await?.is_some()))?;
-        // From the first key over all garbage to the key that stays.
-        let all = KeyRange::new(self.read.clone(), key(1, 0));
-        let scan_ms = self.median(async |snapshot| Ok(snapshot.scan(all.clone(), 10).await?.len() == 2))?;
+        let scan_ms = self.median(async |snapshot| self.scan(snapshot).await)?;
         Ok(Look { get_ms, scan_ms, mib: self.mib() })
     }
 
-    /// Each read has a timestamp of its own, which is not timed. `read` says whether its result is right.
+    /// Scans from the first key over all garbage to the key that stays.
+    async fn scan(&self, snapshot: txn::Snapshot) -> Result<bool, txn::Error> {
+        Ok(snapshot.scan(KeyRange::new(self.read.clone(), key(1, 0)), 10).await?.len() == 2)
+    }
+
     fn median(&self, read: impl AsyncFn(txn::Snapshot) -> Result<bool, txn::Error>) -> Result<f64, String> {
-        let (began, mut times) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut times = Vec::new();
         while times.len() < READS.0 && began.elapsed() < READS.1 {
-            let now = self.runtime.block_on(self.client.timestamp()).map_err(|error| error.to_string())?;
-            let asked = Instant::now();
-            if !self.runtime.block_on(read(self.client.snapshot(now))).map_err(|error| error.to_string())? {
-                return Err("a read has a wrong result".to_owned());
-            }
-            times.push(asked.elapsed().as_secs_f64() * 1e3);
+            times.push(self.time(&read)?);
         }
         Ok(Spread::of(times).median)
     }
 
-    /// The size of the tables of all state engines. A file that a compaction deletes meanwhile counts as empty.
+    /// The milliseconds of a read. It has a timestamp of its own, which is not timed. `read` says whether its result is right.
+    fn time(&self, read: impl AsyncFn(txn::Snapshot) -> Result<bool, txn::Error>) -> Result<f64, String> {
+        let now = self.runtime.block_on(self.client.timestamp()).map_err(|error| error.to_string())?;
+        let asked = Instant::now();
+        let is_right = self.runtime.block_on(read(self.client.snapshot(now))).map_err(|error| error.to_string())?;
+        if is_right { Ok(asked.elapsed().as_secs_f64() * 1e3) } else { Err("a read has a wrong result".to_owned()) }
+    }
+
+    /// The size of the files of all state engines.
     fn mib(&self) -> f64 {
-        let files = self.service.data_directories().filter_map(|directory| directory.join("state").read_dir().ok());
-        let paths = files.flatten().flatten().map(|file| file.path());
-        let tables = paths.filter(|path: &PathBuf| path.extension().is_some_and(|extension| extension == "sst"));
-        tables.filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum::<u64>() as f64 / f64::from(1 << 20)
+        let files =
+            self.service.data_directories().flat_map(|directory| written::state_files(&directory).into_values());
+        files.sum::<u64>() as f64 / f64::from(1 << 20)
     }
 }

@@ -10,10 +10,6 @@ use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::{Contender, Spread, take_turns};
 use crate::harness::sample::Sample;
 
-const RAW_VALUE_BYTES: usize = 256;
-/// Short enough to stand in the lock and in the version.
-const TRANSACTIONAL_VALUE_BYTES: usize = 200;
-
 struct Part {
     name: &'static str,
     request: &'static str,
@@ -60,8 +56,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
 }
 
 fn compare(part: &Part, clients: usize, options: &Options, report: &mut Report) -> Result<(), String> {
-    let value_bytes = if part.work.is_raw() { RAW_VALUE_BYTES } else { TRANSACTIONAL_VALUE_BYTES };
-    let load = Load { writers: clients, regions: part.regions, value_bytes, rate: None };
+    let load = Load { writers: clients, regions: part.regions, value_bytes: part.work.value_bytes(), rate: None };
     let contender = |(name, program)| Contender::new(name, move || requests::turn(program, part.work, load, options));
     let samples = take_turns(options, &mut options.builds().into_iter().map(contender).collect::<Vec<_>>())?;
     let mut add = |id, what: String, figure: fn(&Sample) -> f64, goal| {

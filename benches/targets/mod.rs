@@ -2,6 +2,7 @@
 
 mod backups;
 mod bytes_written;
+mod fill;
 mod garbage;
 mod hot_paths;
 mod idle;
@@ -44,7 +45,11 @@ pub const ALL: &[Target] = &[
         what: "replicated durable writes against raw, with R2 (CPU) beside it",
         measure: writes::measure,
     },
-    Target { id: "R3", what: "bytes written for each byte of users", measure: bytes_written::measure },
+    Target {
+        id: "BYTES",
+        what: "bytes written for a user's byte, compactions included",
+        measure: bytes_written::measure,
+    },
     Target { id: "R4", what: "fsyncs for 1,000 writes; 1 to 1,000 active regions", measure: regions::fsyncs },
     Target { id: "R5", what: "tail latency at half of peak load", measure: latency::measure },
     Target { id: "R6", what: "throughput with more active regions", measure: regions::throughput },
@@ -56,7 +61,7 @@ pub const ALL: &[Target] = &[
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "SUSTAINED", what: "writes to stores with gigabytes", measure: sustained::measure },
     Target { id: "HOT", what: "CPU of requests beside the last release", measure: hot_paths::measure },
-    Target { id: "INSTRUCTIONS", what: "instructions of a write, by callgrind", measure: instructions::measure },
+    Target { id: "INSTRUCTIONS", what: "instructions of a request, by callgrind", measure: instructions::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },

@@ -13,7 +13,7 @@ use crate::harness::load::{Keys, Load};
 use crate::harness::options::Options;
 use crate::harness::sample::Sample;
 use crate::sides::batched::Batched;
-use crate::sides::service::Service;
+use crate::sides::service::{Launch, Service};
 use crate::sides::{key, region_and_number};
 
 /// The keys of a scan.
@@ -64,6 +64,11 @@ impl Work {
         matches!(self, Self::RawPut | Self::RawBatchPut | Self::RawGet | Self::RawScan)
     }
 
+    /// The usual size of a value. A transactional one is short enough to stand in its lock and in its version.
+    pub fn value_bytes(self) -> usize {
+        if self.is_raw() { 256 } else { 200 }
+    }
+
     /// Whether the work needs a fill.
     pub fn reads(self) -> bool {
         matches!(self, Self::RawGet | Self::RawScan | Self::GetNewest | Self::GetFresh)
@@ -97,7 +102,7 @@ impl Client for Worker {
             Work::RawGet => client.raw_get(existing()).await,
             Work::RawScan => client.raw_scan(existing(), SCAN_KEYS).await,
             Work::OnePhase => client.put(drawn, value).await,
-            Work::TwoPhases => client.put_in_two_phases(vec![(drawn, value)]).await.is_some(),
+            Work::TwoPhases => client.put_in_two_phases(vec![vec![(drawn, value)]]).await.is_some(),
             Work::Update => client.put(key(region, number % UPDATED_KEYS), value).await,
             Work::LocksInOneRegion => client.put_pessimistically(&[several(LOCKED_KEYS)], &value).await.is_some(),
             Work::LocksInManyRegions => {
@@ -120,11 +125,8 @@ impl Client for Worker {
 pub fn turn(program: &Path, work: Work, load: Load, options: &Options) -> Result<Sample, String> {
     let directory = directory(options)?;
     let runtime = clients::runtime()?;
-    let service = if work.is_raw() {
-        Service::start(program, directory.path(), load.regions, &runtime)?
-    } else {
-        Service::transactional_of(program, directory.path(), load.regions, &[], &runtime)?
-    };
+    let launch = Launch { is_transactional: !work.is_raw(), ..Launch::raw(program, load.regions) };
+    let service = Service::launch_with(&launch, directory.path(), &runtime)?;
     let worker = Worker { client: service.batched(&runtime)?, work, regions: load.regions };
     if work.reads() {
         fill(&worker, load, &runtime)?;
@@ -145,7 +147,7 @@ fn fill(worker: &Worker, load: Load, runtime: &Runtime) -> Result<(), String> {
                 if worker.work.is_raw() {
                     worker.client.raw_batch_put(&pairs).await
                 } else {
-                    worker.client.put_in_two_phases(pairs).await.is_some()
+                    worker.client.put_in_two_phases(vec![pairs]).await.is_some()
                 }
             }
         });

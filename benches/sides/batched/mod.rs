@@ -22,10 +22,12 @@ use proto::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Endpoint;
 use types::{KeyRange, StoreId};
 
+pub use transactions::prewrite;
+
 /// Most requests in one frame.
 const FRAME_REQUESTS: usize = 128;
 /// How often a request is sent to a region that refuses it, and the pause between two tries.
-const TRIES: usize = 200;
+const TRIES: usize = 1000;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Takes a request and the way back to a store's stream.

@@ -42,10 +42,11 @@ impl Batched {
         false
     }
 
-    /// Writes new keys of one region with a two-phase commit.
-    pub async fn put_in_two_phases(&self, pairs: Vec<(Bytes, Bytes)>) -> Option<()> {
-        let primary = pairs[0].0.clone();
-        self.commit_in_two_phases(vec![prewrite(pairs, &primary, self.timestamp().await?)]).await
+    /// Writes new keys with a two-phase commit.
+    pub async fn put_in_two_phases(&self, groups: Vec<Vec<(Bytes, Bytes)>>) -> Option<()> {
+        let primary = groups[0][0].0.clone();
+        let start = self.timestamp().await?;
+        self.commit_in_two_phases(groups.into_iter().map(|pairs| prewrite(pairs, &primary, start)).collect()).await
     }
 
     /// Locks new keys one after the other, each at a new timestamp, and then writes them. One group is committed in one phase.
