@@ -4,6 +4,7 @@
 //! puts a lock with the new value on each key, and each lock names the transaction's *primary* key. The commit of the primary's lock
 //! decides the transaction; anyone may then resolve the other locks. With *async commit* the presence of all locks decides. With
 //! *one-phase commit* one request writes the versions at once. `docs/internals/design/transactions.md` has the rules T9 to T26.
+//! Scans skip known ranges of deleted keys, by G1 to G4 in `docs/internals/design/scans.md`.
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
@@ -14,13 +15,14 @@
 //!
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `state`, `graph`, `waiters`, `tenure`, `context`, `changes`,
+//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `state`, `graph`, `waiters`, `gaps`, `tenure`, `context`, `changes`,
 //! then `commands`.
 
 mod changes;
 mod commands;
 mod context;
 mod errors;
+mod gaps;
 mod graph;
 pub mod key;
 mod limits;
@@ -37,6 +39,7 @@ mod versions;
 mod waiters;
 
 pub use commands::CommandProgress;
+pub use gaps::GapBounds;
 pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
 pub use message::{Answer, Command, Request};
 pub use range_deletes::BACKUP_SOURCE;

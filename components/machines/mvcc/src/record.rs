@@ -192,6 +192,11 @@ impl Record {
         }
     }
 
+    /// The kind of a stored version, without a copy of its value.
+    pub(crate) fn kind_of(bytes: &[u8]) -> Result<Kind, DecodeError> {
+        open("version", bytes).map(|(_, kind)| kind)
+    }
+
     /// Whether the version has a value in `default`.
     pub fn has_long_value(&self) -> bool {
         self.kind == Kind::Put && self.value.is_none()

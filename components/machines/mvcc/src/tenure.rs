@@ -7,6 +7,7 @@ use layer::Waker;
 use parking_lot::Mutex;
 use types::{Responder, Timestamp};
 
+use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
@@ -18,6 +19,7 @@ pub struct Memory {
     reads: Arc<Reads>,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
+    pub(crate) gaps: Arc<Gaps>,
 }
 
 #[derive(Default)]
@@ -47,6 +49,13 @@ impl Memory {
         if Timestamp(timestamp).is_finite() {
             self.reads.max_ts.fetch_max(timestamp, Ordering::SeqCst);
         }
+    }
+
+    /// The memory of a new tenure with other bounds for its gaps.
+    #[must_use]
+    pub fn with_gap_bounds(mut self, bounds: GapBounds) -> Self {
+        self.gaps = Arc::new(Gaps::new(bounds));
+        self
     }
 
     pub(crate) fn is_synced(&self) -> bool {

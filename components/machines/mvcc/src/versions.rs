@@ -12,7 +12,7 @@ use crate::record::{Entry, Kind, Lock, Record};
 use crate::tasks::Outcome;
 
 /// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for long reads.
-const QUICK_DEAD: u64 = 4096;
+pub(crate) const QUICK_DEAD: u64 = 4096;
 /// So many steps of a cursor cost about one seek.
 const STEPS_PER_SEEK: usize = 8;
 
@@ -174,8 +174,55 @@ fn damaged(stored: &[u8]) -> ReadError {
         .into()
 }
 
+/// A row at a timestamp.
+pub(crate) struct RowState {
+    /// The newest put or delete at or before the timestamp.
+    pub(crate) version: Option<Version>,
+    /// Whether the row has a record of any kind above the timestamp.
+    pub(crate) has_newer: bool,
+}
+
+/// Reads a row with a cursor that stands on the row's first key. Allocates nothing for a delete.
+pub(crate) fn read_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Result<RowState, ReadError> {
+    let is_newer =
+        |stored: &[u8]| key::version(stored).is_some_and(|(other, timestamp, _)| timestamp > at && other == row);
+    let has_newer = cursor.key().is_some_and(is_newer);
+    if has_newer {
+        pass(cursor, is_newer, || key::commit(row, at))?;
+    }
+    Ok(RowState { version: first_data(cursor, row)?, has_newer })
+}
+
+/// The same from the row's last key, and the cursor ends before the row. `None` if the row has so many keys that a seek is quicker.
+/// The cursor meets the oldest version first, so each one is copied into `buffer`.
+pub(crate) fn read_row_back(
+    cursor: &mut Cursor<'_>,
+    row: &[u8],
+    at: Timestamp,
+    buffer: &mut Vec<u8>,
+) -> Result<Option<RowState>, ReadError> {
+    let mut newest = None;
+    let mut has_newer = false;
+    for _ in 0..STEPS_PER_SEEK {
+        let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) else {
+            let decode = |commit_ts| Record::decode(buffer).map(|record| Version { commit_ts, record });
+            return Ok(Some(RowState { version: newest.map(decode).transpose()?, has_newer }));
+        };
+        let (_, timestamp, is_rollback) = parts(stored)?;
+        if timestamp > at {
+            has_newer = true;
+        } else if !is_rollback && Record::kind_of(value)?.is_data() {
+            newest = Some(timestamp);
+            value.clone_into(buffer);
+        }
+        cursor.back()?;
+    }
+    cursor.seek_for_prev(row)?;
+    Ok(None)
+}
+
 /// Moves a cursor to the row's next put or delete, and reads that version.
-pub(crate) fn first_data(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<Option<Version>, ReadError> {
+fn first_data(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<Option<Version>, ReadError> {
     while let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) {
         let (timestamp, entry) = entry(stored, value)?;
         if let Entry::Data(record) = entry {

@@ -33,6 +33,18 @@ labels! {
     }
 }
 
+labels! {
+    /// What has happened to a gap: a range of deleted keys that a region's leader remembers.
+    GapEvent: "type" {
+        /// A scan has passed its keys.
+        Found = "found",
+        /// A scan has skipped it.
+        Skipped = "skipped",
+        /// The region has too many gaps, or too many writes have come during the scan.
+        Lost = "lost",
+    }
+}
+
 metric_set! {
     /// Counters, gauges and histograms of one store's transactions.
     #[derive(Clone)]
@@ -46,6 +58,8 @@ metric_set! {
         pub waiters: IntGauge = gauge("txn_lock_waiters", "Requests that wait for the lock of another transaction.");
         pub wait_duration: Histogram =
             durations("txn_lock_wait_duration_seconds", "How long requests have waited for a lock.");
+        pub gaps: ByLabel<GapEvent, IntCounter> =
+            counters("txn_gaps_total", "Ranges of deleted keys that scans have found or skipped, or that a bound has dropped.");
         pub swept_keys: IntCounter =
             counter("txn_swept_keys_total", "Old versions, values and rollbacks that were deleted.");
         pub safe_point_age: IntGauge =

@@ -11,6 +11,7 @@ mod progress;
 mod read;
 mod scan;
 mod status;
+mod walk;
 
 use engine::EngineError;
 use layer::{Access, Layer, ReadError, Step, Turn};
@@ -46,7 +47,10 @@ impl Layer for Mvcc {
         if progress.rows.is_empty() {
             progress.refusal = limits::check(request).err();
         }
-        if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) }
+        let access =
+            if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) };
+        progress.gaps = scan::GapRole::of(memory, request, &access);
+        access
     }
 
     fn evaluate(

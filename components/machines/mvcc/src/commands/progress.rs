@@ -10,6 +10,7 @@ use types::KeyRange;
 
 use super::gc::GcPass;
 use super::pessimistic::Wait;
+use super::scan::GapRole;
 use crate::changes::Changes;
 use crate::tasks::Outcome;
 
@@ -37,6 +38,7 @@ pub struct CommandProgress {
     pub(super) done: usize,
     /// The part of a range that is still to be read; `None` before the first slice.
     pub(super) rest: Option<KeyRange>,
+    pub(super) gaps: GapRole,
     pub(super) pairs: Vec<KvPair>,
     pub(super) locks: Vec<LockInfo>,
     /// The question to the store's resolver.

@@ -1,120 +1,50 @@
 //! Reads of ranges: scans in both directions, and the validation of a serializable transaction (T24).
-//!
-//! A range is read in chunks. Each chunk reads versions first, and then only the locks between them. So a short scan does not pass
-//! the deleted locks of the whole region.
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use layer::{Cursor, ReadError, Step};
+use layer::{Access, Step};
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{KvPair, ScanRequest, ScanResponse};
 use proto::txn::{ValidateRequest, ValidateResponse};
-use types::{ColumnFamily, KeyRange, Timestamp};
+use types::Timestamp;
 
 use super::access::scan_range;
 use super::progress::CommandProgress;
 use super::read::{Meaning, Reader, blocked};
+use super::walk::{Direction, Query, Row, Walk};
 use crate::context::{Context, Evaluated, Stop};
-use crate::record::Lock;
-use crate::versions::{Version, first_data, parts, pass, pass_back, plain};
+use crate::gaps::RunningWrite;
+use crate::message::Request;
+use crate::tenure::Memory;
+use crate::versions::plain;
 use crate::{errors, key};
 
-/// Most locks in one chunk, and most bytes of them.
-const CHUNK_LOCKS: usize = 4096;
-const CHUNK_LOCK_BYTES: usize = 1 << 20;
-
-/// A range that no key lies in.
-const NO_ROWS: KeyRange = KeyRange { start: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
-
-/// The next rows of a range, each with its newest put or delete and its lock.
-struct Chunk {
-    rows: BTreeMap<Bytes, (Option<Version>, Option<Lock>)>,
-    /// The part of the range behind the chunk.
-    rest: KeyRange,
+/// A request's part in the gaps of its tenure, from one declaration to the next.
+#[derive(Default)]
+pub(super) enum GapRole {
+    #[default]
+    None,
+    Writer {
+        _write: RunningWrite,
+    },
+    Reader(Walk),
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Direction {
-    Forward,
-    Reverse,
-}
-
-impl Direction {
-    fn start(self, cursor: &mut Cursor<'_>) -> Result<(), ReadError> {
-        if self == Self::Forward { cursor.seek_to_first() } else { cursor.seek_to_last() }
-    }
-
-    /// Cuts a range behind a row: the part with the row, and the rest.
-    fn cut(self, range: &KeyRange, row: &Bytes) -> (KeyRange, KeyRange) {
-        let border = if self == Self::Forward { key::behind(row) } else { row.clone() };
-        let low = KeyRange { end: border.clone(), ..range.clone() };
-        let high = KeyRange { start: border, ..range.clone() };
-        if self == Self::Forward { (low, high) } else { (high, low) }
-    }
-}
-
-/// Reads until `wanted` rows have a value, or the slice is over. A chunk has at least one row, unless the range has none.
-fn read_chunk(
-    context: Context<'_>,
-    range: &KeyRange,
-    at: Timestamp,
-    direction: Direction,
-    wanted: usize,
-) -> Result<Chunk, ReadError> {
-    let versions = context.versions();
-    let mut covered = range.clone();
-    let mut chunk = Chunk { rows: BTreeMap::new(), rest: NO_ROWS };
-    let mut cursor = versions.cursor(ColumnFamily::Write, range.clone())?;
-    // Backwards the cursor meets the oldest version of a row first, so another cursor finds the visible one.
-    let mut seeker =
-        (direction == Direction::Reverse).then(|| versions.cursor(ColumnFamily::Write, range.clone())).transpose()?;
-    direction.start(&mut cursor)?;
-    let mut found = 0;
-    while let Some(stored) = cursor.key() {
-        let row = Bytes::copy_from_slice(parts(stored)?.0);
-        let version = if let Some(seeker) = &mut seeker {
-            seeker.seek(&key::commit(&row, at))?;
-            first_data(seeker, &row)?
-        } else {
-            let is_newer = |stored: &[u8]| {
-                key::version(stored).is_some_and(|(other, timestamp, _)| other == row && timestamp > at)
-            };
-            pass(&mut cursor, is_newer, || key::commit(&row, at))?;
-            first_data(&mut cursor, &row)?
-        };
-        if let Some(version) = version {
-            found += usize::from(version.has_value());
-            chunk.rows.insert(row.clone(), (Some(version), None));
-        }
-        if found >= wanted || context.turn.is_slice_over() {
-            (covered, chunk.rest) = direction.cut(range, &row);
-            break;
-        }
-        match direction {
-            Direction::Forward => pass(&mut cursor, |stored| stored.starts_with(&row), || key::behind(&row))?,
-            Direction::Reverse => pass_back(&mut cursor, &row)?,
+impl GapRole {
+    /// Must be called before the request's snapshot (G3).
+    pub(super) fn of(memory: &Memory, request: &Request, access: &Access) -> Self {
+        match (request, access) {
+            (Request::Scan(_) | Request::Validate(_), _) => Self::Reader(Walk::new(memory.gaps.watch())),
+            // GC leaves a dead row dead. So does a range delete, which names no rows.
+            (Request::Gc(_), _) => Self::None,
+            (_, Access::Write { rows, .. }) => Self::Writer { _write: memory.gaps.write(rows.clone()) },
+            _ => Self::None,
         }
     }
 
-    let mut cursor = versions.cursor(ColumnFamily::Lock, covered)?;
-    direction.start(&mut cursor)?;
-    let mut count = 0;
-    let mut bytes = 0;
-    while let Some((row, value)) = cursor.entry() {
-        let row = Bytes::copy_from_slice(row);
-        chunk.rows.entry(row.clone()).or_default().1 = Some(Lock::decode(value)?);
-        count += 1;
-        bytes += row.len() + value.len();
-        if count >= CHUNK_LOCKS || bytes >= CHUNK_LOCK_BYTES {
-            let (covered, rest) = direction.cut(range, &row);
-            chunk.rows.retain(|row, _| covered.contains(row));
-            chunk.rest = rest;
-            break;
-        }
-        if direction == Direction::Forward { cursor.forward()? } else { cursor.back()? }
+    fn walk(&mut self) -> &mut Walk {
+        let Self::Reader(walk) = self else { unreachable!("a scan is declared before its evaluation") };
+        walk
     }
-    Ok(chunk)
 }
 
 pub(super) fn scan(
@@ -134,12 +64,15 @@ pub(super) fn scan(
         if context.turn.is_slice_over() {
             return Ok(Step::More);
         }
-        let chunk = read_chunk(context, rest, reader.horizon(), direction, limit - pairs.len())?;
-        let mut rows = chunk.rows.into_iter();
-        while pairs.len() < limit
-            && let Some((row, (version, lock))) = if request.reverse { rows.next_back() } else { rows.next() }
-        {
-            pairs.extend(pair(context, &reader, &row, version, lock, request.key_only)?);
+        let query =
+            Query { direction, at: reader.horizon(), changed_after: reader.at, values: Some(limit - pairs.len()) };
+        let chunk = progress.gaps.walk().next(context, rest, query)?;
+        pairs.reserve(chunk.rows.len().min(limit - pairs.len()));
+        for row in chunk.rows {
+            if pairs.len() == limit {
+                break;
+            }
+            pairs.extend(pair(context, &reader, row, request.key_only)?);
         }
         *rest = chunk.rest;
     }
@@ -149,18 +82,16 @@ pub(super) fn scan(
 fn pair(
     context: Context<'_>,
     reader: &Reader<'_>,
-    row: &[u8],
-    version: Option<Version>,
-    lock: Option<Lock>,
+    Row { row, version, lock }: Row,
     key_only: bool,
 ) -> Result<Option<KvPair>, Stop> {
-    let key = plain(row)?;
+    let key = plain(&row)?;
     let version = match lock.map_or(Meaning::Nothing, |lock| reader.meaning(&key, &lock)) {
         Meaning::Nothing => version,
         Meaning::Committed(version) => Some(version),
         Meaning::Blocks(error) => return blocked(context, error).map(Some),
     };
-    let pair = version.map_or(Ok(None), |version| reader.pair(context, row, key, version, key_only))?;
+    let pair = version.map_or(Ok(None), |version| reader.pair(context, &row, key, version, key_only))?;
     Ok(pair.map(|pair| KvPair { commit_ts: 0, ..pair }))
 }
 
@@ -174,16 +105,15 @@ pub(super) fn validate(
     let reader = Reader::new(request.commit_ts, None, false);
     // A delete between both timestamps may be collected as soon as the safe point has passed the start.
     context.check_read(start_ts)?;
+    let query = Query { direction: Direction::Forward, at: reader.at, changed_after: start_ts, values: None };
     while let Some(range) = request.ranges.get(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
         }
         let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
-        let chunk = read_chunk(context, rest, reader.at, Direction::Forward, usize::MAX)?;
-        for (row, (version, lock)) in chunk.rows {
-            if let Some(version) =
-                version.filter(|version| version.commit_ts > start_ts && version.record.start_ts != start_ts)
-            {
+        let chunk = progress.gaps.walk().next(context, rest, query)?;
+        for Row { row, version, lock } in chunk.rows {
+            if let Some(version) = version.filter(|version| version.record.start_ts != start_ts) {
                 return Err(errors::conflict(
                     &plain(&row)?,
                     &Bytes::new(),

@@ -1,6 +1,7 @@
 //! The layer in a sandbox: one region, an oracle that the test moves, and the stored keys in view.
 
 mod formats;
+mod gaps;
 mod gc;
 mod locking;
 mod model;

@@ -226,6 +226,9 @@ bugs! {
     a_rollback_without_a_record: "rollback-collapsed", "TiKV 7364", Calm in a_prewrite_comes_after_its_expiry,
         "The rollback of a lock leaves no record.",
         &[("versions", "has two ends")];
+    a_gap_that_outlives_a_write: "gap-outlives-write", "G3", Calm with Txn,
+        "A write into a range of deleted keys does not cut the gap, so scans skip its key.",
+        &[("versions", ""), ("isolation", "")];
     a_walk_that_is_never_due: "walk-never-due", "T19", Calm in the_first_region_changes_leaders,
         "The leader of the first region never begins a resolve-locks pass.",
         &[("garbage", "keeps the old version")];

@@ -96,6 +96,7 @@ pub const SCENES: &[Scene] = &[
     scene!(reads::the_newest_version_is_locked),
     scene!(reads::a_value_lies_behind_a_lock_record),
     scene!(reads::locks_are_scanned),
+    scene!(reads::a_scan_finds_a_gap_under_a_write),
     scene!(reads::a_backup_meets_a_lock),
     scene!(oracle::a_question_is_in_flight),
     scene!(oracle::blind_writes_come_quickly),

@@ -78,3 +78,21 @@ pub(super) fn locks_are_scanned(stage: &mut StagedCluster<'_>) -> Played {
     stage.send(ScanLockRequest { max_version, ..Default::default() })?;
     stage.send(one_phase("b", writer)).map(drop)
 }
+
+/// A scan passes a deleted key while a later put of the key waits for apply. The next scan must not skip the key (G3).
+pub(super) fn a_scan_finds_a_gap_under_a_write(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open()?;
+    let scan =
+        |version| ScanRequest { start_key: "a".into(), end_key: "c".into(), limit: 10, version, ..Default::default() };
+    let start_ts = stage.timestamp()?;
+    stage.send(one_phase_of(Op::Del, "b", start_ts))?;
+    let version = stage.timestamp()?;
+    let start_ts = stage.timestamp()?;
+    stage.stall_apply();
+    let write = stage.start(one_phase("b", start_ts))?;
+    stage.send(scan(version))?;
+    stage.wait(write).map(drop)?;
+    let now = stage.timestamp()?;
+    let pairs = stage.send(scan(now))?.pairs;
+    require(pairs.len() == 1, "a scan must show the new value", pairs)
+}

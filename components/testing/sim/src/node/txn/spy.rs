@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::IterRange;
 use layer::{Access, Layer, ReadError, Step, Turn};
-use mvcc::{Answer, Mvcc, Request};
+use mvcc::{Answer, GapBounds, Mvcc, Request};
 use parking_lot::Mutex;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, Term, Timestamp};
 
@@ -16,6 +16,9 @@ use crate::observation::Event;
 
 /// The steps of a request's first slice, as `layer` counts them.
 const FIRST_SLICE: u64 = 1024;
+
+/// Simulated data have few dead rows. So one is a gap, and a few gaps or writes reach the bounds (G4).
+const GAP_BOUNDS: GapBounds = GapBounds { min_rows: 1, max_gaps: 3, max_journal_bytes: 256 };
 
 #[derive(Clone)]
 pub(super) struct Spy {
@@ -60,7 +63,7 @@ impl Layer for Spy {
 
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Self::Memory {
         self.shared.state.lock().ranges.insert((region.id, region.epoch.version), region.range.clone());
-        self.mvcc.begin(region, term)
+        self.mvcc.begin(region, term).with_gap_bounds(GAP_BOUNDS)
     }
 
     fn declare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) -> Access {

@@ -1,0 +1,313 @@
+//! The walk over a range, chunk by chunk: it skips known gaps, drops dead rows, and finds new gaps (G1).
+//!
+//! Each chunk reads versions first, and then only the locks between them. So a short scan does not pass the deleted locks of the whole
+//! region.
+
+use bytes::{Bytes, BytesMut};
+use engine::EngineError;
+use layer::{Cursor, ReadError};
+use observe::metrics::txn::GapEvent;
+use types::{ColumnFamily, KeyRange, Timestamp};
+
+use crate::context::Context;
+use crate::gaps::{Gap, Watch};
+use crate::key;
+use crate::record::Lock;
+use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_row, read_row_back};
+
+/// Most locks in one chunk, and most bytes of them.
+const CHUNK_LOCKS: usize = 4096;
+const CHUNK_LOCK_BYTES: usize = 1 << 20;
+/// The rows of a chunk share buffers of this size.
+const ROW_BUFFER_BYTES: usize = 1024;
+
+/// A range that no key lies in.
+const NO_ROWS: KeyRange = KeyRange { start: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Direction {
+    Forward,
+    Reverse,
+}
+
+impl Direction {
+    fn start(self, cursor: &mut Cursor<'_>) -> Result<(), ReadError> {
+        if self == Self::Forward { cursor.seek_to_first() } else { cursor.seek_to_last() }
+    }
+
+    /// Turns a pair in the order of the keys into one in the order of the walk, and back.
+    fn order<T>(self, first: T, second: T) -> (T, T) {
+        if self == Self::Forward { (first, second) } else { (second, first) }
+    }
+
+    /// The part of a range that ends with a row.
+    fn through(self, range: &KeyRange, row: &[u8]) -> KeyRange {
+        match self {
+            Self::Forward => KeyRange::new(range.start.clone(), key::behind(row)),
+            Self::Reverse => KeyRange::new(Bytes::copy_from_slice(row), range.end.clone()),
+        }
+    }
+
+    /// The parts of a range before and behind another range, which overlaps it.
+    fn around(self, range: &KeyRange, inner: &KeyRange) -> (KeyRange, KeyRange) {
+        let low =
+            if inner.start <= range.start { NO_ROWS } else { KeyRange::new(range.start.clone(), inner.start.clone()) };
+        let high = if inner.end.is_empty() { NO_ROWS } else { KeyRange::new(inner.end.clone(), range.end.clone()) };
+        self.order(low, high)
+    }
+}
+
+/// What a walk looks for. Only `values` may differ between its chunks.
+#[derive(Clone, Copy)]
+pub(super) struct Query {
+    pub(super) direction: Direction,
+    /// The timestamp at which the versions are read.
+    pub(super) at: Timestamp,
+    /// Each version above this timestamp is wanted, even a delete.
+    pub(super) changed_after: Timestamp,
+    /// A chunk ends with so many values. `None` if values are not wanted.
+    pub(super) values: Option<usize>,
+}
+
+/// A row with a wanted version, or a lock, or both.
+pub(super) struct Row {
+    pub(super) row: Bytes,
+    pub(super) version: Option<Version>,
+    pub(super) lock: Option<Lock>,
+}
+
+/// The next rows of a range, in the order of the walk.
+pub(super) struct Chunk {
+    pub(super) rows: Vec<Row>,
+    /// The part of the range behind the chunk.
+    pub(super) rest: KeyRange,
+}
+
+/// What a walk keeps between its chunks, which all read one snapshot.
+pub(super) struct Walk {
+    watch: Watch,
+    /// The number of the run in which the last attempt at this chunk has met too many of the engine's tombstones.
+    crowded: Option<usize>,
+}
+
+impl Walk {
+    pub(super) fn new(watch: Watch) -> Self {
+        Self { watch, crowded: None }
+    }
+
+    /// Skips one gap, or reads until the query has its values, the slice is over, or a gap begins. The rest is always shorter.
+    pub(super) fn next(&mut self, context: Context<'_>, range: &KeyRange, query: Query) -> Result<Chunk, ReadError> {
+        let direction = query.direction;
+        let metrics = context.mvcc.metrics();
+        let overlaps = |gap: &&KeyRange| gap.is_below_end(&range.start) && range.is_below_end(&gap.start);
+        let mut gaps = self.watch.skippable(query.changed_after).iter().filter(overlaps);
+        let gap = if direction == Direction::Forward { gaps.next() } else { gaps.next_back() };
+        // The cursors end before the gap. One move could otherwise pass all tombstones in it.
+        let (part, behind_gap) = gap.map_or_else(|| (range.clone(), NO_ROWS), |gap| direction.around(range, gap));
+        if part.is_empty() {
+            metrics.gaps[GapEvent::Skipped].inc_by(gap.is_some().into());
+            return Ok(Chunk { rows: Vec::new(), rest: behind_gap });
+        }
+
+        let mut runs = Runs::new(&self.watch, direction, &part, self.crowded.take());
+        let read = read_versions(context, &part, query, &mut runs);
+        if let Err(ReadError::Engine(EngineError::Unfinished)) = read {
+            self.crowded = Some(runs.number);
+        }
+        let (mut rows, mut covered) = read?;
+        let mut gaps = runs.finish();
+
+        let (locks, last) = read_locks(context, &covered, direction)?;
+        if let Some(last) = last {
+            covered = direction.through(&covered, &last);
+            rows.retain(|row| covered.contains(&row.row));
+        }
+        for gap in &mut gaps {
+            gap.range = gap.range.intersect(&covered);
+            locks.iter().for_each(|(row, _)| gap.cut(row));
+        }
+        self.watch.learn(gaps, metrics);
+        Ok(Chunk { rows: merge(rows, locks, direction), rest: direction.around(range, &covered).1 })
+    }
+}
+
+/// The first rows of a range with a wanted version, and the part of the range that was read.
+fn read_versions(
+    context: Context<'_>,
+    range: &KeyRange,
+    query: Query,
+    runs: &mut Runs<'_>,
+) -> Result<(Vec<Row>, KeyRange), ReadError> {
+    let open = || context.versions().cursor(ColumnFamily::Write, range.clone());
+    let mut cursor = open()?;
+    let mut seeker = None;
+    let mut rows = Vec::new();
+    let mut missing = query.values.unwrap_or(usize::MAX);
+    let mut buffer = BytesMut::with_capacity(ROW_BUFFER_BYTES);
+    let mut record = Vec::new();
+    query.direction.start(&mut cursor)?;
+    while let Some(stored) = cursor.key() {
+        buffer.clear();
+        buffer.extend_from_slice(parts(stored)?.0);
+        let state = match query.direction {
+            Direction::Forward => Some(read_row(&mut cursor, &buffer, query.at)?),
+            // This may be the last row of a short walk, and the step out of it may pass any number of tombstones.
+            Direction::Reverse if missing == 1 && !runs.is_long() => None,
+            Direction::Reverse => read_row_back(&mut cursor, &buffer, query.at, &mut record)?,
+        };
+        let RowState { version, has_newer } = match state {
+            Some(state) => state,
+            None => {
+                let seeker = match &mut seeker {
+                    Some(seeker) => seeker,
+                    None => seeker.insert(open()?),
+                };
+                seeker.seek(&buffer)?;
+                read_row(seeker, &buffer, query.at)?
+            }
+        };
+        let has_value = version.as_ref().is_some_and(Version::has_value);
+        let commit_ts = version.as_ref().map_or(Timestamp::ZERO, |version| version.commit_ts);
+        let is_wanted = commit_ts > query.changed_after || has_value && query.values.is_some();
+        let kept = (is_wanted || has_value || has_newer).then(|| buffer.split().freeze());
+        match &kept {
+            Some(row) => runs.end_at(row),
+            None => runs.add(&buffer, commit_ts),
+        }
+        if let Some(row) = kept.as_ref().filter(|_| is_wanted) {
+            missing -= usize::from(has_value);
+            rows.push(Row { row: row.clone(), version, lock: None });
+        }
+        let row = kept.as_deref().unwrap_or(&buffer);
+        if missing == 0 || context.turn.is_slice_over() {
+            return Ok((rows, query.direction.through(range, row)));
+        }
+        match query.direction {
+            Direction::Forward => pass(&mut cursor, |stored| stored.starts_with(row), || key::behind(row))?,
+            Direction::Reverse => pass_back(&mut cursor, row)?,
+        }
+    }
+    Ok((rows, range.clone()))
+}
+
+/// Rows with their locks.
+type Locks = Vec<(Bytes, Lock)>;
+
+/// The first locks of a range, and their last row if more may follow.
+fn read_locks(
+    context: Context<'_>,
+    range: &KeyRange,
+    direction: Direction,
+) -> Result<(Locks, Option<Bytes>), ReadError> {
+    let mut cursor = context.versions().cursor(ColumnFamily::Lock, range.clone())?;
+    direction.start(&mut cursor)?;
+    let mut locks = Vec::new();
+    let mut bytes = 0;
+    while let Some((row, value)) = cursor.entry() {
+        let row = Bytes::copy_from_slice(row);
+        bytes += row.len() + value.len();
+        locks.push((row.clone(), Lock::decode(value)?));
+        if locks.len() >= CHUNK_LOCKS || bytes >= CHUNK_LOCK_BYTES {
+            return Ok((locks, Some(row)));
+        }
+        if direction == Direction::Forward { cursor.forward()? } else { cursor.back()? }
+    }
+    Ok((locks, None))
+}
+
+/// Puts locks to their rows. Both lists are in the order of the walk.
+fn merge(rows: Vec<Row>, locks: Locks, direction: Direction) -> Vec<Row> {
+    if locks.is_empty() {
+        return rows;
+    }
+    let mut merged = Vec::with_capacity(rows.len() + locks.len());
+    let mut rows = rows.into_iter().peekable();
+    for (row, lock) in locks {
+        let is_before = |other: &Row| if direction == Direction::Forward { other.row < row } else { other.row > row };
+        merged.extend(std::iter::from_fn(|| rows.next_if(is_before)));
+        let version = rows.next_if(|other| other.row == row).and_then(|same| same.version);
+        merged.push(Row { row, version, lock: Some(lock) });
+    }
+    merged.extend(rows);
+    merged
+}
+
+/// The *runs* of one chunk: the ranges between its rows that are not dead. The long ones become gaps, and so may the outer two.
+struct Runs<'a> {
+    range: &'a KeyRange,
+    direction: Direction,
+    min_rows: u64,
+    wants_outer: bool,
+    crowded: Option<usize>,
+    gaps: Vec<Gap>,
+    /// The present run: its number, the row before it, and its part of a [`Gap`].
+    number: usize,
+    before: Option<Bytes>,
+    rows: u64,
+    since: Timestamp,
+    anchor: Vec<u8>,
+}
+
+impl<'a> Runs<'a> {
+    fn new(watch: &Watch, direction: Direction, range: &'a KeyRange, crowded: Option<usize>) -> Self {
+        Self {
+            range,
+            direction,
+            min_rows: watch.min_rows(),
+            wants_outer: watch.has_gaps(),
+            crowded,
+            gaps: Vec::new(),
+            number: 0,
+            before: None,
+            rows: 0,
+            since: Timestamp::ZERO,
+            anchor: Vec::new(),
+        }
+    }
+
+    fn is_long(&self) -> bool {
+        self.rows >= self.min_rows
+    }
+
+    /// Takes a dead row with the timestamp of its delete.
+    fn add(&mut self, row: &[u8], commit_ts: Timestamp) {
+        self.rows += 1;
+        self.since = self.since.max(commit_ts);
+        // The anchor of a long run lies away from its border, where writes are most likely.
+        if self.rows == 1 || self.rows == self.min_rows {
+            row.clone_into(&mut self.anchor);
+        }
+    }
+
+    /// Takes a row that is not dead.
+    fn end_at(&mut self, row: &Bytes) {
+        self.end(Some(row));
+        self.number += 1;
+        self.before = Some(row.clone());
+        self.rows = 0;
+        self.since = Timestamp::ZERO;
+        self.anchor.clear();
+    }
+
+    /// The last run reaches to the end of the range, even if the chunk has ended earlier.
+    fn finish(mut self) -> Vec<Gap> {
+        self.end(None);
+        self.gaps
+    }
+
+    fn end(&mut self, behind: Option<&Bytes>) {
+        // Backwards the cursor leaves a row before the row has ended its run, so the tombstones may lie in the next run.
+        let later = usize::from(self.direction == Direction::Reverse);
+        if self.crowded.is_some_and(|crowded| (crowded..=crowded + later).contains(&self.number)) {
+            self.rows += QUICK_DEAD;
+        }
+        let is_outer = self.before.is_none() || behind.is_none();
+        if self.is_long() || is_outer && self.wants_outer {
+            let (low, high) = self.direction.order(self.before.as_ref(), behind);
+            let start = low.map_or_else(|| self.range.start.clone(), |row| key::behind(row));
+            let end = high.map_or_else(|| self.range.end.clone(), |row| Bytes::copy_from_slice(row));
+            let anchor = if self.anchor.is_empty() { start.clone() } else { Bytes::copy_from_slice(&self.anchor) };
+            self.gaps.push(Gap { range: KeyRange { start, end }, since: self.since, rows: self.rows, anchor });
+        }
+    }
+}

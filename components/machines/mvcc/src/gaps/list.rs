@@ -1,0 +1,156 @@
+//! A bounded list of gaps: how a gap is cut, added, joined and forgotten (G4).
+
+use bytes::Bytes;
+use types::{KeyRange, Timestamp};
+
+use super::GapBounds;
+use crate::key;
+
+/// A range of dead rows (G2). Its borders lie between rows.
+#[derive(Clone, Debug)]
+pub(crate) struct Gap {
+    pub(crate) range: KeyRange,
+    /// The newest delete in the range.
+    pub(crate) since: Timestamp,
+    /// The dead rows that a scan has passed here. Cuts and GC do not lower the count.
+    pub(crate) rows: u64,
+    /// A key among the dead rows. The range may reach far beyond them, so a cut keeps the side with this key.
+    pub(crate) anchor: Bytes,
+}
+
+impl Gap {
+    /// Takes a row out of the gap. The range may become empty.
+    pub(crate) fn cut(&mut self, row: &[u8]) {
+        if !self.range.contains(row) {
+            return;
+        }
+        if row > &self.anchor[..] {
+            self.range.end = Bytes::copy_from_slice(row);
+        } else {
+            self.range.start = key::behind(row);
+        }
+    }
+
+    fn is_followed_by(&self, next: &Self) -> bool {
+        self.range.end == next.range.start
+    }
+}
+
+/// Gaps in the order of their keys. None is empty, and no two overlap. Gaps that touch are a *chain*.
+#[derive(Clone, Debug, Default)]
+pub(super) struct GapList(Vec<Gap>);
+
+impl GapList {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The place of the gap that has a row.
+    pub(super) fn find(&self, row: &[u8]) -> Option<usize> {
+        let place = self.0.partition_point(|gap| &gap.range.start[..] <= row).checked_sub(1)?;
+        self.0[place].range.is_below_end(row).then_some(place)
+    }
+
+    pub(super) fn cut(&mut self, row: &[u8]) {
+        let Some(place) = self.find(row) else { return };
+        self.0[place].cut(row);
+        if self.0[place].range.is_empty() {
+            self.0.remove(place);
+        }
+    }
+
+    /// Whether a range adds to a chain.
+    pub(super) fn grows_by(&self, range: &KeyRange) -> bool {
+        let reaches = |low: &KeyRange, high: &KeyRange| low.end.is_empty() || low.end >= high.start;
+        self.0.iter().any(|gap| reaches(&gap.range, range) && reaches(range, &gap.range)) && !self.has(range)
+    }
+
+    fn has(&self, range: &KeyRange) -> bool {
+        self.0.iter().any(|gap| gap.range.encloses(range))
+    }
+
+    /// Adds a gap that is not empty. It takes the place of the parts that it overlaps.
+    pub(super) fn insert(&mut self, new: Gap) {
+        if self.has(&new.range) {
+            return;
+        }
+        self.0.retain(|gap| !new.range.encloses(&gap.range));
+        for Gap { range, .. } in &mut self.0 {
+            if range.contains(&new.range.start) {
+                range.end = new.range.start.clone();
+            } else if new.range.contains(&range.start) {
+                range.start = new.range.end.clone();
+            }
+        }
+        let place = self.0.partition_point(|gap| gap.range.start < new.range.start);
+        self.0.insert(place, new);
+    }
+
+    /// Makes the list one gap shorter if it is above its bound. True if a gap that scans would skip is lost.
+    pub(super) fn shorten(&mut self, bounds: GapBounds) -> bool {
+        if self.0.len() <= bounds.max_gaps {
+            return false;
+        }
+        let touches_next = |place: usize| self.0.get(place + 1).is_some_and(|next| self.0[place].is_followed_by(next));
+        let is_alone = |place: &usize| !touches_next(*place) && !place.checked_sub(1).is_some_and(touches_next);
+        let smallest = (0..self.0.len()).filter(is_alone).min_by_key(|place| self.0[*place].rows);
+        let is_useful = smallest.is_none_or(|place| self.0[place].rows >= bounds.min_rows);
+        if let Some(place) = self.cheapest_join().filter(|_| is_useful) {
+            self.join(place);
+            return false;
+        }
+        self.0.remove(smallest.expect("without a chain each gap is alone"));
+        is_useful
+    }
+
+    /// The first of the two touching gaps whose join costs readers least.
+    ///
+    /// A reader between the two timestamps loses the rows of the older gap. Most readers are recent, so the distance of the timestamps
+    /// counts in relation to their age. The newest gaps of a queue then stay apart, and old ones become one.
+    fn cheapest_join(&self) -> Option<usize> {
+        let newest = self.0.iter().map(|gap| gap.since).max()?;
+        let cost = |pair: &[Gap]| {
+            let (old, new) = if pair[0].since <= pair[1].since { (&pair[0], &pair[1]) } else { (&pair[1], &pair[0]) };
+            let distance = (new.since.0 - old.since.0) as f64 + 1.0;
+            let age = (newest.0 - new.since.0) as f64 + 1.0;
+            old.rows as f64 * distance / age
+        };
+        let pairs = self.0.windows(2).enumerate().filter(|(_, pair)| pair[0].is_followed_by(&pair[1]));
+        pairs.min_by(|(_, left), (_, right)| cost(left).total_cmp(&cost(right))).map(|(place, _)| place)
+    }
+
+    fn join(&mut self, place: usize) {
+        let next = self.0.remove(place + 1);
+        let gap = &mut self.0[place];
+        if next.rows > gap.rows {
+            gap.anchor = next.anchor;
+        }
+        gap.range.end = next.range.end;
+        gap.since = gap.since.max(next.since);
+        gap.rows += next.rows;
+    }
+
+    /// The ranges of the chains that have no delete above a timestamp, and enough rows to be worth a new cursor.
+    pub(super) fn chains(&self, at: Timestamp, min_rows: u64) -> Vec<KeyRange> {
+        let is_old = |gap: &Gap| gap.since <= at;
+        let chains = self.0.chunk_by(|gap, next| is_old(gap) && is_old(next) && gap.is_followed_by(next));
+        chains
+            .filter(|chain| is_old(&chain[0]) && chain.iter().map(|gap| gap.rows).sum::<u64>() >= min_rows)
+            .map(|chain| KeyRange::new(chain[0].range.start.clone(), chain[chain.len() - 1].range.end.clone()))
+            .collect()
+    }
+}
+
+impl IntoIterator for GapList {
+    type Item = Gap;
+    type IntoIter = std::vec::IntoIter<Gap>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}

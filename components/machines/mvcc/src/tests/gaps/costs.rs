@@ -1,0 +1,207 @@
+//! The steps that scans take over dead rows, and the cases in which a gap must not be used.
+
+use engine::{EngineError, Family, StateIterator};
+use proto::txn::RegionGcRequest;
+
+use super::*;
+
+const DEAD: u64 = 1000;
+
+impl Tenure {
+    /// The keys `1..=DEAD` have a put and a delete each.
+    fn with_dead_rows(bounds: GapBounds) -> Self {
+        let mut tenure = Self::new(bounds);
+        tenure.commit(Op::Put, 1..=DEAD);
+        tenure.commit(Op::Del, 1..=DEAD);
+        tenure
+    }
+
+    fn commit(&mut self, op: Op, numbers: impl IntoIterator<Item = u64>) {
+        let start_ts = self.timestamp();
+        let (answer, _) = self.serve(one_phase(prewrite(mutations(op, numbers), start_ts)));
+        assert_eq!(PrewriteRequest::response(answer).unwrap().errors, []);
+    }
+
+    /// The keys and the steps of a scan at a new timestamp.
+    fn scan_now(&mut self, limit: u32, reverse: bool) -> (Vec<u64>, usize) {
+        let version = self.timestamp();
+        numbers(self.serve(scan(version, limit, reverse)))
+    }
+}
+
+fn numbers((answer, steps): (Answer, usize)) -> (Vec<u64>, usize) {
+    let number = |pair: kvrpcpb::KvPair| std::str::from_utf8(&pair.key[1..]).unwrap().parse().unwrap();
+    (ScanRequest::response(answer).unwrap().pairs.into_iter().map(number).collect(), steps)
+}
+
+#[test]
+fn a_dead_row_costs_a_step_for_each_version_and_then_none() {
+    for reverse in [false, true] {
+        let mut tenure = Tenure::with_dead_rows(GapBounds::default());
+        tenure.commit(Op::Put, [0, DEAD + 1]);
+        let (first, first_steps) = tenure.scan_now(10, reverse);
+        let (second, second_steps) = tenure.scan_now(10, !reverse);
+        assert!(first.len() == 2 && first.iter().eq(second.iter().rev()));
+        assert!((2 * DEAD..2 * DEAD + 20).contains(&(first_steps as u64)), "{first_steps}");
+        assert!(second_steps <= 6, "{second_steps}");
+        assert_eq!(tenure.events(GapEvent::Skipped), 1);
+        assert_eq!(tenure.memory.gaps.counts()[1..], [0, 0]);
+    }
+}
+
+#[test]
+fn a_few_dead_rows_are_no_gap() {
+    let mut tenure = Tenure::new(GapBounds::default());
+    tenure.commit(Op::Del, 0..GapBounds::default().min_rows - 1);
+    tenure.scan_now(1, false);
+    assert_eq!(tenure.memory.gaps.counts(), [0, 0, 0]);
+}
+
+#[test]
+fn the_polls_of_a_queue_stay_short() {
+    for reverse in [false, true] {
+        let mut tenure = Tenure::new(GapBounds { max_gaps: 16, ..GapBounds::default() });
+        let place = |number: u64| if reverse { 9999 - number } else { number };
+        tenure.commit(Op::Del, (0..DEAD).map(place));
+        assert!(tenure.scan_now(1, reverse).0.is_empty());
+        let mut head = DEAD;
+        let mut tail = DEAD;
+        let mut rounds = Vec::new();
+        for round in 0..120 {
+            // The queue grows, and runs empty again.
+            let count = if round % 8 < 4 { 2 } else { 0 };
+            for _ in 0..count {
+                tenure.commit(Op::Put, [place(tail)]);
+                tail += 1;
+            }
+            let (found, steps) = tenure.scan_now(1, reverse);
+            assert!(found == [place(head)] && steps < 20, "round {round}: {found:?} in {steps} steps");
+            tenure.commit(Op::Del, found);
+            head += 1;
+            let (found, steps) = tenure.scan_now(1, reverse);
+            assert!(found.is_empty() == (head == tail) && steps < 20, "round {round}: {found:?} in {steps} steps");
+            rounds.push(tenure.now);
+        }
+        // A reader that is a little late loses only the newest gaps.
+        let late = rounds[rounds.len() - 4];
+        let (found, steps) = numbers(tenure.serve(scan(late, 1, reverse)));
+        assert!(found == [place(head - 3)] && steps < 60, "{found:?} in {steps} steps");
+        assert_eq!(tenure.events(GapEvent::Lost), 0);
+        assert!(tenure.memory.gaps.counts()[0] <= 16);
+    }
+}
+
+#[test]
+fn a_write_into_a_gap_shows_and_its_neighbours_become_gaps_again() {
+    for number in [0, 1, 400, DEAD, DEAD + 1] {
+        let mut tenure = Tenure::with_dead_rows(GapBounds::default());
+        tenure.scan_now(9, false);
+        tenure.commit(Op::Put, [number]);
+        let (found, steps) = tenure.scan_now(9, false);
+        assert!(found == [number] && (steps < 20 || number == 400), "{number}: {steps} steps");
+        let (found, steps) = tenure.scan_now(9, false);
+        assert!(found == [number] && steps < 10, "{number}: {steps} steps");
+    }
+}
+
+#[test]
+fn a_write_that_the_snapshot_lacks_stays_out_of_the_gap() {
+    let small = GapBounds { max_journal_bytes: 0, ..GapBounds::default() };
+    for (bounds, ends_first) in [(GapBounds::default(), false), (GapBounds::default(), true), (small, true)] {
+        let mut tenure = Tenure::with_dead_rows(bounds);
+        let version = tenure.timestamp();
+        let start_ts = tenure.timestamp();
+        let write = tenure.begin(one_phase(prewrite(mutations(Op::Put, [400]), start_ts)));
+        let read = tenure.begin(scan(version, 9, false));
+        for running in if ends_first { [write, read] } else { [read, write] } {
+            tenure.finish(running);
+        }
+        assert_eq!(tenure.events(GapEvent::Lost) > 0, bounds.max_journal_bytes == 0);
+        assert_eq!(tenure.scan_now(9, false).0, [400]);
+    }
+}
+
+#[test]
+fn a_reader_below_the_deletes_uses_no_gap() {
+    let mut tenure = Tenure::new(GapBounds::default());
+    tenure.commit(Op::Put, 1..=DEAD);
+    let before = tenure.timestamp();
+    tenure.commit(Op::Del, 1..=DEAD);
+    tenure.scan_now(9, false);
+    let now = tenure.timestamp();
+    assert_eq!(numbers(tenure.serve(scan(before, 2, false))).0, [1, 2]);
+    let fails =
+        |start_ts| ValidateRequest::response(tenure.serve(validate(start_ts, now + 1)).0).unwrap().error.is_some();
+    assert!(fails(before) && tenure.events(GapEvent::Skipped) == 0);
+    assert!(!fails(now) && tenure.events(GapEvent::Skipped) == 1);
+}
+
+/// The later gap knows nothing of the deletes, because GC has removed them.
+#[test]
+fn a_scan_uses_no_gap_from_after_its_snapshot() {
+    let mut tenure = Tenure::new(GapBounds { min_rows: 1, ..GapBounds::default() });
+    tenure.commit(Op::Put, 1..=3);
+    let version = tenure.timestamp();
+    let mut old = tenure.begin(scan(version, 9, false));
+    assert!(matches!(tenure.evaluate(&mut old, 0).0, Step::More));
+    tenure.commit(Op::Del, 1..=3);
+    let safe_point = tenure.timestamp();
+    tenure.region.learn(safe_point);
+    tenure.serve(RegionGcRequest::default());
+    tenure.commit(Op::Lock, [4]);
+    tenure.scan_now(9, false);
+    assert_eq!(tenure.events(GapEvent::Found), 1);
+    assert_eq!(numbers(tenure.finish(old)).0, [1, 2, 3]);
+}
+
+#[test]
+fn gaps_outlive_gc() {
+    let mut tenure = Tenure::with_dead_rows(GapBounds::default());
+    tenure.scan_now(9, false);
+    tenure.region.learn(tenure.now);
+    tenure.serve(RegionGcRequest::default());
+    assert_eq!((tenure.region.stored(), tenure.scan_now(9, false)), ([0; 3], (Vec::new(), 0)));
+}
+
+#[test]
+fn the_tombstones_of_the_engine_become_a_gap() {
+    /// An engine whose `write` has more tombstones than a first slice may pass.
+    struct Crowded(Arc<dyn StateRead>);
+
+    impl StateRead for Crowded {
+        fn get(&self, family: Family, key: &[u8]) -> engine::Result<Option<Bytes>> {
+            self.0.get(family, key)
+        }
+
+        fn iter(&self, family: Family, range: IterRange) -> engine::Result<Box<dyn StateIterator + '_>> {
+            let gives_up = family == ColumnFamily::Write.into() && range.max_dead != 0;
+            if gives_up { Err(EngineError::Unfinished) } else { self.0.iter(family, range) }
+        }
+    }
+
+    let mut tenure = Tenure::new(GapBounds::default());
+    let version = tenure.timestamp();
+    let mut read = tenure.begin(scan(version, 9, false));
+    read.data = Some(Arc::new(Crowded(read.data.unwrap())));
+    tenure.finish(read);
+    assert_eq!(tenure.scan_now(9, false), (Vec::new(), 0));
+}
+
+#[test]
+fn the_smallest_gap_goes_at_the_bound() {
+    let mut tenure = Tenure::new(GapBounds { min_rows: 2, max_gaps: 2, ..GapBounds::default() });
+    tenure.commit(Op::Del, 0..100);
+    tenure.commit(Op::Put, [40, 45]);
+    tenure.scan_now(9, false);
+    assert_eq!((tenure.memory.gaps.counts()[0], tenure.events(GapEvent::Lost)), (2, 1));
+    assert!(tenure.scan_now(9, false).1 < 15);
+}
+
+#[test]
+fn a_border_that_is_longer_than_any_key_is_not_kept() {
+    let mut tenure = Tenure::new(GapBounds { min_rows: 1, ..GapBounds::default() });
+    tenure.commit(Op::Del, [1]);
+    let version = tenure.timestamp();
+    tenure.serve(ScanRequest { end_key: vec![b'z'; 100_000].into(), ..scan(version, 9, false) });
+    assert_eq!(tenure.memory.gaps.counts(), [0, 0, 0]);
+}

@@ -1,0 +1,212 @@
+//! Requests whose stages interleave at random. Each read has a twin without gaps on the same snapshot, and must answer as the twin does.
+
+use layer::latches::{Granted, Latches, Ticket};
+use proto::kvrpcpb::{BatchRollbackRequest, DeleteRangeRequest, IsolationLevel};
+use proto::txn::RegionGcRequest;
+use types::seed::Rng;
+
+use super::*;
+use crate::gaps::Gaps;
+
+const KEYS: u64 = 20;
+/// Reads lie at most so far in the past, and the safe point lies at least half as far.
+const PAST: u64 = 400;
+
+/// What a request does next.
+enum Stage {
+    Declare,
+    Snapshot,
+    Evaluate,
+    Apply(WriteBatch, Option<Answer>),
+    Release(Option<Answer>),
+    /// The latches are free, and the progress still lives.
+    End(Answer),
+}
+
+struct Task {
+    running: Running,
+    stage: Stage,
+    ticket: Option<Ticket>,
+    twin: Option<Running>,
+    expected: Option<Answer>,
+}
+
+struct World {
+    tenure: Tenure,
+    rng: Rng,
+    latches: Latches<Task>,
+    /// The requests that wait for no latch.
+    tasks: Vec<Task>,
+    /// The start timestamps of the transactions that have not ended.
+    open: Vec<u64>,
+    /// The transactions whose prewrite is answered, with their keys and the least commit timestamp.
+    prewritten: Vec<(u64, Vec<Bytes>, u64)>,
+}
+
+impl World {
+    fn key(&mut self) -> Bytes {
+        if self.rng.one_in(2) { Bytes::new() } else { bytes(&name(self.rng.below(KEYS))) }
+    }
+
+    fn read_timestamp(&mut self) -> u64 {
+        let now = self.tenure.timestamp();
+        if self.rng.one_in(3) { now.saturating_sub(self.rng.below(PAST)) } else { now }
+    }
+
+    fn request(&mut self) -> Request {
+        match self.rng.below(32) {
+            0..=12 => {
+                let version = if self.rng.one_in(10) { MAX } else { self.read_timestamp() };
+                let level = if self.rng.one_in(8) { IsolationLevel::RcCheckTs } else { IsolationLevel::Si };
+                let context = Some(kvrpcpb::Context { isolation_level: level.into(), ..Default::default() });
+                let all = scan(version, 1 + self.rng.below(6) as u32, self.rng.one_in(2));
+                ScanRequest { context, start_key: self.key(), end_key: self.key(), ..all }.into()
+            }
+            13..=15 => {
+                let ranges = (0..2).map(|_| kvrpcpb::KeyRange { start_key: self.key(), end_key: self.key() }).collect();
+                ValidateRequest { ranges, start_ts: self.read_timestamp(), commit_ts: self.tenure.timestamp() }.into()
+            }
+            16 => {
+                let oldest = self.open.iter().copied().fold(self.tenure.now.saturating_sub(PAST / 2), u64::min);
+                self.tenure.region.learn(oldest.saturating_sub(1));
+                RegionGcRequest::default().into()
+            }
+            17 if self.rng.one_in(4) => {
+                DeleteRangeRequest { start_key: self.key(), end_key: self.key(), ..Default::default() }.into()
+            }
+            _ if !self.prewritten.is_empty() && !self.rng.one_in(3) => {
+                let (start_version, keys, least) = self.prewritten.remove(0);
+                let commit_version = self.tenure.timestamp().max(least);
+                if self.rng.one_in(4) {
+                    BatchRollbackRequest { start_version, keys, ..Default::default() }.into()
+                } else {
+                    CommitRequest { start_version, keys, commit_version, ..Default::default() }.into()
+                }
+            }
+            _ => {
+                let op = [Op::Put, Op::Put, Op::Del, Op::Del, Op::Del, Op::Del, Op::Lock][self.rng.below(7) as usize];
+                let first = self.rng.below(KEYS);
+                let count = if op == Op::Del { 1 + self.rng.below(4) } else { 1 };
+                let start_ts = self.tenure.timestamp();
+                self.open.push(start_ts);
+                let request = prewrite(mutations(op, first..first + count), start_ts);
+                [one_phase, one_phase, asynchronous, |request| request][self.rng.below(4) as usize](request).into()
+            }
+        }
+    }
+
+    fn grant(&mut self, granted: impl IntoIterator<Item = Granted<Task>>) {
+        self.tasks.extend(granted.into_iter().map(|(task, ticket)| Task { ticket, stage: Stage::Snapshot, ..task }));
+    }
+
+    /// Declares a read once more, while the tenure seems to have no gaps.
+    fn twin(&mut self, request: &Request) -> Running {
+        let none = Arc::new(Gaps::new(GapBounds { min_rows: u64::MAX, ..GapBounds::default() }));
+        let gaps = std::mem::replace(&mut self.tenure.memory.gaps, none);
+        let mut twin = Running::new(request.clone());
+        self.tenure.declare(&mut twin);
+        self.tenure.memory.gaps = gaps;
+        twin
+    }
+
+    /// Moves a random request by one stage.
+    fn advance(&mut self, seed: u64) {
+        let mut task = self.tasks.swap_remove(self.rng.below(self.tasks.len() as u64) as usize);
+        task.stage = match std::mem::replace(&mut task.stage, Stage::Declare) {
+            Stage::Declare => {
+                let access = self.tenure.declare(&mut task.running);
+                let is_read = matches!(task.running.request, Request::Scan(_) | Request::Validate(_));
+                task.twin = is_read.then(|| self.twin(&task.running.request));
+                let granted = self.latches.acquire(access.into(), task);
+                return self.grant(granted);
+            }
+            Stage::Snapshot => {
+                self.tenure.take_snapshot(&mut task.running);
+                task.expected = task.twin.take().map(|mut twin| {
+                    self.tenure.take_snapshot(&mut twin);
+                    self.tenure.finish(twin).0
+                });
+                Stage::Evaluate
+            }
+            Stage::Evaluate => match self.tenure.evaluate(&mut task.running, self.rng.below(40) as usize).0 {
+                Step::More => Stage::Evaluate,
+                Step::Answer(answer) => Stage::Release(Some(answer)),
+                Step::Write(batch, answer) => Stage::Apply(batch, answer),
+                Step::Again => Stage::Release(None),
+                Step::Wait(_) => panic!("seed {seed}: {:?} waits", task.running.request),
+            },
+            Stage::Apply(batch, answer) => {
+                self.tenure.apply(batch);
+                Stage::Release(answer)
+            }
+            Stage::Release(answer) => {
+                let granted = task.ticket.take().map(|ticket| self.latches.release(ticket));
+                self.grant(granted.unwrap_or_default());
+                answer.map_or(Stage::Declare, Stage::End)
+            }
+            Stage::End(answer) => return self.end(task, answer, seed),
+        };
+        self.tasks.push(task);
+    }
+
+    fn end(&mut self, task: Task, answer: Answer, seed: u64) {
+        let request = task.running.request;
+        let is_too_old = match &answer {
+            Answer::Scan(response) => response.error.as_ref().is_some_and(|error| !error.abort.is_empty()),
+            Answer::Validate(response) => response.error.as_ref().is_some_and(|error| !error.abort.is_empty()),
+            _ => false,
+        };
+        if let Some(expected) = task.expected.filter(|_| !is_too_old) {
+            assert_eq!(answer, expected, "seed {seed}: {request:?}");
+        }
+        let ended = match (request, answer) {
+            (Request::Prewrite(request), Answer::Prewrite(answer))
+                if answer.errors.is_empty() && !request.try_one_pc =>
+            {
+                let keys = request.mutations.into_iter().map(|mutation| mutation.key).collect();
+                return self.prewritten.push((request.start_version, keys, answer.min_commit_ts));
+            }
+            (Request::Prewrite(request), _) => request.start_version,
+            (Request::Commit(request), _) => request.start_version,
+            (Request::BatchRollback(request), _) => request.start_version,
+            _ => return,
+        };
+        self.open.retain(|start_ts| *start_ts != ended);
+    }
+}
+
+#[test]
+fn gaps_change_no_answer() {
+    let mut events = [0; 3];
+    for seed in 0..24 {
+        let mut rng = Rng::new(seed);
+        let max_journal_bytes = [100, 10_000][rng.below(2) as usize];
+        let bounds = GapBounds { min_rows: 1 + rng.below(3), max_gaps: 1 + rng.below(8) as usize, max_journal_bytes };
+        let most_tasks = 2 + rng.below(5) as usize;
+        let tenure = Tenure::new(bounds);
+        let mut world = World {
+            tenure,
+            rng,
+            latches: Latches::default(),
+            tasks: Vec::new(),
+            open: Vec::new(),
+            prewritten: Vec::new(),
+        };
+        let mut requests = 0..300;
+        while !requests.is_empty() || !world.tasks.is_empty() {
+            if world.tasks.len() < most_tasks && !requests.is_empty() {
+                requests.start += 1;
+                let running = Running::new(world.request());
+                world.tasks.push(Task { running, stage: Stage::Declare, ticket: None, twin: None, expected: None });
+            }
+            world.advance(seed);
+            let [gaps, _, journal] = world.tenure.memory.gaps.counts();
+            assert!(gaps <= bounds.max_gaps && journal * size_of::<Bytes>() <= max_journal_bytes, "seed {seed}");
+        }
+        assert_eq!(world.tenure.memory.gaps.counts()[1..], [0, 0], "seed {seed}");
+        for (sum, event) in events.iter_mut().zip([GapEvent::Found, GapEvent::Skipped, GapEvent::Lost]) {
+            *sum += world.tenure.events(event);
+        }
+    }
+    assert!(events.iter().all(|sum| *sum > 100), "found, skipped, lost: {events:?}");
+}
