@@ -68,6 +68,8 @@ scenes! {
     // A scan of locks leaves the pessimistic ones out (T19; TiKV 15066).
     // A scan of locks does not raise max_ts (T9; TiKV 9526).
     locks_are_scanned: 1;
+    // A gap has the row of a write that is applied after the snapshot of its scan (G3).
+    a_scan_finds_a_gap_under_a_write: 1;
     // A backup leaves a locked key out, although its transaction is committed (K2).
     a_backup_meets_a_lock: 0;
 
