@@ -8,6 +8,7 @@ mod entry_size;
 mod exports;
 mod faults;
 mod full_disk;
+mod handover;
 mod idle_logs;
 mod idle_peers;
 mod layers;

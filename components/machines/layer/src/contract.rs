@@ -46,6 +46,23 @@ pub trait Layer: Send + Sync + 'static {
         progress: &mut Self::Progress,
         turn: &Turn<'_>,
     ) -> Result<Step<Self::Answer>, ReadError>;
+
+    /// Writes the changes that the layer has [kept](Turn::may_keep) only in its memory, before a leader transfer, a split or a merge
+    /// ends the tenure (T27).
+    ///
+    /// The store evaluates this like a background request with [`Access::Region`], until a step has an answer. The transfer, split or
+    /// merge waits for at most an election timeout, and may fail afterwards: then the tenure goes on with the same memory.
+    ///
+    /// # Errors
+    /// Those of the turn. The tenure ends in spite of an error.
+    fn hand_over(
+        &self,
+        _memory: &Self::Memory,
+        _progress: &mut Self::Progress,
+        _turn: &Turn<'_>,
+    ) -> Result<Step<()>, ReadError> {
+        Ok(Step::Answer(()))
+    }
 }
 
 /// What an evaluation reads or writes. Rows outside of the region are refused with `KeyNotInRegion`.

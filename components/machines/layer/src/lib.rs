@@ -2,7 +2,7 @@
 //!
 //! A [`Layer`] first *declares* the rows that a request reads or writes, and then *evaluates* the request on a snapshot. The store
 //! owns latches, threads and terms, and the log gets plain puts and deletes. So a refusal writes nothing, and no bug of a layer
-//! makes replicas differ. `docs/internals/design/layers.md` has the rules T1 to T8.
+//! makes replicas differ. `docs/internals/design/layers.md` has the rules T1 to T8, and T27.
 //!
 //! - A **row** is a run of stored keys with a common prefix. Its keys are latched together, and no split separates them.
 //! - A **tenure** is the time in which one peer leads one range in one term. A layer's memory and the latches belong to a tenure, and

@@ -93,6 +93,10 @@ pub trait Caller {
     fn max_entry_bytes(&self) -> usize {
         MAX_ENTRY_BYTES
     }
+    /// See [`Turn::may_keep`].
+    fn may_keep(&self) -> bool {
+        true
+    }
 }
 
 /// One evaluation's view of its region.
@@ -161,6 +165,14 @@ impl<'a> Turn<'a> {
     /// A batch fits into one entry if the [bytes](crate::Mutation::bytes) of its changes are at most so many. This follows a setting.
     pub fn max_batch_bytes(&self) -> usize {
         self.caller.max_entry_bytes().saturating_sub(ENTRY_FRAME_BYTES)
+    }
+
+    /// Whether this evaluation may keep a change of its latched rows only in the layer's memory. After a yes, the store calls
+    /// [`hand_over`](crate::Layer::hand_over) before it ends the tenure on purpose. A crash or an election loses the change.
+    ///
+    /// After a no, such an end is near, and the change must go into a batch (T27).
+    pub fn may_keep(&self) -> bool {
+        self.caller.may_keep()
     }
 
     /// Ends this request's wait.

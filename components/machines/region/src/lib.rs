@@ -33,7 +33,7 @@
 //! | `health` | which members answer, lag, or have a full disk | `EntrySpace` | `Health` |
 //! | `log` | writes and applies in progress; compaction, snapshots | `Log` | `LeaderLog` |
 //! | `election` | timeouts, restraint after a start, leader transfers | `Election` | `PreTransfer` |
-//! | `range` | splits, merges, the range guard | `Range` | `LeaderRange` |
+//! | `range` | splits, merges, the range guard, handovers | `Range` | `LeaderRange`, `Handover` |
 //! | `members` | changes of members, removal | `Members` | `LeaderMembers` |
 //! | `consistency` | comparing the replicas | `Consistency` | |
 //! | `recovery` | recovery-fenced and stranded peers | `Recovery` | |

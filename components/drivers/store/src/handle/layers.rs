@@ -8,7 +8,7 @@ use types::{ClusterKind, RegionId, RequestError, Responder};
 
 use super::{StoreHandle, WeakStoreHandle};
 use crate::env::{RegionView, catch};
-use crate::layers::{Typed, Work};
+use crate::layers::{Attached, Handover, Typed, Work};
 use crate::reads::AnswerRoom;
 use crate::reads::query::MemoryBudget;
 
@@ -78,7 +78,11 @@ impl StoreHandle {
     pub fn attach_layer<L: Layer>(&self, layer: L) -> LayerHandle<L> {
         let handle = LayerHandle { store: self.downgrade(), layer: Arc::new(layer) };
         let own = handle.clone();
-        self.parts.layers.attach(L::row, Box::new(move |call, responder| own.call_encoded(call, responder)));
+        self.parts.layers.attach(Attached {
+            row_of: L::row,
+            encoded: Box::new(move |call, responder| own.call_encoded(call, responder)),
+            make_handover: Handover::maker(Arc::clone(&handle.layer)),
+        });
         handle
     }
 

@@ -1,4 +1,4 @@
-//! Runs the requests of a [layer] at the leaders of their regions (T1 to T7).
+//! Runs the requests of a [layer] at the leaders of their regions (T1 to T7, T27).
 //!
 //! A request goes round these steps until it is answered:
 //!
@@ -12,8 +12,9 @@
 //! - A request that has waited continues on a read worker. No layer runs on a poller (T6).
 //! - A waiting request does not keep the store open.
 //!
-//! Reading order: `work`, `tenure`, `sleeper`, this file, `task`.
+//! Reading order: `work`, `tenure`, `sleeper`, this file, `task`, `handover`.
 
+mod handover;
 mod sleeper;
 mod task;
 mod tenure;
@@ -30,6 +31,8 @@ use region::Tenure;
 use types::range::HexKey;
 use types::{ClusterKind, RegionId, RequestError, Responder, planted};
 
+pub(crate) use self::handover::Handover;
+use self::handover::MakeHandover;
 use self::sleeper::Sleepers;
 use self::task::Claiming;
 pub(crate) use self::work::{Typed, Work};
@@ -43,6 +46,13 @@ type TenureState = tenure::TenureState<Claiming>;
 /// Serves a call whose request and answer are in the layer's encoding.
 pub(crate) type ServeEncoded = Box<dyn Fn(Call<Bytes>, Responder<Result<Bytes, RequestError>>) + Send + Sync>;
 
+/// The store's one layer, without its types.
+pub(crate) struct Attached {
+    pub(crate) row_of: RowOf,
+    pub(crate) encoded: ServeEncoded,
+    pub(crate) make_handover: MakeHandover,
+}
+
 /// Tenures that one tick looks at, to end their waits and free their memory.
 const TENURES_PER_TICK: usize = 256;
 
@@ -53,7 +63,7 @@ pub(crate) struct Layers {
     regions: Arc<Regions>,
     router: Arc<Router>,
     reads: Arc<Reads>,
-    attached: OnceLock<(RowOf, ServeEncoded)>,
+    attached: OnceLock<Attached>,
     tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
@@ -78,18 +88,18 @@ impl Layers {
         })
     }
 
-    /// Takes the rows of the store's one layer, and its entrance for encoded calls.
-    pub(crate) fn attach(&self, row_of: RowOf, encoded: ServeEncoded) {
-        assert!(self.attached.set((row_of, encoded)).is_ok(), "a store has one layer");
+    /// Takes the store's one layer.
+    pub(crate) fn attach(&self, layer: Attached) {
+        assert!(self.attached.set(layer).is_ok(), "a store has one layer");
     }
 
     /// The entrance for encoded calls, once the store has its layer.
     pub(crate) fn encoded(&self) -> Option<&ServeEncoded> {
-        self.attached.get().map(|(_, encoded)| encoded)
+        self.attached.get().map(|layer| &layer.encoded)
     }
 
     fn row_of(&self) -> Option<RowOf> {
-        self.attached.get().map(|(row_of, _)| *row_of)
+        self.attached.get().map(|layer| layer.row_of)
     }
 
     /// See [`StoreHandle::border`](crate::StoreHandle::border).

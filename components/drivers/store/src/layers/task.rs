@@ -35,7 +35,8 @@ struct Task {
     restarts: u8,
     /// Whether a batch of this request was applied.
     has_written: bool,
-    _admission: Admission,
+    /// `None` for the store's own work.
+    _admission: Option<Admission>,
 }
 
 struct AnswerSize {
@@ -69,7 +70,7 @@ impl Layers {
         let Call { header, deadline, is_background, request: work } = call;
         let busy = RequestError::ServerIsBusy { reason: "too many requests of the layer wait for an answer" };
         let _admission = match self.env.kind.check(kind).and_then(|()| self.admit().ok_or(busy)) {
-            Ok(admission) => admission,
+            Ok(admission) => Some(admission),
             Err(error) => {
                 metrics::refused(&self.env.metrics, &error);
                 return work.finish(Err(error));
@@ -91,6 +92,25 @@ impl Layers {
             _admission,
         };
         Box::new(task).confirm(self);
+    }
+
+    /// Runs the store's own work on a worker, in this tenure and in no later one. No caller reads its answer, so the tenure needs no
+    /// confirmation (T5).
+    pub(super) fn run_in(&self, tenure: Arc<TenureState<Claiming>>, work: Box<dyn Work>) {
+        let region = tenure.region();
+        let task = Task {
+            layers: self.this.clone(),
+            header: RequestHeader { region_id: region.id, peer_id: None, term: None, epoch: region.epoch },
+            deadline: None,
+            is_background: true,
+            since: self.env.clock.now(),
+            work,
+            answer: AnswerSize { room: RefCell::new(AnswerRoom::new(None)), keys: Cell::new(0) },
+            restarts: MOST_RESTARTS,
+            has_written: false,
+            _admission: None,
+        };
+        Running { task: Box::new(task), tenure, sleeper: OnceCell::new() }.declare_soon(self);
     }
 }
 
@@ -239,8 +259,15 @@ impl Holding {
         }
         let Running { task, tenure, sleeper } = &mut self.running;
         let max_entry_bytes = layers.env.config.region.max_entry_bytes as usize;
-        let slice =
-            Slice { now, is_background: task.is_background, is_long, answer: &task.answer, sleeper, max_entry_bytes };
+        let slice = Slice {
+            now,
+            is_background: task.is_background,
+            is_long,
+            answer: &task.answer,
+            sleeper,
+            max_entry_bytes,
+            tenure: &tenure.tenure,
+        };
         match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
             Ok(Step::Write(batch, answer)) if !batch.is_empty() => self.propose(layers, batch, answer.is_some()),
             Ok(Step::Answer(()) | Step::Write(_, Some(()))) => self.answer(layers),
@@ -373,6 +400,7 @@ struct Slice<'a> {
     answer: &'a AnswerSize,
     sleeper: &'a OnceCell<Arc<Sleeper>>,
     max_entry_bytes: usize,
+    tenure: &'a Tenure,
 }
 
 impl Caller for Slice<'_> {
@@ -399,5 +427,9 @@ impl Caller for Slice<'_> {
 
     fn max_entry_bytes(&self) -> usize {
         self.max_entry_bytes
+    }
+
+    fn may_keep(&self) -> bool {
+        self.tenure.may_keep()
     }
 }

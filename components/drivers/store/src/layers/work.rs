@@ -40,7 +40,7 @@ impl<L: Layer> Typed<L> {
     }
 }
 
-fn typed<L: Layer>(memory: &Memory) -> &L::Memory {
+pub(super) fn typed<L: Layer>(memory: &Memory) -> &L::Memory {
     memory.downcast_ref().expect("a store has one layer")
 }
 

@@ -13,6 +13,7 @@ use super::log_writer::{LogWriter, RaftRound, Written};
 use crate::disk::{DiskWatch, Watermark};
 use crate::env::{Env, catch, metrics};
 use crate::error::StoreError;
+use crate::layers::Layers;
 use crate::lifecycle::Lifecycle;
 use crate::liveness::{Liveness, Watched};
 use crate::parts::{StoreParts, Supervisor};
@@ -31,6 +32,7 @@ pub(crate) struct RaftPoller {
     watermark: Arc<Watermark>,
     snapshots: Arc<Snapshots>,
     reads: Arc<Reads>,
+    layers: Arc<Layers>,
     lifecycle: Arc<Lifecycle>,
     supervisor: Arc<Supervisor>,
     writer: LogWriter,
@@ -54,7 +56,18 @@ impl RaftPoller {
 
     fn new(parts: &StoreParts, writer: LogWriter) -> Self {
         let StoreParts {
-            env, regions, router, liveness, disk, watermark, snapshots, reads, lifecycle, supervisor, ..
+            env,
+            regions,
+            router,
+            liveness,
+            disk,
+            watermark,
+            snapshots,
+            reads,
+            layers,
+            lifecycle,
+            supervisor,
+            ..
         } = parts.clone();
         Self {
             watched: liveness.watch_raft(),
@@ -66,6 +79,7 @@ impl RaftPoller {
             watermark,
             snapshots,
             reads,
+            layers,
             lifecycle,
             supervisor,
             writer,
@@ -249,6 +263,7 @@ impl RaftPoller {
                     ending = self.regions.carry_out(effect, actor.campaigning()).map(Ending::Remove).or(ending);
                 }
                 Effect::Consistency(effect) => self.lifecycle.carry_out_check(effect),
+                Effect::HandOver(tenure) => self.layers.hand_over(tenure),
             }
         }
         ending

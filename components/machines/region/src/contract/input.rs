@@ -10,6 +10,7 @@ use types::{
 };
 
 use super::message::Evidence;
+use super::read_lease::Tenure;
 
 /// The result of an effect. The driver reports failures too, because the machine waits for each result.
 #[derive(Debug)]
@@ -144,6 +145,8 @@ pub enum RangeInput {
     SourceGone,
     /// This peer of another region claims this peer's keys for that region.
     Contested(Peer),
+    /// The answer to an [`Effect::HandOver`](crate::Effect::HandOver): the layer's writes are applied, or have failed.
+    HandedOver(Tenure),
     /// Compare the replicas. Ignored if the peer does not lead; ask again later.
     CheckConsistency,
     /// The peer has keys whose data on this store were found to differ from most others'.

@@ -82,6 +82,8 @@ pub enum Effect {
     Members(MembersEffect),
     /// Hash on a worker, or act on replicas that differ. The machine has ended its own reads before (V2).
     Consistency(ConsistencyEffect),
+    /// Have the layer write its memory of this tenure. Report each end of that work as [`RangeInput::HandedOver`] (T27).
+    HandOver(Tenure),
 }
 
 /// A region cannot continue. The store stops.

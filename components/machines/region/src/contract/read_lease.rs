@@ -5,7 +5,7 @@
 //! data, although apply, snapshots and removals continue during the read.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering, fence};
 
 use lease::Support;
 use types::{Instant, LogIndex, Peer, PeerId, RegionDescriptor, RequestHeader, Term};
@@ -33,28 +33,42 @@ impl RangeGuard {
 }
 
 /// The time in which one peer leads one range in one term (T1). At its beginning every earlier write to the range is applied, or never
-/// will be. It needs no lease, and outlasts changes of members and sleep. A tenure never changes, it only ends.
+/// will be. It needs no lease, and outlasts changes of members and sleep. Its range and term never change.
 #[derive(Clone, Debug)]
-pub struct Tenure(Arc<(RangeGuard, Term, AtomicBool)>);
+pub struct Tenure(Arc<SharedTenure>);
+
+#[derive(Debug)]
+struct SharedTenure {
+    range_guard: RangeGuard,
+    term: Term,
+    ended: AtomicBool,
+    /// `HAS_KEPT` and `IS_ENDING`. One word has both, so the layer sees the planned end, or the machine sees the layer's mark (T27).
+    handover: AtomicU8,
+}
+
+/// The layer may have kept a change only in its memory.
+const HAS_KEPT: u8 = 1;
+/// The leader plans to end the tenure.
+const IS_ENDING: u8 = 2;
 
 impl Tenure {
     pub(crate) fn new(range_guard: RangeGuard, term: Term) -> Self {
-        Self(Arc::new((range_guard, term, AtomicBool::new(false))))
+        Self(Arc::new(SharedTenure { range_guard, term, ended: AtomicBool::new(false), handover: AtomicU8::new(0) }))
     }
 
     /// The region at the beginning. Only its members may have changed.
     pub fn descriptor(&self) -> &Arc<RegionDescriptor> {
-        &self.0.0.descriptor
+        &self.0.range_guard.descriptor
     }
 
     /// The term of the leadership.
     pub fn term(&self) -> Term {
-        self.0.1
+        self.0.term
     }
 
     /// Whether the range guard or the leadership has ended. Ask after the read (V1).
     pub fn has_ended(&self) -> bool {
-        self.0.0.has_ended() || self.0.2.load(Ordering::Acquire)
+        self.0.range_guard.has_ended() || self.0.ended.load(Ordering::Acquire)
     }
 
     /// Whether both are the same tenure. A split that apply refuses begins a new one, under the same term and version.
@@ -62,8 +76,25 @@ impl Tenure {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Whether the layer may keep a change only in its memory. After a yes, a planned end of the tenure waits for a handover (T27).
+    pub fn may_keep(&self) -> bool {
+        let mark = |bits| (bits == 0).then_some(HAS_KEPT);
+        let (Ok(bits) | Err(bits)) = self.0.handover.fetch_update(Ordering::SeqCst, Ordering::SeqCst, mark);
+        bits & IS_ENDING == 0
+    }
+
+    /// Lets the layer keep no further change in its memory. Returns whether the layer may have kept one before.
+    pub(crate) fn plan_end(&self) -> bool {
+        self.0.handover.fetch_or(IS_ENDING, Ordering::SeqCst) & HAS_KEPT != 0
+    }
+
+    /// The planned end has not come.
+    pub(crate) fn cancel_end(&self) {
+        self.0.handover.fetch_and(!IS_ENDING, Ordering::SeqCst);
+    }
+
     pub(crate) fn end(&self) {
-        self.0.2.store(true, Ordering::Release);
+        self.0.ended.store(true, Ordering::Release);
     }
 }
 

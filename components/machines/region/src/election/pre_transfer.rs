@@ -73,7 +73,10 @@ impl PreTransfer {
         effects.push(Effect::Answer(Answer::Transfer(self.responder, Err(error))));
     }
 
-    fn ask(&self, core: &mut Core) {
-        core.send_heartbeat_to(self.to, RegionMessage::pre_transfer_context(self.index));
+    /// Asks the target, if it is still a member: a heartbeat to a removed member could create its peer again.
+    pub(crate) fn ask(&self, core: &mut Core) {
+        if core.is_member(self.to) {
+            core.send_heartbeat_to(self.to, RegionMessage::pre_transfer_context(self.index));
+        }
     }
 }

@@ -6,7 +6,7 @@ use slog::info;
 use types::{CommandKind, LogIndex, MemberChange, Peer, PeerId, PeerRole, RegionDescriptor, RequestError, planted};
 
 use super::Region;
-use crate::contract::{Answer, Effect, MembersEffect, MembersRequest, RegionError};
+use crate::contract::{Answer, Effect, MembersEffect, MembersRequest, RegionError, Request};
 use crate::election::AfterTransfer;
 use crate::members::{EndReason, check_plan, conf_change, propose_changes, successor_for};
 use crate::range::InFlightCommand;
@@ -20,6 +20,11 @@ impl Region {
     ) -> Result<(), RegionError> {
         match self.check_members_request(&request) {
             Ok(Some(successor)) => {
+                self.begin_handover(effects);
+                if self.awaits_handover() {
+                    self.postpone(Request::ChangeMembers(request), effects);
+                    return Ok(());
+                }
                 self.begin_transfer(successor, AfterTransfer::AskSuccessor(request.responder), effects)
             }
             Ok(None) => {
@@ -81,6 +86,10 @@ impl Region {
         let votes = |peer: &Peer| peer.role.votes_afterwards();
         match self.leader.as_ref().and_then(|leader| leader.health.best_successor(&self.core, votes)) {
             Some(successor) if !self.election.is_transferring() => {
+                self.begin_handover(effects);
+                if self.awaits_handover() {
+                    return Ok(());
+                }
                 self.begin_transfer(successor, AfterTransfer::Nothing, effects)
             }
             _ => Ok(()),

@@ -11,7 +11,7 @@ use types::{
 
 use super::Region;
 use crate::contract::{
-    AbsorbRequest, Absorbed, Answer, Decline, Effect, Evidence, MergeRequest, Note, RangeEffect, RegionError,
+    AbsorbRequest, Absorbed, Answer, Decline, Effect, Evidence, MergeRequest, Note, RangeEffect, RegionError, Request,
 };
 use crate::core::absorbed_by;
 use crate::range::{InFlightCommand, is_sound_source};
@@ -22,6 +22,11 @@ impl Region {
     pub(super) fn on_merge(&mut self, request: MergeRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         if let Err(error) = self.check_merge(&request) {
             effects.push(Effect::Answer(Answer::Merge(request.responder, Err(error))));
+            return Ok(());
+        }
+        self.begin_handover(effects);
+        if self.awaits_handover() {
+            self.postpone(Request::Merge(request), effects);
             return Ok(());
         }
         // Before the merge begins: these writes were accepted earlier, and would wait from now on.
@@ -171,6 +176,11 @@ impl Region {
         if leader.range.check_free(&self.core, &self.range).is_err()
             || self.core.descriptor().absorb(&source.descriptor).is_err()
         {
+            return Ok(());
+        }
+        self.begin_handover(effects);
+        // The neighbour asks again at its next tick.
+        if self.awaits_handover() {
             return Ok(());
         }
         self.propose_change(admin::Kind::Absorb(source.into()), InFlightCommand::Absorb, effects)

@@ -5,6 +5,7 @@
 //! Invariant: between two steps, a machine that has not ended has a [`Leader`] exactly while raft leads.
 
 mod consistency;
+mod handover;
 mod lease;
 mod members;
 mod merges;
@@ -34,7 +35,7 @@ use crate::health::{EntrySpace, Health};
 use crate::lease::{LeaderLease, Lease};
 use crate::log::{LeaderLog, Log};
 use crate::members::{LeaderMembers, Members};
-use crate::range::{LeaderRange, Range};
+use crate::range::{Handover, LeaderRange, Range};
 use crate::recovery::Recovery;
 use crate::requests::{LeaderRequests, Requests};
 use crate::sleep::Sleep;
@@ -65,17 +66,31 @@ struct Leader {
     lease: LeaderLease,
     requests: LeaderRequests,
     pre_transfer: Option<PreTransfer>,
+    handover: Option<Handover>,
 }
 
 impl Leader {
     fn new(core: &Core) -> Self {
         let (health, log, range, lease, requests) = Default::default();
-        Self { health, log, range, members: LeaderMembers::new(core), lease, requests, pre_transfer: None }
+        Self {
+            health,
+            log,
+            range,
+            members: LeaderMembers::new(core),
+            lease,
+            requests,
+            pre_transfer: None,
+            handover: None,
+        }
     }
 
     /// Whether a change of the region or of a member is on its way.
     fn is_changing(&self) -> bool {
-        self.range.is_busy() || self.members.is_busy() || self.log.is_busy()
+        self.range.is_busy() || self.members.is_busy() || self.log.is_busy() || self.awaits_handover()
+    }
+
+    fn awaits_handover(&self) -> bool {
+        self.handover.as_ref().is_some_and(Handover::is_writing)
     }
 }
 

@@ -59,9 +59,14 @@ impl Region {
 
     /// The target has caught up. Begins the transfer, if the region allows one now.
     pub(super) fn end_pre_transfer(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        let Some(leader) = &mut self.leader else { return Ok(()) };
-        let may_begin = |waiting: &mut PreTransfer| self.election.check_transfer(&self.core, waiting.target()).is_ok();
-        let Some(pre_transfer) = leader.pre_transfer.take_if(may_begin) else { return Ok(()) };
+        let waiting = self.leader.as_ref().and_then(|leader| leader.pre_transfer.as_ref());
+        if waiting.is_none_or(|waiting| self.election.check_transfer(&self.core, waiting.target()).is_err()) {
+            return Ok(());
+        }
+        self.begin_handover(effects);
+        // The target is asked again after the handover.
+        let leader = self.leader.as_mut().filter(|leader| !leader.awaits_handover());
+        let Some(pre_transfer) = leader.and_then(|leader| leader.pre_transfer.take()) else { return Ok(()) };
         let to = pre_transfer.target();
         self.begin_transfer(to, AfterTransfer::Answer(pre_transfer.into_responder()), effects)
     }

@@ -129,6 +129,10 @@ impl Region {
         self.log.advance_apply(&mut self.core, apply_state)?;
         // The rest waits for applied entries, and so comes after `advance_apply`.
         self.range.begin_tenure(&self.core);
+        if self.election.is_transferring() {
+            // Before a request hears of the tenure: it may have begun during the transfer, which will end it (T27).
+            self.begin_handover(effects);
+        }
         self.resume_transfer();
         self.requests.grant_reads(&self.core, &self.range, effects);
         self.settle_held(effects)?;

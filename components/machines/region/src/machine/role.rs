@@ -5,7 +5,7 @@ use slog::info;
 use types::{Peer, PeerId, RequestError};
 
 use super::{Leader, Region};
-use crate::contract::{Answer, Effect, RegionError, Role, TransferResponder};
+use crate::contract::{Answer, Effect, RegionError, Request, Role, TransferResponder};
 use crate::election::AfterTransfer;
 
 impl Region {
@@ -40,7 +40,7 @@ impl Region {
     /// Ends the state of a leadership, if the peer has one, and answers its callers.
     pub(super) fn give_up_leadership(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
         let Some(leader) = self.leader.take() else { return };
-        let Leader { log, requests, range, members, lease, pre_transfer, health: _ } = *leader;
+        let Leader { log, requests, range, members, lease, pre_transfer, handover, health: _ } = *leader;
         // Ends the read lease at once, and so before any vote of this peer can leave (V2).
         drop(lease);
         // Before the answers: a layer starts a refused request again only if its tenure has ended (T1).
@@ -51,6 +51,9 @@ impl Region {
         members.abandon(error, effects);
         if let Some(pre_transfer) = pre_transfer {
             pre_transfer.abandon(error.clone(), effects);
+        }
+        if let Some(handover) = handover {
+            handover.abandon(error, effects);
         }
     }
 
@@ -91,12 +94,17 @@ impl Region {
         } else if let Err(error) = self.election.check_transfer(&self.core, to) {
             effects.push(Effect::Answer(Answer::Transfer(responder, Err(error))));
         } else {
-            self.begin_transfer(to, AfterTransfer::Answer(responder), effects)?;
+            self.begin_handover(effects);
+            if self.awaits_handover() {
+                self.postpone(Request::TransferLeader { to, responder }, effects);
+            } else {
+                self.begin_transfer(to, AfterTransfer::Answer(responder), effects)?;
+            }
         }
         Ok(())
     }
 
-    /// Begins a transfer. No other one may be on its way.
+    /// Begins a transfer. No other one may be on its way, and the handover must be done (T27).
     pub(super) fn begin_transfer(
         &mut self,
         to: PeerId,
@@ -131,6 +139,10 @@ impl Region {
             return Ok(());
         }
         let Some(successor) = leader.health.successor_with_space(&self.core) else { return Ok(()) };
+        self.begin_handover(effects);
+        if self.awaits_handover() {
+            return Ok(());
+        }
         info!(self.core.logger(), "the store's disk is full: a member with free space will lead"; "to_peer" => successor.0);
         self.begin_transfer(successor, AfterTransfer::Nothing, effects)
     }

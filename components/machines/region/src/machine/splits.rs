@@ -5,7 +5,7 @@ use types::limits::INITIAL_LOG_TERM;
 use types::{CommandKind, RegionEpoch, RequestError};
 
 use super::{Leader, Region};
-use crate::contract::{Answer, Effect, RangeEffect, RegionError, Role, Split, SplitRequest};
+use crate::contract::{Answer, Effect, RangeEffect, RegionError, Request, Role, Split, SplitRequest};
 use crate::range::{InFlightCommand, check_split};
 
 impl Region {
@@ -32,11 +32,17 @@ impl Region {
 
     /// Proposes a split, or refuses it.
     pub(super) fn on_split(&mut self, request: SplitRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        let SplitRequest { epoch, plan, responder } = request;
-        if let Err(error) = self.check_change(CommandKind::Split, epoch).and_then(|_| check_split(&self.core, &plan)) {
-            effects.push(Effect::Answer(Answer::Split(responder, Err(error))));
+        let checked = self.check_change(CommandKind::Split, request.epoch);
+        if let Err(error) = checked.and_then(|_| check_split(&self.core, &request.plan)) {
+            effects.push(Effect::Answer(Answer::Split(request.responder, Err(error))));
             return Ok(());
         }
+        self.begin_handover(effects);
+        if self.awaits_handover() {
+            self.postpone(Request::Split(request), effects);
+            return Ok(());
+        }
+        let SplitRequest { plan, responder, .. } = request;
         self.propose_change(admin::Kind::Split(plan.into()), InFlightCommand::Split(responder), effects)
     }
 

@@ -84,7 +84,7 @@ impl Region {
         }
     }
 
-    fn on_request(&mut self, request: Request, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
+    pub(super) fn on_request(&mut self, request: Request, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         match request {
             Request::Write(proposal) => self.on_propose(proposal, effects),
             Request::Read(read) => self.on_read(read, effects),
@@ -167,6 +167,7 @@ impl Region {
             RangeInput::Drained { source, is_quarantined } => self.on_drained(source, is_quarantined, effects)?,
             RangeInput::SourceGone => self.on_source_gone(effects),
             RangeInput::Contested(by) => self.members.on_contested(&self.core, by),
+            RangeInput::HandedOver(tenure) => self.on_handed_over(&tenure, effects)?,
             RangeInput::CheckConsistency => self.on_check_consistency()?,
             RangeInput::Quarantine => self.inherit_quarantine(effects),
         }

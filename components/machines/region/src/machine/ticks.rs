@@ -36,6 +36,8 @@ impl Region {
         self.election.tick_transfers(&self.core, effects);
         self.tick_pre_transfer(effects);
         self.tick_merge(effects)?;
+        // After `tick_merge`: a merge that has waited for the handover gets all its ticks.
+        self.tick_handover(effects)?;
         // Before `settle_held`, which asks for the neighbour's end once in a tick.
         self.log.tick();
         self.settle_held(effects)?;
@@ -224,6 +226,7 @@ impl Region {
     fn pass_ticks(&mut self, ticks: u32, effects: &mut Vec<Effect>) {
         let was_idle = self.sleep.is_idle(&self.core);
         self.sleep.pass(ticks);
+        self.age_handover(ticks);
         if self.misses_leader() {
             self.lease.ask_leader_store(&self.core, true, effects);
         } else if self.is_sound_member() {

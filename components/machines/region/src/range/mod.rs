@@ -8,6 +8,7 @@
 
 mod absorb;
 mod guard;
+mod handover;
 mod in_flight;
 mod merge;
 mod split;
@@ -16,6 +17,7 @@ use types::{CommandKind, Gap, LogIndex, RangeChanges, RegionDescriptor, RegionEp
 
 pub(crate) use self::absorb::is_sound_source;
 use self::guard::GuardState;
+pub(crate) use self::handover::Handover;
 use self::in_flight::InFlight;
 pub(crate) use self::in_flight::{InFlightCommand, leadership_lost};
 use self::merge::{Frozen, PendingMerge};

@@ -218,6 +218,7 @@ impl Cluster {
             }
             // These members have no stores that send liveness heartbeats. The tests of `store` show leases.
             Effect::Lease(_) => {}
+            Effect::HandOver(_) => unreachable!("these members have no layer"),
             Effect::Range(RangeEffect::AskToAbsorb(request)) => {
                 self.say(|| format!("  {id} asks region {} to take the keys over", request.freeze.target));
             }
