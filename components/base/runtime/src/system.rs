@@ -229,24 +229,20 @@ impl<A: Actor> System<A> {
                 }
             }
         };
-        self.enqueue(notified);
+        self.enqueue([notified]);
         Ok(())
     }
 
-    /// Sends a message to each of these actors, as [`force_send`](Self::force_send) does, and wakes the pollers once. Actors
-    /// that are gone are left out.
-    pub fn send_to_each(&self, ids: impl IntoIterator<Item = u64>, make: fn() -> A::Message) {
-        let notify = |id| {
-            let mailbox = Arc::clone(self.mailboxes.read().by_id.get(&id)?);
-            matches!(mailbox.force_send(make()), Ok(Notify::Yes)).then_some(mailbox)
+    /// Sends each message to its actor, as [`force_send`](Self::force_send) does, but locks the run queue only once. Messages for
+    /// actors that are gone are dropped.
+    pub fn force_send_all(&self, messages: impl IntoIterator<Item = (u64, A::Message)>) {
+        let notify = |(id, message)| {
+            let mailbox = self.mailboxes.read().by_id.get(&id).cloned()?;
+            matches!(mailbox.force_send(message), Ok(Notify::Yes)).then_some(mailbox)
         };
-        let notified: Vec<_> = ids.into_iter().filter_map(notify).collect();
-        let mut run_queue = self.run_queue.lock();
-        if !run_queue.stopped && !notified.is_empty() {
-            run_queue.waiting.extend(notified);
-            self.metrics.queued_actors.set(run_queue.waiting.len() as i64);
-            drop(run_queue);
-            self.has_work.0.notify_all();
+        let notified: Vec<_> = messages.into_iter().filter_map(notify).collect();
+        if !notified.is_empty() {
+            self.enqueue(notified);
         }
     }
 
@@ -351,12 +347,13 @@ impl<A: Actor> System<A> {
         self.run_queue.lock().stopped
     }
 
-    fn enqueue(&self, mailbox: Arc<Mailbox<A>>) {
+    /// Wakes one poller, which wakes the next one if it leaves actors behind.
+    fn enqueue(&self, mailboxes: impl IntoIterator<Item = Arc<Mailbox<A>>>) {
         let mut run_queue = self.run_queue.lock();
         if run_queue.stopped {
             return;
         }
-        run_queue.waiting.push_back(mailbox);
+        run_queue.waiting.extend(mailboxes);
         self.metrics.queued_actors.set(run_queue.waiting.len() as i64);
         drop(run_queue);
         wakes::wake(&self.waker);
@@ -446,10 +443,13 @@ impl<'a, A: Actor> Round<'a, A> {
         }
         self.system.metrics.round_actors.observe(self.actors.len() as f64);
         handler.end(&mut self.actors);
+        let mut notified = Vec::new();
         for ((mailbox, _), actor) in self.mailboxes.drain(..).zip(self.actors.drain(..)) {
-            if mailbox.give_back(actor) == Notify::Yes {
-                self.system.enqueue(mailbox);
-            }
+            let notify = mailbox.give_back(actor);
+            notified.extend((notify == Notify::Yes).then_some(mailbox));
+        }
+        if !notified.is_empty() {
+            self.system.enqueue(notified);
         }
         true
     }

@@ -19,7 +19,8 @@ pub struct Capacities {
     pub contacts: usize,
     /// Questions for a read index that a peer has on their way. Further reads gather into the next question.
     pub read_questions: usize,
-    /// Readies of a region that wait for the log engine. Raft gathers what happens meanwhile into the next ready.
+    /// Writes of a region that wait for the log engine. The region gathers what happens meanwhile into its next write. A store with
+    /// threads for the log lowers this bound to one (D19).
     pub unwritten_readies: usize,
     /// Messages of a region that wait for the log engine. Further ones are dropped, and raft sends them again.
     pub held_messages: usize,
@@ -33,8 +34,9 @@ pub struct Capacities {
     pub deferred_entries: usize,
     /// Changes in a batch of apply. Changes cost memory even when their keys are short.
     pub batch_changes: usize,
-    /// Rounds that wait for the log writer's thread. A poller waits while there are so many.
-    pub queued_rounds: usize,
+    /// Writes of regions that must wait for each further log writer that begins a batch (D19). RocksDB takes about as long to insert
+    /// so many as a quick disk takes for an fsync.
+    pub writer_backlog: usize,
     /// Messages for unknown peers that wait for the lifecycle. Further ones are dropped, and their senders repeat them.
     pub strangers: usize,
     /// Vote requests that wait for the split that creates their receiver. A further one replaces the oldest.
@@ -74,7 +76,7 @@ impl Capacities {
         promotion_lag: 256,
         deferred_entries: 32,
         batch_changes: 64 << 10,
-        queued_rounds: 16,
+        writer_backlog: 128,
         strangers: 256,
         early_votes: 128,
         liveness_questions: 2048,

@@ -13,6 +13,7 @@ mod idle_logs;
 mod idle_peers;
 mod layers;
 mod lifecycle;
+mod log_writer;
 mod merge_hazards;
 mod merge_races;
 mod merges;

@@ -98,7 +98,7 @@ fn the_log_writer_is_stepped_apart_from_the_pollers() {
     let stepper = cluster.nodes[leader].stepper.as_mut().unwrap();
     assert!(stepper.step_raft(1, |_| Some(0)));
     assert!(stepper.has_log_work() && !stepper.has_apply_work());
-    assert!(stepper.take_rounds());
+    assert!(stepper.take_rounds(0));
     assert!(!stepper.has_log_work());
     assert_eq!(last(&cluster), before, "written before it was told to");
     assert_eq!(cluster.network.waiting(), 2, "an append to each follower has left");
@@ -109,24 +109,6 @@ fn the_log_writer_is_stepped_apart_from_the_pollers() {
     cluster.open(leader).unwrap();
     cluster.elect_all();
     assert!(cluster.get("key0000").unwrap().is_some());
-}
-
-#[test]
-fn a_full_queue_of_the_log_writer_holds_the_pollers_up() {
-    let config = StoreConfig { log_writer_thread: true, ..StoreConfig::default() };
-    let mut cluster = Cluster::with_config(1, 1, config);
-    cluster.elect_all();
-    let answers: Vec<_> = (0..40)
-        .map(|number| {
-            let answer = cluster.put(0, "key0000", &number.to_string());
-            cluster.nodes[0].stepper.as_mut().unwrap().step_raft(0, |_| Some(0));
-            answer
-        })
-        .collect();
-    let stepper = cluster.nodes[0].stepper.as_mut().unwrap();
-    assert!(stepper.has_log_work() && !stepper.has_raft_work(), "the queue takes more rounds than are allowed");
-    stepper.run_until_idle();
-    assert!(answers.iter().all(|answer| matches!(*answer.lock().unwrap(), Some(Ok(_)))));
 }
 
 #[test]

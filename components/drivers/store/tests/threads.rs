@@ -95,16 +95,18 @@ impl Threaded {
         self.stores[at] = Some(running);
     }
 
-    fn put(&self, key: &str, value: &str) {
+    fn begin_put(&self, store: &RunningStore, key: &str, value: &str) -> Receiver<WriteResult> {
         let region = self.regions.iter().find(|region| region.range.contains(key.as_bytes())).unwrap();
         let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..Default::default() };
-        let takes = |store: &RunningStore| {
-            let (sender, receiver): (_, Receiver<WriteResult>) = channel();
-            let put = apply::build::put(ColumnFamily::Default, key.to_owned(), value.to_owned());
-            let responder = Responder::new(move |result| sender.send(result).unwrap_or(()));
-            store.handle().write(header, apply::build::batch(vec![put]), responder);
-            receiver.recv_timeout(DEADLINE).unwrap().is_ok()
-        };
+        let (sender, receiver) = channel();
+        let put = apply::build::put(ColumnFamily::Default, key.to_owned(), value.to_owned());
+        let responder = Responder::new(move |result| sender.send(result).unwrap_or(()));
+        store.handle().write(header, apply::build::batch(vec![put]), responder);
+        receiver
+    }
+
+    fn put(&self, key: &str, value: &str) {
+        let takes = |store: &RunningStore| self.begin_put(store, key, value).recv_timeout(DEADLINE).unwrap().is_ok();
         testkit::wait::until(&format!("{key} is taken"), || self.stores.iter().flatten().any(takes));
     }
 
@@ -150,6 +152,31 @@ fn a_graceful_stop_hands_leaders_over_and_leaves_nothing_to_replay() {
 
 #[test]
 fn several_pollers_and_a_log_writer_do_the_same() {
-    let config = StoreConfig { raft_pollers: 2, apply_pollers: 2, log_writer_thread: true, ..StoreConfig::default() };
-    write_stop_and_write(config);
+    write_stop_and_write(StoreConfig::default().with_cores(32));
+}
+
+/// The rounds of each region pass through many pollers, and the log writer asserts their order (D1, D19).
+#[test]
+fn no_acknowledged_write_of_many_pollers_is_lost_when_all_stores_crash() {
+    let mut cluster = Threaded::new(StoreConfig { messages_per_round: 4, ..StoreConfig::default().with_cores(32) });
+    KEYS.iter().for_each(|key| cluster.put(key, "first"));
+    let mut writes = Vec::new();
+    for key in (0..200).flat_map(|number| KEYS.map(|key| format!("{key}{number}"))) {
+        writes.extend(cluster.stores.iter().flatten().map(|store| (key.clone(), cluster.begin_put(store, &key, "v"))));
+    }
+    // The later writes are still on their way at the crash.
+    cluster.put("a", "second");
+    cluster.stores.fill_with(|| None);
+    cluster.hub.0.lock().unwrap().clear();
+    writes.retain(|(_, answer)| matches!(answer.try_recv(), Ok(Ok(_))));
+    for at in 0..3 {
+        cluster.disks[at].crash_at(CrashPoint::OLDEST);
+        cluster.start(at);
+    }
+    for store in cluster.stores.iter().flatten() {
+        testkit::wait::until("every acknowledged write is back", || {
+            let content = BTreeMap::from_iter(crate::support::content(&*store.handle().engines().state));
+            writes.iter().all(|(key, _)| content.contains_key(key.as_bytes()))
+        });
+    }
 }

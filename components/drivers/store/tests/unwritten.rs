@@ -96,7 +96,7 @@ fn rounds_that_wait_for_the_log_writer_count() {
         let stepper = cluster.nodes[SLOW].stepper.as_mut().unwrap();
         stepper.step_raft(0, |_| Some(0));
         // The writer has the round, and its fsync hangs.
-        stepper.take_rounds();
+        stepper.take_rounds(0);
     });
     assert_at_bound(&cluster);
     assert!(metrics(&cluster, SLOW).entry_cache_bytes.get() < 2 * BOUND);
@@ -110,10 +110,10 @@ fn entries_that_raft_keeps_behind_its_last_ready_count() {
     let step = |cluster: &mut Cluster| {
         let stepper = cluster.nodes[SLOW].stepper.as_mut().unwrap();
         stepper.step_raft(0, |_| Some(0));
-        stepper.take_rounds();
+        stepper.take_rounds(0);
     };
-    // A region has at most 256 writes on their way. Further entries stay with raft.
-    for _ in 0..260 {
+    // A region has one write on its way. Further entries stay with raft.
+    for _ in 0..3 {
         cluster.put_all(&BTreeMap::from([("a".to_owned(), String::new())]));
         step(&mut cluster);
     }

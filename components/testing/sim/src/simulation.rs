@@ -152,10 +152,10 @@ impl Simulation {
             Due::Schedule => scheduling.tick_coordinator(world, drains, directives, balance, life),
             Due::Raft(poller) => stores::raft_round(world, at, poller),
             Due::Apply(poller) => stores::apply_round(world, at, poller),
-            Due::TakeRounds => stores::take_rounds(world, at, life),
-            Due::WriteRounds => world.run(at, false, |running, _| {
-                running.stepper.write_rounds();
-                running.writer.is_planned = false;
+            Due::TakeRounds(writer) => stores::take_rounds(world, at, life, writer),
+            Due::WriteRounds(writer) => world.run(at, false, |running, _| {
+                running.stepper.write_rounds(writer);
+                running.writers[writer].is_planned = false;
             }),
             Due::Guests => world.run(at, true, |running, _| running.guests_at = None),
             Due::Tasks(moment) => txn_messages::wake_tasks(world, at, moment),

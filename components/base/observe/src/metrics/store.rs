@@ -96,7 +96,7 @@ labels! {
         RaftMailbox = "raft_mailbox",
         /// Committed entries that wait to be applied.
         ApplyMailbox = "apply_mailbox",
-        /// Write batches that wait for the log writer.
+        /// Rounds that wait for a log writer.
         LogWriter = "log_writer",
         /// Log clean-ups that wait for the flush watermark (D5).
         CleanUp = "clean_up",

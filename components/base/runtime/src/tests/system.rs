@@ -294,6 +294,37 @@ fn no_wake_up_is_lost() {
     assert_eq!(handled.load(Ordering::SeqCst), expected);
 }
 
+/// Stays in its round until all pollers are in one.
+struct Meeting(Arc<std::sync::Barrier>, crossbeam_channel::Sender<()>);
+
+impl Handler<Sink> for Meeting {
+    fn handle(&mut self, _: &mut Sink, inbox: &mut Vec<Alive>) {
+        inbox.clear();
+        self.0.wait();
+        self.1.send(()).unwrap();
+    }
+
+    fn end(&mut self, _: &mut [Box<Sink>]) {}
+}
+
+#[test]
+fn one_batch_of_messages_gives_work_to_all_pollers() {
+    let system = System::new("batch", SystemConfig { actors_per_round: 1, ..CONFIG }, SystemMetrics::unregistered());
+    (0..4).for_each(|id| system.register(id, Sink));
+    let (done, finished) = crossbeam_channel::unbounded();
+    let barrier = Arc::new(std::sync::Barrier::new(4));
+    let handlers = (0..4).map(|_| Meeting(Arc::clone(&barrier), done.clone()));
+    // A pool whose pollers never meet cannot be stopped.
+    let pool = std::mem::ManuallyDrop::new(Pool::start(&system, handlers, &ThreadSpawner).unwrap());
+    let alive = Alive::default();
+    system.force_send_all([0, 1, 77, 2, 3].map(|id| (id, alive.clone())));
+    for _ in 0..4 {
+        finished.recv_timeout(std::time::Duration::from_secs(60)).expect("four pollers work at once");
+    }
+    assert!(std::mem::ManuallyDrop::into_inner(pool).stop());
+    assert_eq!(alive.count(), 0);
+}
+
 /// Does something to its own system in the middle of a round.
 struct Meddler<F: FnMut(&mut Vec<Message>)> {
     meddle: F,

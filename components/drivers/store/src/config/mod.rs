@@ -21,11 +21,11 @@ pub struct StoreConfig {
     pub region: RegionConfig,
     /// How long a raft tick is.
     pub tick: Duration,
-    /// Threads that step regions. More than one doubles the fsyncs: worth it only with cores to spare.
+    /// Threads that step regions. Each one has its own fsyncs, unless the log has threads of its own.
     pub raft_pollers: usize,
     /// Threads that apply committed entries.
     pub apply_pollers: usize,
-    /// Most regions that one round takes up.
+    /// Most regions that one round takes up. With threads for the log, all raft pollers share this number.
     pub regions_per_round: usize,
     /// Most messages that one region handles in one round.
     pub messages_per_round: usize,
@@ -36,7 +36,7 @@ pub struct StoreConfig {
     pub max_unwritten_bytes: u64,
     /// Bytes in the entry caches of all regions from which on a leader keeps no entries in memory for members that lag.
     pub max_cached_entry_bytes: u64,
-    /// Whether the log is written by a thread of its own rather than by the poller.
+    /// Whether the log is written by threads of its own, one for two raft pollers, rather than by the pollers.
     pub log_writer_thread: bool,
     /// The read workers.
     pub reads: ReadConfig,
@@ -97,6 +97,29 @@ impl Default for StoreConfig {
 }
 
 impl StoreConfig {
+    /// The same settings with the threads for so many processor cores. The default has the threads for up to four cores.
+    #[must_use]
+    pub fn with_cores(mut self, cores: usize) -> Self {
+        self.raft_pollers = (cores / 4).clamp(1, 8);
+        // For a single poller the two changes of thread cost more than they save.
+        self.log_writer_thread = self.raft_pollers > 1;
+        self.apply_pollers = (cores / 4).clamp(1, 4);
+        self.reads.quick_threads = (cores / 2).clamp(2, 16);
+        self
+    }
+
+    /// The threads that write the log. Writing takes about half of the work of stepping the regions.
+    pub(crate) fn log_writers(&self) -> usize {
+        if self.log_writer_thread { self.raft_pollers.max(1).div_ceil(2) } else { 0 }
+    }
+
+    /// Most regions in a round of raft. A log writer joins the rounds again, so the pollers share a burst of work, and
+    /// none of them takes all of it while the others are idle.
+    pub(crate) fn regions_per_raft_round(&self) -> usize {
+        let sharing = if self.log_writer_thread { self.raft_pollers.max(1) } else { 1 };
+        self.regions_per_round.div_ceil(sharing)
+    }
+
     /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region.
     /// Returns a warning if a size was larger. Such a size is not refused, because earlier releases started with it.
     pub fn fit_to_transport(&mut self) -> Option<String> {

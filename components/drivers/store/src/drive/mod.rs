@@ -35,6 +35,10 @@ impl Store {
         if let Some(warning) = config.fit_to_transport() {
             warn!(outside.logger, "{}", warning);
         }
+        if config.log_writer_thread {
+            // Then no two batches on their way to the log engine have a region in common (D19).
+            config.region.capacities.unwritten_readies = 1;
+        }
         let Recovered { ident, peers, claims, ends, next_snapshot } = recover(&engines, &outside.logger)?;
         fail_point!("open-recovered");
         let env = Env::new(ident, config, engines, outside, replay_targets(&peers));

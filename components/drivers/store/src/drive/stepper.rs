@@ -24,11 +24,11 @@ impl Store {
     /// The state engine's.
     pub fn into_stepper(self) -> Result<Stepper, StoreError> {
         let parts = self.parts;
-        let (log, writer) = LogWriter::new(&parts);
+        let (log, writers) = LogWriter::new(&parts);
         Ok(Stepper {
             raft: RaftPoller::all(&parts, log),
             apply: ApplyPoller::all(&parts)?,
-            writer,
+            writers,
             upkeep: Upkeep::new(&parts),
             lifecycle: LifecycleWorker::new(&parts.lifecycle)?,
             snapshots: SnapshotWorker::new(&parts.snapshots),
@@ -42,13 +42,13 @@ impl Store {
 /// threads.
 ///
 /// [`step`](Self::step) does some work of each part in turn. A caller that wants to choose the order, like a scheduler
-/// of threads, can step each poller and the log writer separately. [`RunningStore`](crate::RunningStore) has a thread
+/// of threads, can step each poller and each log writer separately. [`RunningStore`](crate::RunningStore) has a thread
 /// for each of them.
 pub struct Stepper {
     raft: Vec<RaftPoller>,
     apply: Vec<ApplyPoller>,
-    /// The log writer's end, where the log is not written by the raft pollers.
-    writer: Option<RoundWriter>,
+    /// Empty where the raft pollers write the log.
+    writers: Vec<RoundWriter>,
     upkeep: Upkeep,
     lifecycle: LifecycleWorker,
     snapshots: SnapshotWorker,
@@ -78,7 +78,7 @@ impl Stepper {
         self.raft[poller].set_busy(is_busy);
     }
 
-    /// One round of each raft poller, of the log writer and of each apply poller, and a job of each other part. False when
+    /// One round of each raft poller, of each log writer and of each apply poller, and a job of each other part. False when
     /// there was nothing to do.
     pub fn step(&mut self) -> bool {
         let mut stepped = false;
@@ -149,9 +149,14 @@ impl Stepper {
         self.apply.len()
     }
 
-    /// Whether a round of raft would do anything: regions wait, and the log writer has capacity for what they will write.
+    /// How many log writers there are. None where the raft pollers write the log themselves.
+    pub fn log_writers(&self) -> usize {
+        self.writers.len()
+    }
+
+    /// Whether a round of raft would do anything.
     pub fn has_raft_work(&self) -> bool {
-        self.parts.router.raft().queued() > 0 && self.writer.as_ref().is_none_or(RoundWriter::has_capacity)
+        self.parts.router.raft().queued() > 0
     }
 
     /// Whether a round of apply would do anything.
@@ -159,20 +164,17 @@ impl Stepper {
         self.parts.router.apply().queued() > 0 || self.apply.iter().any(ApplyPoller::is_halfway)
     }
 
-    /// Whether rounds wait for the log writer. Never where the raft pollers write the log themselves.
+    /// Whether an idle log writer would take rounds. Never where the raft pollers write the log themselves.
     pub fn has_log_work(&self) -> bool {
-        self.writer.as_ref().is_some_and(|writer| writer.waiting() > 0)
+        self.writers.first().is_some_and(RoundWriter::has_work)
     }
 
     /// One round of a raft poller, with the regions that `pick` chooses: see `System::poll_picking`. False when it had
-    /// nothing to do, or no capacity for what it would have written.
+    /// nothing to do.
     ///
     /// # Panics
     /// When there is no such poller.
     pub fn step_raft(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
-        if !self.has_raft_work() {
-            return false;
-        }
         self.parts.router.raft().poll_picking(&mut self.raft[poller], pick)
     }
 
@@ -187,9 +189,6 @@ impl Stepper {
         pick: impl FnMut(usize) -> Option<usize>,
         mut meanwhile: impl FnMut(&mut Bystanders<'_>),
     ) -> bool {
-        if !self.has_raft_work() {
-            return false;
-        }
         let Self { parts, raft, apply, lifecycle, .. } = self;
         let pause = || {
             // A leader's appends leave before the write.
@@ -221,23 +220,30 @@ impl Stepper {
         }
     }
 
-    /// The log writer takes the rounds that wait for it. What comes later waits for its next turn, and a store that is
-    /// dropped before [`write_rounds`](Self::write_rounds) has never written them. False when there is nothing to write.
-    pub fn take_rounds(&mut self) -> bool {
-        self.writer.as_mut().is_some_and(RoundWriter::take)
+    /// A log writer takes rounds that wait. What comes later waits for another turn, and a store that is dropped before
+    /// [`write_rounds`](Self::write_rounds) has never written them. False when the writer has nothing to write.
+    ///
+    /// # Panics
+    /// When there is no such writer.
+    pub fn take_rounds(&mut self, writer: usize) -> bool {
+        self.writers[writer].take()
     }
 
-    /// The log writer writes what it took, and tells the regions.
-    pub fn write_rounds(&mut self) {
-        if let Some(writer) = &mut self.writer {
+    /// A log writer writes the rounds that it took, and tells the regions.
+    ///
+    /// # Panics
+    /// When there is no such writer.
+    pub fn write_rounds(&mut self, writer: usize) {
+        self.writers[writer].write();
+    }
+
+    /// Each log writer takes rounds and writes them. False when there were none.
+    pub fn step_log_writer(&mut self) -> bool {
+        let mut took = false;
+        for writer in &mut self.writers {
+            took |= writer.take();
             writer.write();
         }
-    }
-
-    /// The log writer takes what waits and writes it. False when there was nothing.
-    pub fn step_log_writer(&mut self) -> bool {
-        let took = self.take_rounds();
-        self.write_rounds();
         took
     }
 

@@ -1,4 +1,4 @@
-//! Runs a store on threads: pollers, the log writer, read workers, the ticker, upkeep and the split checker.
+//! Runs a store on threads: pollers, log writers, read workers, the ticker, upkeep and the split checker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,9 +61,9 @@ impl Store {
         let config = &parts.env.config;
         let (stop, stopped) = bounded(0);
         let mut others = Vec::new();
-        let (log, writer) = LogWriter::new(&parts);
-        if let Some(writer) = writer {
-            others.push(spawn(spawner, &format!("log-writer-{store}"), move || writer.run())?);
+        let (log, writers) = LogWriter::new(&parts);
+        for (number, writer) in writers.into_iter().enumerate() {
+            others.push(spawn(spawner, &format!("log-{store}-{number}"), move || writer.run())?);
         }
         let raft =
             Pool::start(parts.router.raft(), RaftPoller::all(&parts, log), spawner).map_err(StoreError::Thread)?;

@@ -49,7 +49,8 @@ pub trait Outbox: Send + Sync + 'static {
 
 /// Gets the events of a store, on the thread of the event. Implementations must return at once.
 pub trait StoreObserver: Send + Sync + 'static {
-    /// A region's role, leader, term or descriptor changed, or it is new on this store.
+    /// A region's role, leader, term or descriptor changed, or it is new on this store. The report of a split may come from a log
+    /// writer's thread, and then after a newer report of the same region: the store's table has the present view.
     fn region_changed(&self, view: &RegionView);
     /// This store no longer serves a region, because its peer was removed.
     fn region_gone(&self, _: RegionId) {}

@@ -85,8 +85,8 @@ impl Liveness {
         let capacity = if self.neighbours.is_young() { 0 } else { most_spare.saturating_sub(raft.queued()) };
         let due = self.ticks.take(capacity);
         let slow = self.ticks.take_idle(config.election_ticks);
-        raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
-        raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
+        raft.force_send_all(slow.into_iter().map(|region| (region.0, Input::SlowTick.into())));
+        raft.force_send_all(due.into_iter().map(|region| (region.0, Input::Tick.into())));
     }
 
     /// Orders one tick for a region (Q1).

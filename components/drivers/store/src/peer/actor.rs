@@ -209,10 +209,10 @@ impl RaftActor {
         std::mem::take(&mut self.charge)
     }
 
-    /// Ends the charge of inputs that the machine has refused. The charge stays while raft keeps entries until the log engine
-    /// has caught up.
+    /// Ends the charge of inputs that the machine has refused. The charge stays while the machine keeps entries or writes until the
+    /// log engine has caught up.
     pub(crate) fn release_charge(&mut self) {
-        if !self.running().is_some_and(Region::has_unstable_entries) {
+        if !self.running().is_some_and(|region| region.has_unstable_entries() || region.holds_writes()) {
             self.charge.release();
         }
     }

@@ -37,9 +37,10 @@ impl Router {
             actors_per_round: config.regions_per_round,
             messages_per_round: config.messages_per_round,
         };
+        let raft = SystemConfig { actors_per_round: config.regions_per_raft_round(), ..system };
         Self {
             env: Arc::clone(env),
-            raft: System::new(format!("raft-{store}"), system, env.metrics.raft_system.clone()),
+            raft: System::new(format!("raft-{store}"), raft, env.metrics.raft_system.clone()),
             apply: System::new(format!("apply-{store}"), system, env.metrics.apply_system.clone()),
             unwritten: Unwritten::new(config.max_unwritten_bytes, &env.metrics, env.logger.clone()),
         }

@@ -1,51 +1,25 @@
-//! Writes to the log engine: by the poller itself, or by a separate thread that merges the rounds of several pollers.
+//! Writes to the log engine: by the poller itself, or by separate threads that join the rounds of several pollers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, Sender, bounded};
 use engine::{Durability, LogBatch, LogOp};
-use region::{Answer, Completion, Persist};
+use observe::metrics::store::Queue;
+use region::{Answer, Completion, Input, Persist};
 use slog::warn;
 use types::{Generation, ReadyNumber, RegionId, planted};
 
+use super::round_queue::{Entrance, RaftRound, RoundQueue};
 use crate::disk::DiskWatch;
 use crate::env::{Env, catch};
 use crate::error::StoreError;
-use crate::lifecycle::{Lifecycle, PendingSplit};
+use crate::lifecycle::Lifecycle;
 use crate::liveness::{Liveness, Watched};
 use crate::parts::{StoreParts, Supervisor};
-use crate::peer::{Charge, Router};
+use crate::peer::Router;
 
 /// A write of the log engine that takes longer is worth a line in the log: heartbeats wait behind it.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
-
-/// The writes of a raft poller's round, and what follows after them.
-#[derive(Default)]
-pub(super) struct RaftRound {
-    /// In ready order for each region.
-    pub(super) persists: Vec<Persist>,
-    /// For their entries.
-    pub(super) charge: Charge,
-    /// Splits whose children start after the write (D7).
-    pub(super) splits: Vec<PendingSplit>,
-    /// For the clients that wait for these splits.
-    pub(super) split_answers: Vec<Answer>,
-}
-
-impl RaftRound {
-    pub(super) fn is_empty(&self) -> bool {
-        self.persists.is_empty() && self.splits.is_empty()
-    }
-
-    /// Adds a later round's writes after its own.
-    fn extend(&mut self, later: Self) {
-        self.persists.extend(later.persists);
-        self.charge.join(later.charge);
-        self.splits.extend(later.splits);
-        self.split_answers.extend(later.split_answers);
-    }
-}
 
 /// A region's `Persist` that is durable now.
 #[derive(Clone, Copy, Debug)]
@@ -62,22 +36,32 @@ pub(crate) struct LogWriter {
     liveness: Arc<Liveness>,
     disk: Arc<DiskWatch>,
     lifecycle: Arc<Lifecycle>,
-    /// The way to the [`RoundWriter`]. Without one the poller writes by itself, with the fewest hops between threads.
-    queue: Option<Sender<RaftRound>>,
+    /// The way to the [`RoundWriter`]s. Without them the poller writes by itself, with the fewest hops between threads.
+    queue: Option<Arc<Entrance>>,
 }
 
 impl LogWriter {
-    /// The writer for all raft pollers of a store, and its other end if the settings ask for a separate thread.
-    pub(crate) fn new(parts: &StoreParts) -> (Self, Option<RoundWriter>) {
+    /// The writer for all raft pollers of a store, and its other ends if the settings ask for separate threads.
+    pub(crate) fn new(parts: &StoreParts) -> (Self, Vec<RoundWriter>) {
         let StoreParts { env, router, liveness, disk, lifecycle, supervisor, .. } = parts.clone();
         let inline = Self { env, liveness, disk, lifecycle, queue: None };
-        if !inline.env.config.log_writer_thread {
-            return (inline, None);
+        let Env { config, metrics, .. } = &*parts.env;
+        let count = config.log_writers();
+        if count == 0 {
+            return (inline, Vec::new());
         }
-        let (sender, queue) = bounded(inline.env.config.region.capacities.queued_rounds);
-        let queued = Self { queue: Some(sender), ..inline.clone() };
-        let watched = inline.liveness.watch_raft();
-        (queued, Some(RoundWriter { inline, router, supervisor, queue, taken: RaftRound::default(), watched }))
+        let gauge = metrics.queue_length[Queue::LogWriter].clone();
+        let queue = RoundQueue::new(count, config.region.capacities.writer_backlog, gauge);
+        let writer = |_| RoundWriter {
+            inline: inline.clone(),
+            router: Arc::clone(&router),
+            supervisor: Arc::clone(&supervisor),
+            queue: Arc::clone(&queue),
+            taken: None,
+            watched: inline.liveness.watch_raft(),
+        };
+        let writers = (0..count).map(writer).collect();
+        (Self { queue: Some(Arc::new(Entrance(queue))), ..inline }, writers)
     }
 
     /// Whether the poller itself waits for the fsync.
@@ -85,17 +69,16 @@ impl LogWriter {
         self.queue.is_none()
     }
 
-    /// Writes a round. Returns what is durable now; a thread tells the regions later.
-    pub(super) fn write(&self, round: RaftRound) -> Result<Vec<Written>, StoreError> {
-        let Some(queue) = &self.queue else { return self.write_synced(round) };
-        // The other end is gone only after the store has failed or stopped. Then the round is no longer needed.
-        let _ = queue.send(round);
-        Ok(Vec::new())
+    /// Gives a round to the writers' threads, which tell the regions later. Without such threads the round stays with the caller.
+    pub(super) fn hand_over(&self, round: &mut RaftRound) {
+        if let Some(queue) = self.queue.as_ref().filter(|_| !round.is_empty()) {
+            queue.push(std::mem::take(round));
+        }
     }
 
     /// Writes one batch with one fsync for all regions of the round, ordered by region as in the log engine's index. Then
     /// the children of the round's splits start.
-    fn write_synced(&self, round: RaftRound) -> Result<Vec<Written>, StoreError> {
+    pub(super) fn write_synced(&self, round: RaftRound) -> Result<Vec<Written>, StoreError> {
         let RaftRound { mut persists, charge, splits, split_answers } = round;
         // A stable sort: the writes of one region keep their order (D1).
         persists.sort_by_key(|persist| persist.region);
@@ -138,61 +121,60 @@ impl LogWriter {
     }
 }
 
-/// Merges the rounds that wait into one write. Rounds of one region are in the queue in ready order, because one poller at a time
-/// holds a region (D1).
+/// Joins rounds that wait into one write. A store may have several (D19).
 pub(crate) struct RoundWriter {
     inline: LogWriter,
     router: Arc<Router>,
     supervisor: Arc<Supervisor>,
-    queue: Receiver<RaftRound>,
+    queue: Arc<RoundQueue>,
     /// What is being written.
-    taken: RaftRound,
+    taken: Option<RaftRound>,
     watched: Watched,
 }
 
 impl RoundWriter {
     /// Writes rounds until every poller is gone, waiting where there is none.
     pub(crate) fn run(mut self) {
-        while let Ok(round) = self.queue.recv() {
-            self.taken = round;
-            self.take();
+        while let Some(round) = self.queue.next() {
+            self.begin(round);
             self.write();
         }
     }
 
-    /// How many rounds wait.
-    pub(crate) fn waiting(&self) -> usize {
-        self.queue.len()
+    /// Whether rounds wait that an idle writer may take.
+    pub(crate) fn has_work(&self) -> bool {
+        self.queue.has_work()
     }
 
-    /// Whether a further round may wait.
-    pub(crate) fn has_capacity(&self) -> bool {
-        !self.queue.is_full()
-    }
-
-    /// Takes the rounds that wait now. False when there is nothing to write.
+    /// Takes rounds without waiting, unless the writer has some. False when there is nothing to write.
     pub(crate) fn take(&mut self) -> bool {
-        for round in self.queue.try_iter().take(self.inline.env.config.region.capacities.queued_rounds) {
-            self.taken.extend(round);
+        if self.taken.is_none() {
+            self.queue.try_next().into_iter().for_each(|round| self.begin(round));
         }
-        self.watched.set_busy(!self.taken.is_empty());
-        !self.taken.is_empty()
+        self.taken.is_some()
+    }
+
+    fn begin(&mut self, round: RaftRound) {
+        self.watched.set_busy(true);
+        self.taken = Some(round);
     }
 
     /// Writes what was taken, and tells the regions.
     pub(crate) fn write(&mut self) {
-        let round = std::mem::take(&mut self.taken);
-        if round.is_empty() || !self.inline.env.status.is_running() {
-            return;
-        }
-        if let Some(written) = self.supervisor.check(catch(|| self.inline.write_synced(round)), RegionId(0)) {
-            // After the sync: a region sends its votes and acknowledgements when it gets the completion (D1).
-            runtime::wakes::together(|| {
-                for Written { region, generation, ready } in written {
-                    self.router.complete(region, generation, Completion::Persisted { ready });
-                }
-            });
-        }
+        let Some(round) = self.taken.take() else { return };
+        let written = if self.inline.env.status.is_running() {
+            self.supervisor.check(catch(|| self.inline.write_synced(round)), RegionId(0))
+        } else {
+            None
+        };
+        // Before the completions: another writer can begin the next batch meanwhile.
+        self.queue.finish();
+        // After the sync: a region sends its votes and acknowledgements when it gets the completion (D1).
+        self.router.raft().force_send_all(written.into_iter().flatten().map(
+            |Written { region, generation, ready }| {
+                (region.0, Input::Completed(generation, Completion::Persisted { ready }).into())
+            },
+        ));
         self.watched.set_busy(false);
     }
 }

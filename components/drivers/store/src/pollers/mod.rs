@@ -8,6 +8,7 @@
 mod apply;
 mod log_writer;
 mod raft;
+mod round_queue;
 
 pub(crate) use self::apply::ApplyPoller;
 pub(crate) use self::log_writer::{LogWriter, RoundWriter};

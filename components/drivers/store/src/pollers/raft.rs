@@ -9,7 +9,8 @@ use region::{Answer, Completion, Effect, Finding, Input, RangeInput, Region, Req
 use runtime::system::Handler;
 use types::{Instant, RegionId, RequestError};
 
-use super::log_writer::{LogWriter, RaftRound, Written};
+use super::log_writer::{LogWriter, Written};
+use super::round_queue::RaftRound;
 use crate::disk::{DiskWatch, Watermark};
 use crate::env::{Env, catch, metrics};
 use crate::error::StoreError;
@@ -274,6 +275,8 @@ impl RaftPoller {
     fn write(&mut self, actors: &mut [Box<RaftActor>]) -> Result<(), StoreError> {
         // Before the write: a leader's appends travel while this store syncs its own log (D1).
         self.env.outbox.flush();
+        // Before the regions are given back: a region's next split must queue behind this one (D19).
+        self.writer.hand_over(&mut self.round);
         if self.round.is_empty() {
             return Ok(());
         }
@@ -281,7 +284,7 @@ impl RaftPoller {
         let key = |actor: &RaftActor| (actor.id(), actor.generation());
         let mut positions: BTreeMap<_, _> = actors.iter().enumerate().map(|(at, actor)| (key(actor), at)).collect();
         while !self.round.is_empty() {
-            let written = self.writer.write(std::mem::take(&mut self.round))?;
+            let written = self.writer.write_synced(std::mem::take(&mut self.round))?;
             runtime::wakes::together(|| -> Result<(), StoreError> {
                 for Written { region, generation, ready } in written {
                     // Every write comes from an actor of this round.

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use engine::{ApplyState, Entry, HardState};
 use raft::Ready;
 use raft::eraftpb::Message;
-use types::{LogIndex, PeerId, ReadyNumber, planted};
+use types::{LogIndex, PeerId, ReadyNumber, Term, planted};
 
 use self::applies::Applies;
 use self::compaction::CatchUp;
@@ -94,6 +94,22 @@ impl Log {
         self.persists.has_capacity()
     }
 
+    /// Whether raft's next ready may be taken. A ready without a write waits for no write, so commits and reads go on (D19).
+    pub(crate) fn can_take_ready(&self, core: &Core) -> bool {
+        let raft = core.raft();
+        let needs_write = || {
+            let commit = LogIndex(raft.raft_log.committed);
+            !raft.raft_log.unstable_entries().is_empty()
+                || self.persists.needs_barrier(Term(raft.term), PeerId(raft.vote), commit)
+        };
+        self.can_persist() || !needs_write()
+    }
+
+    /// Bounds the messages that raft keeps for a ready that waits.
+    pub(crate) fn bound_unsent(&mut self, core: &mut Core) {
+        self.persists.bound(&mut core.raft_mut().msgs);
+    }
+
     /// Whether apply may get more entries.
     pub(crate) fn can_apply(&self) -> bool {
         self.applies.has_capacity()
@@ -156,7 +172,6 @@ impl Log {
 
     /// The log engine has synced all readies up to this one. Tells raft, and returns the messages that may leave now.
     pub(crate) fn complete_write(&mut self, core: &mut Core, durable: ReadyNumber) -> Vec<Message> {
-        planted!("ack-out-of-order", durable = self.persists.newest());
         let (complete, released) = self.persists.complete(durable);
         if let Some(number) = complete {
             core.node_mut().on_persist_ready(number.0);

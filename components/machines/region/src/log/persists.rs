@@ -66,17 +66,19 @@ impl Persists {
         self.to_record.extend(entries.iter().filter(|e| must_record_commit(e)).map(|e| LogIndex(e.index)));
     }
 
+    /// Whether this hard state must be durable before any message leaves.
+    pub(super) fn needs_barrier(&self, term: Term, vote: PeerId, commit: LogIndex) -> bool {
+        (term, vote) != (self.term, self.vote) || self.to_record.front().is_some_and(|index| *index <= commit)
+    }
+
     /// What a ready demands that leaves raft with this hard state. `has_entries` says whether the ready has any; they
     /// must have been [noted](Self::note_entries).
     pub(super) fn demand(&mut self, term: Term, vote: PeerId, commit: LogIndex, has_entries: bool) -> Demand {
-        let votes = (term, vote) != (self.term, self.vote);
+        let barrier = self.needs_barrier(term, vote, commit);
         (self.term, self.vote) = (term, vote);
-        let mut passes = false;
         while self.to_record.front().is_some_and(|index| *index <= commit) {
             self.to_record.pop_front();
-            passes = true;
         }
-        let barrier = votes || passes;
         Demand { write: barrier || has_entries, barrier }
     }
 
@@ -87,6 +89,7 @@ impl Persists {
         assert!(demand.write || !demand.barrier, "ready {number} has a barrier that no write would lift");
         self.newest = number;
         if demand.write {
+            assert!(self.has_capacity(), "ready {number} is one write too many (D19)");
             self.outstanding.push_back(number);
         }
         if demand.barrier {
@@ -119,6 +122,13 @@ impl Persists {
             self.dropped += 1;
         }
         None
+    }
+
+    /// Drops the newest of these messages, as far as they are more than may be held.
+    pub(super) fn bound(&mut self, messages: &mut Vec<Message>) {
+        if messages.len() > self.most_held {
+            self.dropped += messages.extract_if(self.most_held.., |message| !is_snapshot(message)).count() as u64;
+        }
     }
 
     /// Everything up to a ready is durable. Returns the newest ready that is complete now, if any is, and the messages
@@ -154,11 +164,6 @@ impl Persists {
         (Some(complete), released)
     }
 
-    /// The newest ready that was taken.
-    pub(super) fn newest(&self) -> ReadyNumber {
-        self.newest
-    }
-
     /// The newest ready that is on its way.
     pub(super) fn newest_outstanding(&self) -> Option<ReadyNumber> {
         self.outstanding.back().copied()
@@ -175,7 +180,7 @@ impl Persists {
         self.held.shrink_to_fit();
     }
 
-    /// Whether another ready may be taken.
+    /// Whether another write may begin.
     pub(super) fn has_capacity(&self) -> bool {
         self.outstanding.len() < self.most_outstanding
     }
@@ -286,5 +291,8 @@ mod tests {
         }
         assert_eq!(persists.dropped(), 3);
         assert_eq!(persists.complete(ReadyNumber(1)).1.len(), Capacities::DEFAULT.held_messages);
+        let mut unsent = vec![message(1); Capacities::DEFAULT.held_messages + 2];
+        persists.bound(&mut unsent);
+        assert_eq!((unsent.len(), persists.dropped()), (Capacities::DEFAULT.held_messages, 5));
     }
 }

@@ -19,10 +19,11 @@ impl Region {
     pub(super) fn take_readies(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let mut first = true;
         // Raft has a ready as long as committed entries wait. So while apply is full, a round takes only one ready.
-        while self.log.can_persist() && self.core.node().has_ready() && (first || self.log.can_apply()) {
+        while self.log.can_take_ready(&self.core) && self.core.node().has_ready() && (first || self.log.can_apply()) {
             self.take_ready(effects)?;
             first = false;
         }
+        self.log.bound_unsent(&mut self.core);
         Ok(())
     }
 

@@ -33,6 +33,11 @@ impl Region {
         self.requests.check_capacity(&self.core, self.leader.as_ref().map(|leader| &leader.requests))
     }
 
+    /// Whether gathered writes wait for the log engine. Later writes then share their entry (D19).
+    pub fn holds_writes(&self) -> bool {
+        !self.log.can_persist() && self.leader.as_ref().is_some_and(|leader| leader.requests.has_writes())
+    }
+
     /// Makes entries of the gathered writes, unless they must wait for a change of the range.
     pub(super) fn propose_gathered(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let Some(leader) = &mut self.leader else { return Ok(()) };

@@ -50,7 +50,9 @@ impl Region {
         // Before the writes: they wait for a pending merge, and may go on in this round if the merge is refused (D13).
         self.freeze_if_due(effects)?;
         // Before the readies, so that the round's entries and questions leave in this round.
-        self.propose_gathered(effects)?;
+        if !self.holds_writes() {
+            self.propose_gathered(effects)?;
+        }
         if let Some(leader) = &mut self.leader {
             leader.requests.ask_quorum(&mut self.core);
         }

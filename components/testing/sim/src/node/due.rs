@@ -13,10 +13,10 @@ pub(crate) enum Due {
     Schedule,
     Raft(usize),
     Apply(usize),
-    /// The log writer takes what waits.
-    TakeRounds,
-    /// And has written it.
-    WriteRounds,
+    /// A log writer takes rounds that wait.
+    TakeRounds(usize),
+    /// And has written them.
+    WriteRounds(usize),
     /// A guest wants to go on.
     Guests,
     /// A timer of the tasks of transactions, by the process's own clock.

@@ -85,8 +85,8 @@ pub(crate) struct Running {
     pub(crate) metrics: Arc<StoreMetrics>,
     pub(crate) raft: Vec<Turn>,
     pub(crate) apply: Vec<Turn>,
-    pub(crate) writer: Turn,
-    /// When the log writer ends its newest write.
+    pub(crate) writers: Vec<Turn>,
+    /// When the log writers end the last of their writes.
     pub(crate) written_at: Instant,
     pub(crate) reads: Turn,
     pub(crate) stalled_reads: StalledReads,
@@ -283,7 +283,7 @@ impl Running {
             ident: stepper.handle().ident(),
             raft: vec![Turn::default(); stepper.raft_pollers()],
             apply: vec![Turn::default(); stepper.apply_pollers()],
-            writer: Turn::default(),
+            writers: vec![Turn::default(); stepper.log_writers()],
             written_at: Instant::ORIGIN,
             reads: Turn::default(),
             stalled_reads: StalledReads::new(),

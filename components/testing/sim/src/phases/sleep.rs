@@ -92,7 +92,8 @@ fn stay_still(simulation: &mut Simulation, lasts: Duration) -> Result<(), Wrong>
             let is_long = |running: &Running| {
                 !running.has_system_peer() || running.written_at > simulation.world.now + LONG_WRITE
             };
-            let writes = node.running().is_some_and(|running| running.writer.is_planned && is_long(running));
+            let is_writing = |running: &Running| running.writers.iter().any(|turn| turn.is_planned);
+            let writes = node.running().is_some_and(|running| is_writing(running) && is_long(running));
             node.is_paused(simulation.world.now)
                 || writes && (node.part == Part::Store || !transactions::is_transactional(&simulation.world))
         };

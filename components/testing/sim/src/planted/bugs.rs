@@ -15,9 +15,6 @@ bugs! {
     a_lone_voter_that_sends_early: "lone-voter-sends-early", "D1", Calm,
         "A lone voter's first appends as leader leave before its term and vote are durable.",
         &[("promises", "knows only an older term")];
-    acknowledgements_out_of_order: "ack-out-of-order", "D1", Calm,
-        "The completion of one write releases what waits for later ones.",
-        &[NOT_DURABLE, ("promises", "is not on its disk")];
     entries_applied_before_they_are_durable: "applied-before-durable", "D1", Calm,
         "Entries count as durable as soon as they are handed to the log engine, and are applied.",
         &[NOT_DURABLE];

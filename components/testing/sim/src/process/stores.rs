@@ -194,17 +194,18 @@ pub(crate) fn apply_round(world: &mut World, at: usize, poller: usize) -> Result
     })
 }
 
-pub(crate) fn take_rounds(world: &mut World, at: usize, life: u64) -> Result<(), Wrong> {
+pub(crate) fn take_rounds(world: &mut World, at: usize, life: u64, writer: usize) -> Result<(), Wrong> {
     let mut took = false;
     world.run(at, true, |running, _| {
-        took = running.stepper.take_rounds();
-        running.writer.is_planned = took;
+        took = running.stepper.take_rounds(writer);
+        running.writers[writer].is_planned = took;
     })?;
     if took {
         let wait = world.nodes[at].cell.draw_sync();
-        let now = world.now;
-        world.nodes[at].running_mut().into_iter().for_each(|running| running.written_at = now + wait);
-        world.plan_due(wait, at, life, Due::WriteRounds);
+        if let Some(running) = world.nodes[at].running_mut() {
+            running.written_at = running.written_at.max(world.now + wait);
+        }
+        world.plan_due(wait, at, life, Due::WriteRounds(writer));
     }
     Ok(())
 }

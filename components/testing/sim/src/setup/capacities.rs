@@ -28,7 +28,7 @@ impl Shape {
             promotion_lag: draw(4, 16, usual.promotion_lag as usize) as u64,
             deferred_entries: draw(1, 4, usual.deferred_entries),
             batch_changes: draw(1, 16, usual.batch_changes),
-            queued_rounds: draw(1, 3, usual.queued_rounds),
+            writer_backlog: draw(1, 2, usual.writer_backlog),
             strangers: draw(1, 4, usual.strangers),
             early_votes: draw(1, 2, usual.early_votes),
             liveness_questions: draw(share, 2 * share, usual.liveness_questions),

@@ -195,7 +195,7 @@ pub(crate) fn draw_splits(dice: &mut Dice) -> SplitConfig {
 fn draw_config(is_tight: bool, dice: &mut Dice) -> StoreConfig {
     let mut config = StoreConfig {
         log_writer_thread: dice.one_in(2),
-        raft_pollers: dice.within(1, 2) as usize,
+        raft_pollers: dice.within(1, 4) as usize,
         apply_pollers: dice.within(1, 2) as usize,
         max_unflushed_age: Duration::from_secs(dice.within(5, 60)),
         ..StoreConfig::default()

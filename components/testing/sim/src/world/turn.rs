@@ -133,7 +133,9 @@ fn wake_pollers(world: &mut World, at: usize) {
         }
     }
     if running.stepper.has_log_work() {
-        wake(&mut running.writer, Due::TakeRounds, &mut world.dice);
+        for (writer, turn) in running.writers.iter_mut().enumerate() {
+            wake(turn, Due::TakeRounds(writer), &mut world.dice);
+        }
     }
     if running.stepper.waiting_reads() > 0 {
         wake(&mut running.reads, Due::Reads, &mut world.dice);
