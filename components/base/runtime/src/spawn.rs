@@ -6,6 +6,11 @@ use std::thread;
 /// A thread that was started and can be waited for.
 pub type Thread = thread::JoinHandle<()>;
 
+/// The processor cores that this process may use, within its affinity and the quota of its control group.
+pub fn cores() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}
+
 /// Starts threads. Code that starts threads gets a spawner, so a test can refuse or count them.
 pub trait Spawner: Send + Sync + 'static {
     /// Starts a thread that does `work`.

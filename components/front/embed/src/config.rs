@@ -61,7 +61,7 @@ impl Config {
             life_time: txn::GcConfig::default().life_time,
             timeout: Duration::from_secs(10),
             network,
-            store_config: StoreConfig::default(),
+            store_config: StoreConfig::default().with_cores(runtime::spawn::cores()),
             merge_after: Some(Duration::from_secs(3600)),
             log_engine: LogEngineConfig::default(),
             state_engine: StateEngineConfig::default(),
@@ -181,6 +181,14 @@ impl Config {
         self
     }
 
+    /// The processor cores that the store plans its threads for. By default all cores that the process may use: give fewer when the
+    /// program needs them, or has several stores.
+    #[must_use]
+    pub fn cores(mut self, cores: usize) -> Self {
+        self.store_config = self.store_config.with_cores(cores);
+        self
+    }
+
     /// Memory, sizes and times. [`Store::open`](crate::Store::open) refuses settings that are out of bounds.
     #[must_use]
     pub fn settings(mut self, settings: Settings) -> Self {
@@ -190,7 +198,8 @@ impl Config {
     }
 
     /// Everything that can be set about the store's inner work, for experiments: fields come and go with versions, and not every value
-    /// works. Prefer [`settings`](Self::settings). Replaces what `settings` and [`reserve`](Self::reserve) said before.
+    /// works. Prefer [`settings`](Self::settings). Replaces what `settings`, [`cores`](Self::cores) and [`reserve`](Self::reserve) said
+    /// before, and the threads that follow the machine.
     #[must_use]
     pub fn store_config(mut self, config: StoreConfig) -> Self {
         self.store_config = config;

@@ -4,6 +4,7 @@
 //! flushed, and a queue answers "busy". The shares leave a rest for the regions, the connections and the program.
 
 use engine_rocks::config::MEMTABLES;
+use store::StoreConfig;
 use transport::TransportConfig;
 use types::ColumnFamily;
 use types::limits::MAX_APPEND_BYTES;
@@ -17,7 +18,7 @@ const MIB: u64 = 1 << 20;
 const LEAST_BYTES: u64 = 128 * MIB;
 
 /// The settings that were chosen, with their values.
-pub type Chosen = Vec<(&'static str, u64)>;
+pub type Chosen = Vec<(&'static str, String)>;
 
 impl Config {
     /// Fits the default settings of a store to a machine, except those for which `is_written` holds.
@@ -26,17 +27,21 @@ impl Config {
         if self.server.memory_usage_limit == 0 {
             // The rest is for the kernel's cache of files.
             self.server.memory_usage_limit = (machine.memory_bytes / 4 * 3).max(1);
-            chosen.push(("server.memory-usage-limit", self.server.memory_usage_limit));
+            chosen.push(("server.memory-usage-limit", self.server.memory_usage_limit.to_string()));
         }
-        let cores = machine.cores as u64;
+        if self.server.cores == 0 {
+            self.server.cores = machine.cores;
+            chosen.push(("server.cores", machine.cores.to_string()));
+        }
+        let cores = self.server.cores as u64;
+        let threads = StoreConfig::default().with_cores(self.server.cores);
         let budget = self.budget();
         let share = |parts: u64, most: u64| (budget / parts / MIB * MIB).min(most);
         macro_rules! choose {
             ($key:literal, $field:expr, $value:expr) => {
                 if !is_written($key) {
-                    let value: u64 = $value;
-                    $field = value as _;
-                    chosen.push(($key, value));
+                    $field = $value as _;
+                    chosen.push(($key, $field.to_string()));
                 }
             };
         }
@@ -45,8 +50,13 @@ impl Config {
         let entry = raftstore.max_entry_bytes.min(MAX_APPEND_BYTES as u64);
         choose!("server.max-message-bytes", server.max_message_bytes, share(8, 1024 * MIB).max(2 * entry));
         choose!("server.max-answer-bytes", server.max_answer_bytes, share(16, 256 * MIB));
-        choose!("raftstore.apply-pollers", raftstore.apply_pollers, (cores / 4).clamp(1, 4));
-        choose!("raftstore.read-threads", raftstore.read_threads, (cores / 2).clamp(2, 16));
+        // Without threads for the log each poller has its own fsyncs, and a single poller needs no such thread.
+        let is_inline = is_written("raftstore.log-writer-thread") && !raftstore.log_writer_thread;
+        choose!("raftstore.raft-pollers", raftstore.raft_pollers, if is_inline { 1 } else { threads.raft_pollers });
+        let has_writer = threads.log_writer_thread && raftstore.raft_pollers > 1;
+        choose!("raftstore.log-writer-thread", raftstore.log_writer_thread, has_writer);
+        choose!("raftstore.apply-pollers", raftstore.apply_pollers, threads.apply_pollers);
+        choose!("raftstore.read-threads", raftstore.read_threads, threads.reads.quick_threads);
         choose!("raftstore.max-unwritten-bytes", raftstore.max_unwritten_bytes, share(16, 256 * MIB));
         choose!("log-engine.memtable-bytes", log.memtable_bytes, share(32, 64 * MIB));
         choose!("log-engine.block-cache-bytes", log.block_cache_bytes, share(128, 16 * MIB));
@@ -176,7 +186,26 @@ mod tests {
         assert_eq!((config.state_engine.block_cache_bytes, config.kv_config()), (48 << 30, KvConfig::default()));
         let table = toml::Table::try_from(config).unwrap();
         for (key, value) in chosen {
-            assert_eq!(known::find(&table, key).unwrap().as_integer(), Some(value as i64), "{key}");
+            assert_eq!(known::find(&table, key).unwrap().to_string(), value, "{key}");
+        }
+    }
+
+    #[test]
+    fn several_raft_pollers_come_with_a_thread_for_the_log() {
+        for (file, cores, expected) in [
+            ("", 7, (1, false)),
+            ("", 8, (2, true)),
+            ("", 64, (8, true)),
+            ("server.cores = 32", 2, (8, true)),
+            ("server.cores = 2", 32, (1, false)),
+            ("raftstore.raft-pollers = 1", 32, (1, false)),
+            ("raftstore.raft-pollers = 3", 32, (3, true)),
+            ("raftstore.raft-pollers = 3", 2, (3, false)),
+            ("raftstore.log-writer-thread = false", 32, (1, false)),
+            ("raftstore.log-writer-thread = true", 2, (1, true)),
+        ] {
+            let store = fitted(file, cores, 1024).config.store_config(0);
+            assert_eq!((store.raft_pollers, store.log_writer_thread), expected, "{file} on {cores} cores");
         }
     }
 

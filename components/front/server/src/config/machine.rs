@@ -18,10 +18,8 @@ pub struct Machine {
 impl Machine {
     /// Asks the system.
     pub fn of_process() -> Self {
-        // The standard library knows affinities and the quotas of control groups.
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let memory = memory_bytes(&read_text);
-        Self { cores, memory_bytes: memory.unwrap_or(ASSUMED_MEMORY_BYTES) }
+        Self { cores: runtime::spawn::cores(), memory_bytes: memory.unwrap_or(ASSUMED_MEMORY_BYTES) }
     }
 
     /// The part for one of several stores in a process.

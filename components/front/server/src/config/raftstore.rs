@@ -58,13 +58,13 @@ settings! {
     election_ticks: u32 => region.election_ticks, least u64::from(this.heartbeat_ticks) * 2;
     /// Ticks between a leader's heartbeats.
     heartbeat_ticks: u32 => region.heartbeat_ticks, least 1;
-    /// Threads that step regions and write the log.
+    /// Threads that step regions.
     raft_pollers: usize => raft_pollers, least 1;
     /// Threads that execute committed entries.
     apply_pollers: usize => apply_pollers, least 1;
     /// Threads for short reads.
     read_threads: usize => reads.quick_threads, least 1;
-    /// Whether the log is written by a thread of its own.
+    /// Whether the log is written by threads of its own.
     log_writer_thread: bool => log_writer_thread;
     /// Whether a leader serves reads under a lease.
     lease_reads: bool => region.lease_reads;

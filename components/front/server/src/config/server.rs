@@ -49,6 +49,8 @@ section! {
         labels: BTreeMap<String, String> = BTreeMap::new();
         /// The memory that a store plans with, in bytes; 0 for three quarters of what the process may use.
         memory_usage_limit: u64 = 0;
+        /// The processor cores that a store plans its threads for; 0 for those that the process may use.
+        cores: usize = 0;
         /// Threads that serve gRPC.
         grpc_threads: usize = 2;
         /// Largest message that is taken, in bytes, and most bytes of unfinished messages of all clients. Requests are checked against

@@ -145,6 +145,7 @@ mod tests {
             "raftstore.stale-ticks",
             "server.concurrent-recv-snap-limit",
             "server.concurrent-send-snap-limit",
+            "server.cores",
             "server.grpc-threads",
             "server.reserve-percent",
             "state-engine.background-jobs",

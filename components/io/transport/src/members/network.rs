@@ -45,7 +45,7 @@ pub struct TcpOptions {
     pub advertise: String,
     /// How connections are protected: by mutual TLS, or not at all.
     pub security: Security,
-    /// Threads that send and receive.
+    /// Threads that send and receive. By default a quarter of the cores, from 2 to 8.
     pub threads: usize,
     /// Where the network logs. By default errors go to standard error, and all else nowhere.
     pub logger: Logger,
@@ -59,7 +59,7 @@ impl Default for TcpOptions {
             listen: "127.0.0.1:0".to_owned(),
             advertise: String::new(),
             security: Security::plain(),
-            threads: 2,
+            threads: (runtime::spawn::cores() / 4).clamp(2, 8),
             logger: critical_logger(),
             metrics: Registry::new(),
         }
