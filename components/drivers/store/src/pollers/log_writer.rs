@@ -170,11 +170,10 @@ impl RoundWriter {
         // Before the completions: another writer can begin the next batch meanwhile.
         self.queue.finish();
         // After the sync: a region sends its votes and acknowledgements when it gets the completion (D1).
-        self.router.raft().force_send_all(written.into_iter().flatten().map(
-            |Written { region, generation, ready }| {
-                (region.0, Input::Completed(generation, Completion::Persisted { ready }).into())
-            },
-        ));
+        let completion = |Written { region, generation, ready }| {
+            (region.0, Input::Completed(generation, Completion::Persisted { ready }).into())
+        };
+        self.router.raft().force_send_all(written.into_iter().flatten().map(completion));
         self.watched.set_busy(false);
     }
 }
