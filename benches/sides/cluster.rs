@@ -1,4 +1,4 @@
-//! Three stores in one process that replicate, with RocksDB engines and a network of function calls.
+//! Three stores in one process that replicate, with RocksDB engines or engines in memory, and a network of function calls.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use embed::{Config, LocalNetwork, Store};
 use region::Role;
-use store::StoreHandle;
+use store::{RunningStore, StoreConfig, StoreHandle};
 use types::{ColumnFamily, RegionEpoch, RegionId, RequestError, RequestHeader, Responder, StoreId};
 
-use super::{Done, Side, Write, disks, first_key};
+use super::{Done, Side, Write, disks, first_key, in_memory};
 use crate::harness::sample::{EngineUse, REPLICAS};
 use crate::harness::wait;
 
@@ -23,6 +23,8 @@ pub struct Cluster {
     routes: Arc<Vec<Route>>,
     /// Behind the handles, so that the stores stop last.
     stores: Vec<Store>,
+    /// In their place, for engines in memory.
+    _in_memory: Vec<RunningStore>,
 }
 
 struct Route {
@@ -56,13 +58,27 @@ impl Cluster {
                 .first_start(true);
             stores.push(Store::open(config).map_err(|error| error.to_string())?);
         }
-        let handles: Vec<StoreHandle> = stores.iter().map(|store| store.handle().clone()).collect();
+        Self::led(regions, stores, Vec::new())
+    }
+
+    /// Fresh stores with engines in memory. They take writes, and have no [`Store`].
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn in_memory(regions: usize, config: &StoreConfig) -> Result<Arc<Self>, String> {
+        Self::led(regions, Vec::new(), in_memory::start(regions, config)?)
+    }
+
+    /// Waits until every region has a leader, and spreads the leaders of the first `regions`.
+    fn led(regions: usize, stores: Vec<Store>, in_memory: Vec<RunningStore>) -> Result<Arc<Self>, String> {
+        let embedded = stores.iter().map(|store| store.handle().clone());
+        let handles: Vec<StoreHandle> = embedded.chain(in_memory.iter().map(RunningStore::handle)).collect();
         let routes = handles[0].regions().into_iter().take(regions).enumerate().map(|(at, view)| Route {
             id: view.descriptor.id,
             epoch: view.descriptor.epoch,
             leader: AtomicUsize::new(at % REPLICAS),
         });
-        let cluster = Self { routes: Arc::new(routes.collect()), handles, stores };
+        let cluster = Self { routes: Arc::new(routes.collect()), handles, stores, _in_memory: in_memory };
         let mut leaderless: Vec<RegionId> =
             cluster.handles[0].regions().iter().map(|view| view.descriptor.id).collect();
         wait::until("a leader of every region", SETTLE, || {

@@ -39,12 +39,14 @@ pub struct Launch<'a> {
     pub is_transactional: bool,
     /// The stores' settings, as environment variables without their prefix: `GC__LIFE_TIME`.
     pub settings: &'a [(&'static str, &'a str)],
+    /// A program that runs the first store, with its arguments; empty for none.
+    pub wrapper: &'a [String],
 }
 
 impl<'a> Launch<'a> {
     /// Three raw stores with default settings.
     pub fn raw(program: &'a Path, regions: usize) -> Self {
-        Self { program, stores: REPLICAS, regions, is_transactional: false, settings: &[] }
+        Self { program, stores: REPLICAS, regions, is_transactional: false, settings: &[], wrapper: &[] }
     }
 }
 
@@ -62,6 +64,7 @@ pub struct Service {
     endpoints: Vec<String>,
     is_transactional: bool,
     settings: Vec<(&'static str, String)>,
+    wrapper: Vec<String>,
 }
 
 impl Service {
@@ -146,6 +149,7 @@ impl Service {
             addresses,
             is_transactional: launch.is_transactional,
             settings: launch.settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
+            wrapper: launch.wrapper.to_vec(),
         })
     }
 
@@ -165,7 +169,12 @@ impl Service {
     }
 
     fn command(&self, role: &str, name: &str, at: usize) -> Command {
-        let (mut command, (address, status_address)) = (Command::new(&self.program), &self.addresses[at]);
+        let mut command = Command::new(&self.program);
+        if let (0, [wrapper, arguments @ ..]) = (at, &self.wrapper[..]) {
+            command = Command::new(wrapper);
+            command.args(arguments).arg(&self.program);
+        }
+        let (address, status_address) = &self.addresses[at];
         command.arg(role).args(["--addr", address, "--status-addr", status_address, "--log-level", "warn"]);
         command.arg("--data-dir").arg(self.directory.join(name));
         command
