@@ -33,6 +33,7 @@ mod log;
 mod manifest;
 mod open_files;
 mod options;
+mod perf;
 mod reach;
 mod records;
 mod state;

@@ -189,6 +189,7 @@ impl LogEngine for RocksLogEngine {
         if batch.is_empty() && durability == Durability::Buffered {
             return Ok(());
         }
+        crate::perf::stop_counting();
         self.db.write_opt(batch.into_write_batch(), options).map_err(|error| self.poison(error))?;
         if durability == Durability::Synced {
             self.synced_to.fetch_max(self.db.latest_sequence_number(), Ordering::AcqRel);

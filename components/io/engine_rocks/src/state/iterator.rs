@@ -1,15 +1,13 @@
 //! Iterators over one column family.
 
+use std::ptr::NonNull;
+
 use engine::{EngineError, IterRange, Result, StateIterator};
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use rocksdb::perf::PerfMetric;
 use rocksdb::{DBRawIterator, ErrorKind, ReadOptions};
 
 use super::{options, read_error};
-
-thread_local! {
-    /// RocksDB's counters of this thread.
-    static COUNTERS: PerfContext = PerfContext::default();
-}
+use crate::perf;
 
 /// How an iterator over the range reads.
 pub(super) fn read_options(range: &IterRange) -> ReadOptions {
@@ -29,18 +27,26 @@ pub(super) fn read_options(range: &IterRange) -> ReadOptions {
 
 /// RocksDB's iterator behind the engine's trait. RocksDB keeps it within its bounds.
 pub(super) struct RocksIterator<'a> {
+    /// The key on which `iter` stands, because each question to RocksDB costs two calls. Valid only until `iter` moves.
+    key: Option<NonNull<[u8]>>,
     iter: DBRawIterator<'a>,
     key_only: bool,
 }
 
+// SAFETY: `iter` is `Send`, and `key` points only to memory that `iter` keeps.
+unsafe impl Send for RocksIterator<'_> {}
+
 impl<'a> RocksIterator<'a> {
     pub(super) fn new(iter: DBRawIterator<'a>, key_only: bool) -> Self {
-        Self { iter, key_only }
+        Self { key: None, iter, key_only }
     }
 
-    /// RocksDB stops both at an end and at an error; only its status tells which.
-    fn placed(&self) -> Result<bool> {
-        if self.iter.valid() {
+    /// The one place that moves `iter`. RocksDB stops both at an end and at an error; only its status tells which.
+    fn go(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
+        self.key = None;
+        step(&mut self.iter);
+        self.key = self.iter.key().map(NonNull::from);
+        if self.key.is_some() {
             return Ok(true);
         }
         self.iter.status().map(|()| false).map_err(|error| match error.kind() {
@@ -52,23 +58,23 @@ impl<'a> RocksIterator<'a> {
 
     /// Moves backwards. A move over [many dead entries](options::MEMTABLE_DEAD_ENTRIES) of memtables is repeated forwards, so that
     /// RocksDB sees them, and flushes the memtable.
-    fn move_back(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
-        let steps_in_memtables = || COUNTERS.with(|counters| counters.metric(PerfMetric::PrevOnMemtableCount));
-        let before = steps_in_memtables();
-        set_perf_stats(PerfStatsLevel::EnableCount);
-        step(&mut self.iter);
-        set_perf_stats(PerfStatsLevel::Disable);
-        let is_placed = self.placed()?;
-        if steps_in_memtables() - before < u64::from(options::MEMTABLE_DEAD_ENTRIES) {
+    fn go_back(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
+        let mut steps_in_memtables = 0;
+        let is_placed =
+            self.go(|iter| steps_in_memtables = perf::count(PerfMetric::PrevOnMemtableCount, || step(iter)))?;
+        if steps_in_memtables < u64::from(options::MEMTABLE_DEAD_ENTRIES) {
             return Ok(is_placed);
         }
-        let Some(key) = self.iter.key().map(<[u8]>::to_vec) else {
-            self.iter.seek_to_first();
+        if !is_placed {
+            // The backward move has its result already.
+            let _ = self.go(DBRawIterator::seek_to_first);
             return Ok(false);
-        };
-        self.iter.next();
-        self.iter.seek(&key);
-        self.placed()
+        }
+        let key = self.key().to_vec();
+        self.go(|iter| {
+            iter.next();
+            iter.seek(&key);
+        })
     }
 }
 
@@ -76,36 +82,34 @@ const ON_KEY: &str = "the iterator stands on a key";
 
 impl StateIterator for RocksIterator<'_> {
     fn seek_to_first(&mut self) -> Result<bool> {
-        self.iter.seek_to_first();
-        self.placed()
+        self.go(DBRawIterator::seek_to_first)
     }
 
     fn seek_to_last(&mut self) -> Result<bool> {
-        self.move_back(DBRawIterator::seek_to_last)
+        self.go_back(DBRawIterator::seek_to_last)
     }
 
     fn seek(&mut self, key: &[u8]) -> Result<bool> {
-        self.iter.seek(key);
-        self.placed()
+        self.go(|iter| iter.seek(key))
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {
-        self.move_back(|iter| iter.seek_for_prev(key))
+        self.go_back(|iter| iter.seek_for_prev(key))
     }
 
     fn next(&mut self) -> Result<bool> {
-        assert!(self.iter.valid(), "{ON_KEY}");
-        self.iter.next();
-        self.placed()
+        assert!(self.key.is_some(), "{ON_KEY}");
+        self.go(DBRawIterator::next)
     }
 
     fn prev(&mut self) -> Result<bool> {
-        assert!(self.iter.valid(), "{ON_KEY}");
-        self.move_back(DBRawIterator::prev)
+        assert!(self.key.is_some(), "{ON_KEY}");
+        self.go_back(DBRawIterator::prev)
     }
 
     fn key(&self) -> &[u8] {
-        self.iter.key().expect(ON_KEY)
+        // SAFETY: RocksDB keeps the key until the iterator moves. A move needs `&mut self`, and replaces the pointer.
+        unsafe { self.key.expect(ON_KEY).as_ref() }
     }
 
     fn value(&self) -> &[u8] {

@@ -35,7 +35,7 @@ pub use self::options::Keys;
 use self::pace::Pace;
 use self::reader::RocksFileReader;
 use self::shape::Shapes;
-use self::snapshot::RocksSnapshot;
+use self::snapshot::SharedSnapshot;
 use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
 use crate::database::Database;
@@ -53,6 +53,7 @@ pub struct RocksStateEngine {
     flush_options: FlushOptions,
     read_options: ReadOptions,
     persisted: ReadOptions,
+    snapshots: SharedSnapshot,
     /// For each column family, the options of a file that is written to be ingested.
     file_options: [(Family, Arc<Options>); 4],
     file_list: FileList,
@@ -95,6 +96,7 @@ impl RocksStateEngine {
             flush_options: options::flush(),
             read_options: ReadOptions::default(),
             persisted: options::persisted(),
+            snapshots: SharedSnapshot::default(),
             file_options: Family::ALL.map(|of| (of, Arc::new(options::file(keys, of, config)))),
             file_list: FileList::default(),
             manifest: ManifestNotes::begin(path, &logger),
@@ -141,6 +143,7 @@ fn family(db: &DB, of: Family) -> &ColumnFamily {
 
 /// A column family is about to be read. The tests of whole processes hold that no raft poller does so with a user's (V5).
 fn user_read(_of: Family) {
+    crate::perf::stop_counting();
     #[cfg(feature = "failpoints")]
     engine::polling::refuse_on_poller(_of);
 }
@@ -167,11 +170,14 @@ impl StateEngine for RocksStateEngine {
     fn write(&self, batch: &StateBatch) -> Result<()> {
         self.pace.wait(batch.bytes() as u64, || self.level0_files());
         let batch = batch::write_batch(&self.db, batch)?;
-        self.db.write_opt(batch, &self.write_options).map_err(|error| Engine::State.error("write", error))
+        crate::perf::stop_counting();
+        let written = self.db.write_opt(batch, &self.write_options);
+        self.snapshots.release_outdated();
+        written.map_err(|error| Engine::State.error("write", error))
     }
 
     fn snapshot(&self) -> Arc<dyn StateRead> {
-        Arc::new(RocksSnapshot::new(&self.db))
+        self.snapshots.get(&self.db)
     }
 
     fn flush(&self) -> Result<()> {
@@ -206,7 +212,9 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn ingest(&self, files: &[IngestFile]) -> Result<()> {
-        files::ingest(&self.db, files, || self.flush()).map(drop)
+        let ingested = files::ingest(&self.db, files, || self.flush());
+        self.snapshots.release_outdated();
+        ingested.map(drop)
     }
 
     fn is_crowded(&self) -> bool {

@@ -1,38 +1,89 @@
-//! Snapshots that keep their database open.
+//! Snapshots that keep their database open, and that readers share (V7).
+//!
+//! RocksDB takes and releases a snapshot under the database's one mutex, which flushes and compactions hold too. But a snapshot is only
+//! a sequence number: while that number is the newest, an earlier snapshot reads exactly like a new one.
 
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use engine::{Family, IterRange, Result, StateIterator, StateRead};
-use rocksdb::Snapshot;
+use parking_lot::Mutex;
+use rocksdb::{ReadOptions, Snapshot};
 
 use super::iterator::{RocksIterator, read_options};
 use super::{family, read_error, user_read};
 use crate::database::Database;
 
+thread_local! {
+    /// The snapshot that this thread has got last, of any engine. Weak, so an idle thread keeps no snapshot.
+    static LAST: RefCell<Weak<RocksSnapshot>> = const { RefCell::new(Weak::new()) };
+}
+
+/// The newest snapshot of an engine, until the next write. So it keeps no old value from a compaction.
+#[derive(Default)]
+pub(super) struct SharedSnapshot(Mutex<Option<Arc<RocksSnapshot>>>);
+
+impl SharedSnapshot {
+    /// A snapshot with all writes that are visible now. A thread takes the lock only for its first call after a write.
+    pub(super) fn get(&self, db: &Arc<Database>) -> Arc<RocksSnapshot> {
+        let last = LAST.try_with(|last| last.borrow().upgrade()).ok().flatten();
+        if let Some(snapshot) = last.filter(|snapshot| Arc::ptr_eq(&snapshot.db, db) && snapshot.is_current()) {
+            return snapshot;
+        }
+        let mut newest = self.0.lock();
+        let outdated = newest.take_if(|snapshot| !snapshot.is_current());
+        // Under the lock: a write that the snapshot lacks has not called `release_outdated` yet.
+        let snapshot = Arc::clone(newest.get_or_insert_with(|| Arc::new(RocksSnapshot::new(db))));
+        drop(newest);
+        drop(outdated);
+        // The destructors of a thread that ends remember nothing.
+        let _ = LAST.try_with(|last| last.replace(Arc::downgrade(&snapshot)));
+        snapshot
+    }
+
+    /// Must follow each change of the data. The snapshot then lives only as long as its readers.
+    pub(super) fn release_outdated(&self) {
+        let outdated = self.0.lock().take_if(|snapshot| !snapshot.is_current());
+        // Outside of the lock, because the release waits for RocksDB's mutex.
+        drop(outdated);
+    }
+}
+
 /// Everything as it was at one moment.
 pub(super) struct RocksSnapshot {
-    /// Borrows from `db`, although its lifetime says otherwise. Declared first, so that it is dropped first.
+    /// The options of a get. They point to `snapshot`.
+    get_options: ReadOptions,
+    /// Borrows from `db`, although its lifetime says otherwise. Declared before it, so that it is dropped before it.
     snapshot: Snapshot<'static>,
+    sequence_number: u64,
     db: Arc<Database>,
 }
 
 impl RocksSnapshot {
-    pub(super) fn new(db: &Arc<Database>) -> Self {
+    fn new(db: &Arc<Database>) -> Self {
         let snapshot = db.snapshot();
         // SAFETY: the reference in the snapshot points to the database inside the `Arc`, whose address does not change.
         // The clone stored beside it keeps that database alive for as long as this struct lives, and fields are
         // dropped in the order of their declaration: the snapshot is released before the last handle can close the
         // database. Nothing hands the `'static` lifetime out: every method borrows from `self`.
         let snapshot = unsafe { std::mem::transmute::<Snapshot<'_>, Snapshot<'static>>(snapshot) };
-        Self { snapshot, db: Arc::clone(db) }
+        let mut get_options = ReadOptions::default();
+        get_options.set_snapshot(&snapshot);
+        Self { get_options, sequence_number: snapshot.sequence_number(), snapshot, db: Arc::clone(db) }
+    }
+
+    /// Asks RocksDB, and no counter of ours: a get can see a batch before the call that writes the batch has returned. An ingested
+    /// file either raises the number, or is visible in all snapshots.
+    fn is_current(&self) -> bool {
+        self.sequence_number == self.db.latest_sequence_number()
     }
 }
 
 impl StateRead for RocksSnapshot {
     fn get(&self, of: Family, key: &[u8]) -> Result<Option<Bytes>> {
         user_read(of);
-        let value = self.snapshot.get_cf(family(&self.db, of), key).map_err(read_error)?;
+        let value = self.db.get_cf_opt(family(&self.db, of), key, &self.get_options).map_err(read_error)?;
         Ok(value.map(Bytes::from))
     }
 
@@ -40,5 +91,99 @@ impl StateRead for RocksSnapshot {
         user_read(of);
         let iter = self.snapshot.raw_iterator_cf_opt(family(&self.db, of), read_options(&range));
         Ok(Box::new(RocksIterator::new(iter, range.key_only)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::path::Path;
+
+    use engine::{IngestFile, StateBatch, StateEngine};
+    use rocksdb::properties;
+    use slog::{Discard, Logger, o};
+    use types::ColumnFamily;
+
+    use super::super::{RocksStateEngine, options};
+    use super::*;
+    use crate::config::StateEngineConfig;
+    use crate::gauges::property;
+
+    const DATA: Family = Family::User(ColumnFamily::Default);
+
+    fn open(directory: &Path, name: &str) -> RocksStateEngine {
+        let logger = Logger::root(Discard, o!());
+        RocksStateEngine::open(&directory.join(name), &StateEngineConfig::default(), logger).unwrap()
+    }
+
+    fn put(engine: &RocksStateEngine, value: &'static str) {
+        let mut batch = StateBatch::default();
+        batch.put(DATA, "key", value);
+        engine.write(&batch).unwrap();
+    }
+
+    fn value(read: &dyn StateRead) -> Bytes {
+        read.get(DATA, b"key").unwrap().unwrap()
+    }
+
+    fn open_snapshots(engine: &RocksStateEngine) -> u64 {
+        property(&engine.db, properties::NUM_SNAPSHOTS)
+    }
+
+    #[test]
+    fn a_thousand_reads_take_one_snapshot_for_each_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), "state");
+        let mut reads = Vec::new();
+        for written in ["first", "second"] {
+            put(&engine, written);
+            reads.push(engine.snapshot());
+            // A later read that took the lock would wait for ever.
+            let _locked = engine.snapshots.0.lock();
+            reads.extend((1..500).map(|_| engine.snapshot()));
+        }
+        assert_eq!(open_snapshots(&engine), 2);
+        assert_eq!([499, 500].map(|read| value(&*reads[read])), ["first", "second"]);
+        drop(reads);
+        assert_eq!(open_snapshots(&engine), 1);
+        put(&engine, "third");
+        assert_eq!(open_snapshots(&engine), 0, "a thread that reads nothing keeps no old snapshot");
+    }
+
+    #[test]
+    fn a_snapshot_has_a_write_whose_call_has_not_returned() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), "state");
+        put(&engine, "old");
+        let before = engine.snapshot();
+        engine.db.put_cf_opt(family(&engine.db, DATA), "key", "new", &options::write()).unwrap();
+        assert_eq!([value(&*before), value(&*engine.snapshot())], ["old", "new"]);
+    }
+
+    #[test]
+    fn a_snapshot_has_the_files_that_were_ingested_before_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), "state");
+        // The first file overlaps no data, and the second one does.
+        for written in ["first", "second"] {
+            drop(engine.snapshot());
+            let file = IngestFile { family: DATA, path: directory.path().join(written) };
+            let mut writer = engine.sst_writer(DATA, &file.path).unwrap();
+            writer.put(b"key", written.as_bytes()).unwrap();
+            writer.finish().unwrap();
+            engine.ingest(&[file]).unwrap();
+            assert_eq!(open_snapshots(&engine), 0);
+            assert_eq!(value(&*engine.snapshot()), written);
+        }
+    }
+
+    #[test]
+    fn a_thread_keeps_the_snapshots_of_two_engines_apart() {
+        let directory = tempfile::tempdir().unwrap();
+        let names = ["left", "right"];
+        let engines = names.map(|name| open(directory.path(), name));
+        engines.iter().zip(names).for_each(|(engine, name)| put(engine, name));
+        assert_eq!(engines.each_ref().map(|engine| value(&*engine.snapshot())), names);
     }
 }
