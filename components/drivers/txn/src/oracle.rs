@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,8 +45,9 @@ pub struct SharedOracle {
     host: Host<Mvcc>,
     timestamps: Queue<Timestamp>,
     safe_points: Queue<SafePoints>,
-    /// The last timestamp, and when it came.
-    last: Mutex<Option<(Timestamp, Instant)>>,
+    /// The last timestamp, or zero, and when it came. Each request reads them, so they have no lock.
+    last: AtomicU64,
+    last_came: AtomicU64,
 }
 
 /// The callers that wait for the next question. `None` while no task asks.
@@ -93,7 +95,9 @@ impl Shareable for Timestamp {
     }
 
     fn note(self, shared: &SharedOracle) {
-        *shared.last.lock() = Some((self, shared.host.now()));
+        shared.last_came.store(shared.host.now().0, Ordering::Relaxed);
+        // After the time: a new timestamp with an old time would give an estimate that is too high.
+        shared.last.store(self.0, Ordering::Release);
     }
 
     /// A start timestamp names its transaction, so each caller gets its own.
@@ -114,8 +118,8 @@ impl Shareable for SafePoints {
 
 impl SharedOracle {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Arc<Self> {
-        let (timestamps, safe_points, last) = Default::default();
-        Arc::new(Self { oracle, host, timestamps, safe_points, last })
+        let (timestamps, safe_points, last, last_came) = Default::default();
+        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came })
     }
 
     /// A new timestamp, from a question that leaves after this call.
@@ -145,12 +149,13 @@ impl SharedOracle {
 
     /// The oracle's last answer.
     pub fn last(&self) -> Option<Timestamp> {
-        self.last.lock().map(|(timestamp, _)| timestamp)
+        Some(Timestamp(self.last.load(Ordering::Acquire))).filter(|last| *last != Timestamp::ZERO)
     }
 
     /// About the oracle's time: its last answer plus the time since. The estimate must never become a request's timestamp (T11).
     pub fn estimate(&self) -> Option<Timestamp> {
-        let (timestamp, came) = (*self.last.lock())?;
+        let timestamp = self.last()?;
+        let came = Instant(self.last_came.load(Ordering::Relaxed));
         Some(timestamp.plus(self.host.now().since(came)))
     }
 

@@ -12,9 +12,10 @@
 //! - A request that has waited continues on a read worker. No layer runs on a poller (T6).
 //! - A waiting request does not keep the store open.
 //!
-//! Reading order: `work`, `tenure`, `sleeper`, this file, `task`, `handover`.
+//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task`, `handover`.
 
 mod handover;
+mod remembered;
 mod sleeper;
 mod task;
 mod tenure;
@@ -161,6 +162,11 @@ impl Layers {
 
     /// The state of a tenure; `None` if the tenure has ended.
     fn tenure_state(&self, tenure: &Tenure, work: &dyn Work) -> Option<Arc<TenureState>> {
+        remembered::state_of(tenure, || self.open_tenure(tenure, work))
+    }
+
+    /// The same from the table. The first request of a tenure adds the state.
+    fn open_tenure(&self, tenure: &Tenure, work: &dyn Work) -> Option<Arc<TenureState>> {
         let region = tenure.descriptor().id;
         let present = |tenures: &BTreeMap<RegionId, Arc<TenureState>>| {
             tenures.get(&region).filter(|state| state.tenure.is(tenure)).cloned()
