@@ -11,19 +11,21 @@
 //! all of it anew.
 //!
 //! This crate must never hold logic: beside generated code it has the conversions between messages and
-//! [`types`], in [`convert`].
+//! [`types`], in [`convert`], and one message that is written by hand, in [`scan`].
 
 pub mod convert;
+pub mod scan;
 #[cfg(test)]
 mod tests;
 
 macro_rules! packages {
-    ($($(#[$doc:meta])* $module:ident = $package:literal;)*) => {
+    ($($(#[$doc:meta])* $module:ident = $package:literal $(with $by_hand:path)?;)*) => {
         $(
             $(#[$doc])*
             #[allow(missing_docs, rustdoc::all, clippy::all)]
             pub mod $module {
                 include!(concat!("generated/", $package, ".rs"));
+                $(pub use $by_hand;)?
             }
         )*
     };
@@ -65,7 +67,7 @@ packages! {
     /// The coordinator.
     pdpb = "pdpb";
     /// Requests to a store and its answers.
-    kvrpcpb = "kvrpcpb";
+    kvrpcpb = "kvrpcpb" with crate::scan::RawScanResponse;
     /// The service of a store.
     tikvpb = "tikvpb";
     /// Who waits for whom in a deadlock.

@@ -9,9 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::memory::{Fault, FaultPoint, MemDisk};
 use observe::metrics::store::{ProposalKind, Queue};
+use prost::Message;
+use proto::kvrpcpb::RawScanResponse;
 use region::Role;
 use runtime::spawn::ThreadSpawner;
-use store::{Engines, Found, Query, ReadConfig, ReadRequest, Served, StoreConfig};
+use store::{Engines, Found, Query, ReadConfig, ReadRequest, Scan, Served, StoreConfig};
 use types::{ColumnFamily, KeyRange, MemberChange, RequestError, Responder};
 
 use crate::support::lone::{Read, lone, read, scan, write};
@@ -237,6 +239,64 @@ fn a_read_ends_with_the_patience_of_whoever_asked() {
     cluster.clock.advance(SECOND);
     release(&mut cluster);
     assert!(taken(&long).unwrap_err().to_string().contains("deadline"), "it had begun in time");
+}
+
+/// A store that is its own quorum, so it has a lease. Its workers do no reads.
+fn leased() -> Cluster {
+    let mut cluster = Cluster::with_config(1, 1, config());
+    cluster.elect_all();
+    cluster.put_all(&pairs(200, "before"));
+    cluster.holds_reads = true;
+    cluster
+}
+
+fn page(limit: usize) -> Scan {
+    let Query::Scan(page) = scan(limit) else { unreachable!("`scan` gives a scan") };
+    page
+}
+
+/// Whether the calling thread has answered a query.
+fn is_inline(cluster: &mut Cluster, query: Query) -> bool {
+    ask(cluster, query, None).lock().unwrap().is_some()
+}
+
+#[test]
+fn a_forward_scan_of_one_range_begins_on_the_calling_thread() {
+    let mut cluster = leased();
+    assert!(is_inline(&mut cluster, scan(50)) && is_inline(&mut cluster, Query::EncodedScan(page(50))));
+    let long = ask(&mut cluster, scan(1000), None);
+    assert!(long.lock().unwrap().is_none());
+    assert!(cluster.nodes[0].stepper.as_mut().unwrap().step_reads());
+    assert_eq!(taken(&long).unwrap().found.into_pairs().0.len(), 200, "the worker had only the second slice");
+    assert!(!is_inline(&mut cluster, Query::Scan(Scan { reverse: true, ..page(1) })));
+    assert!(!is_inline(&mut cluster, Query::Scan(Scan { ranges: vec![KeyRange::all(); 2], ..page(1) })));
+}
+
+#[test]
+fn scans_go_to_the_workers_until_a_deleted_range_is_flushed() {
+    let mut cluster = leased();
+    let delete = apply::build::delete_range(ColumnFamily::Default, KeyRange::new("", "key5"));
+    let deleted = cluster.write(0, "key0000", apply::build::batch(vec![delete]));
+    cluster.settle();
+    taken(&deleted).unwrap();
+    cluster.nodes[0].stepper.as_mut().unwrap().run_upkeep();
+    assert!(!is_inline(&mut cluster, scan(1)) && is_inline(&mut cluster, get("key0050")));
+    cluster.nodes[0].stepper.as_mut().unwrap().flush();
+    assert!(is_inline(&mut cluster, scan(1)));
+}
+
+#[test]
+fn an_encoded_scan_has_the_pairs_of_a_plain_one() {
+    let mut cluster = leased();
+    cluster.holds_reads = false;
+    let mut found = |query| taken(&ask(&mut cluster, query, None)).unwrap().found;
+    let backward = Scan { reverse: true, key_only: true, ..page(100) };
+    for page in [page(0), page(50), page(1000), Scan { max_bytes: 100, ..page(50) }, backward] {
+        let encoded_kvs = found(Query::EncodedScan(page.clone())).into_encoded();
+        let sent = RawScanResponse { encoded_kvs, ..RawScanResponse::default() }.encode_to_vec();
+        let received = RawScanResponse::decode(&sent[..]).unwrap().kvs.into_iter().map(|pair| (pair.key, pair.value));
+        assert_eq!(received.collect::<Vec<_>>(), found(Query::Scan(page)).into_pairs().0);
+    }
 }
 
 /// However many scans stand still, or wait for their turn.

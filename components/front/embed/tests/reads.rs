@@ -20,7 +20,9 @@ fn a_heap_of_deleted_keys_is_not_waded_through_in_a_blink() {
     let path = directory.path().join("state");
     let state = RocksStateEngine::open(&path, &StateEngineConfig::default(), observe::discard_logger()).unwrap();
     let engines = Engines { state: Arc::new(state), ..Engines::in_memory(&disk).unwrap() };
-    let (store, header) = lone(engines, StoreConfig::default());
+    let mut config = StoreConfig::default();
+    config.reads.max_inline_keys = 0;
+    let (store, header) = lone(engines, config);
     let mut stepper = store.into_stepper().unwrap();
     let handle = stepper.handle();
     while handle.regions()[0].role != Role::Leader {

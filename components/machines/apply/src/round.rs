@@ -72,6 +72,13 @@ pub struct Written {
     pub deleted_values: u64,
 }
 
+impl Written {
+    /// Whether a command has deleted a range.
+    pub fn has_deleted_range(&self) -> bool {
+        self.deleted_keys >= DELETED_RANGE
+    }
+}
+
 /// More keys than a region has: a delete-range does not say how many were there.
 const DELETED_RANGE: u64 = 1 << 32;
 

@@ -63,6 +63,7 @@ fn generate(protocol: &Path) -> BTreeMap<String, String> {
     for field in LARGE_ERRORS {
         config.boxed(field);
     }
+    config.extern_path(".kvrpcpb.RawScanResponse", "crate::scan::RawScanResponse");
     let out = tempfile::tempdir().unwrap();
     tonic_prost_build::configure()
         // A service that leaves a call out answers "not implemented", as clients expect of a call that we do not have.

@@ -219,13 +219,6 @@ pub struct RawScanRequest {
     pub end_key: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RawScanResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
-    #[prost(message, repeated, tag = "2")]
-    pub kvs: ::prost::alloc::vec::Vec<KvPair>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawBatchScanRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,

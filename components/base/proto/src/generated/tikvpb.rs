@@ -161,7 +161,7 @@ pub mod batch_commands_response {
             #[prost(message, tag = "18")]
             RawBatchDelete(super::super::super::kvrpcpb::RawBatchDeleteResponse),
             #[prost(message, tag = "19")]
-            RawScan(super::super::super::kvrpcpb::RawScanResponse),
+            RawScan(crate::scan::RawScanResponse),
             #[prost(message, tag = "20")]
             RawDeleteRange(super::super::super::kvrpcpb::RawDeleteRangeResponse),
             #[prost(message, tag = "21")]
@@ -470,7 +470,7 @@ pub mod tikv_client {
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawScanRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawScanResponse>,
+            tonic::Response<crate::scan::RawScanResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1549,7 +1549,7 @@ pub mod tikv_server {
             &self,
             request: tonic::Request<super::super::kvrpcpb::RawScanRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawScanResponse>,
+            tonic::Response<crate::scan::RawScanResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -2281,7 +2281,7 @@ pub mod tikv_server {
                         T: Tikv,
                     > tonic::server::UnaryService<super::super::kvrpcpb::RawScanRequest>
                     for RawScanSvc<T> {
-                        type Response = super::super::kvrpcpb::RawScanResponse;
+                        type Response = crate::scan::RawScanResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,

@@ -129,6 +129,7 @@ fn raw_answers() {
                 value: Bytes::from_static(b"v"),
                 ..Default::default()
             }],
+            encoded_kvs: crate::scan::EncodedPairs::default(),
         },
         &[bytes(2, &[bytes(2, b"k"), bytes(3, b"v")].concat())],
     );

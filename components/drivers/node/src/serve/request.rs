@@ -164,7 +164,9 @@ fn region_response(response: Response) -> RegionResponse {
             Found::Value(value) => RegionResponse::Value(value),
             Found::Pairs { pairs, exhausted } => RegionResponse::Pairs { pairs, exhausted },
             Found::Page(page) => RegionResponse::Page(page),
-            Found::Checksum(_) | Found::Snapshot(_) => unreachable!("a `RegionRequest` reads only values and pairs"),
+            Found::Encoded(_) | Found::Checksum(_) | Found::Snapshot(_) => {
+                unreachable!("a `RegionRequest` reads only values and pairs")
+            }
         },
         Response::Split(regions) => RegionResponse::Split(regions),
         Response::Replaced(region) => RegionResponse::Replaced(region),

@@ -1,6 +1,7 @@
 //! The flush watermark, fences, and the deletions of log entries that wait for the watermark (D3, D4, D5).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use apply::Truncation;
 use engine::{EngineError, Family, StateEngine, StateRead, WriterId};
@@ -15,6 +16,8 @@ use crate::error::StoreError;
 pub(crate) struct Watermark {
     most_deferred: usize,
     inner: Mutex<Inner>,
+    /// Whether `range_deletes` has a round. Scans read it without the lock.
+    has_range_deletes: AtomicBool,
 }
 
 #[derive(Default)]
@@ -22,6 +25,8 @@ struct Inner {
     /// The oldest first.
     waiting: BTreeMap<RegionId, Vec<Truncation>>,
     writers: BTreeMap<WriterId, WriterRounds>,
+    /// Each writer's newest round that has deleted a range, until the round is durable.
+    range_deletes: BTreeMap<WriterId, Round>,
 }
 
 /// How far a writer of the state engine has written, and how far that is known to be durable.
@@ -42,7 +47,7 @@ impl WriterRounds {
 impl Watermark {
     pub(crate) fn new(most_deferred: usize) -> Self {
         // The oldest must stay: the watermark may never reach the newest.
-        Self { most_deferred: most_deferred.max(2), inner: Mutex::default() }
+        Self { most_deferred: most_deferred.max(2), inner: Mutex::default(), has_range_deletes: AtomicBool::new(false) }
     }
 
     /// Notes a region's compaction; its log may be deleted once the round is durable.
@@ -74,6 +79,18 @@ impl Watermark {
         progress.written = progress.written.max(round);
     }
 
+    /// Notes that a round has deleted a range of users' keys.
+    pub(crate) fn deleted_range(&self, writer: WriterId, round: Round) {
+        let mut inner = self.inner.lock();
+        inner.range_deletes.insert(writer, round);
+        self.has_range_deletes.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a memtable may still hold the keys of a deleted range (V8).
+    pub(crate) fn has_unflushed_range_delete(&self) -> bool {
+        self.has_range_deletes.load(Ordering::Relaxed)
+    }
+
     /// The newest round of each writer.
     pub(crate) fn written(&self) -> Vec<(WriterId, Round)> {
         self.inner.lock().writers.iter().map(|(writer, progress)| (*writer, progress.written)).collect()
@@ -98,6 +115,8 @@ impl Watermark {
             progress.durable = durable;
             progress.since = now;
         }
+        inner.range_deletes.retain(|of, round| *of != writer || *round > durable);
+        self.has_range_deletes.store(!inner.range_deletes.is_empty(), Ordering::Relaxed);
         let passed = |truncation: &Truncation| truncation.writer == writer && truncation.round <= durable;
         let mut ready = Vec::new();
         inner.waiting.retain(|_, waiting| {

@@ -48,7 +48,7 @@ impl StoreParts {
         let watermark = Arc::new(Watermark::new(env.config.max_deferred_deletions));
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));
         let snapshots = Arc::new(Snapshots::new(&env, &router, &disk, next_snapshot));
-        let reads = Arc::new(Reads::new(&env, &regions, &router));
+        let reads = Arc::new(Reads::new(&env, &regions, &router, &watermark));
         let layers = Layers::new(&env, &regions, &router, &reads);
         let lifecycle = Arc::new(Lifecycle::new(&env, &regions, &router, &liveness, &watermark, &snapshots, claims)?);
         let supervisor = Arc::new(Supervisor::new(&env, &router, &reads, &layers));

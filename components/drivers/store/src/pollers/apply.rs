@@ -121,6 +121,9 @@ impl ApplyPoller {
         if commands > 0 {
             self.liveness.note_writes();
         }
+        if written.values().any(apply::Written::has_deleted_range) {
+            self.watermark.deleted_range(self.writer, round);
+        }
         self.regions.flows().wrote(written);
         // Before the completions: a removal or a snapshot may follow them, and its flush fence must cover this round (D4).
         self.watermark.wrote(self.writer, round, clock.now());

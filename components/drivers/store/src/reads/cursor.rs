@@ -8,7 +8,7 @@ use layer::ReadError;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, successor};
 
 use super::checksum::Checksum;
-use super::pairs::{AnswerBudget, Pairs};
+use super::pairs::{AnswerBudget, EncodedAnswer, Pairs};
 use super::query::{Found, Scan};
 use super::scanner::{Scanner, Slice};
 
@@ -25,6 +25,7 @@ pub(super) struct ReadStats {
 pub(super) enum Cursor {
     MultiGet { family: ColumnFamily, keys: std::vec::IntoIter<Bytes>, span: KeyRange, found: Pairs },
     Scan { scanner: Scanner, max_bytes: usize, span: KeyRange, found: Pairs },
+    EncodedScan { scanner: Scanner, max_bytes: usize, span: KeyRange, found: EncodedAnswer },
     Checksum { scanner: Scanner, span: KeyRange, sum: Checksum },
 }
 
@@ -35,11 +36,14 @@ impl Cursor {
     }
 
     pub(super) fn scan(scan: Scan, budget: AnswerBudget) -> Self {
-        let Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache } = scan;
-        let span = hull(&ranges);
-        let options = IterRange { key_only, skip_cache, ..IterRange::default() };
-        let scanner = Scanner::new(family, ranges, limit, reverse, options);
-        Self::Scan { scanner, max_bytes, span, found: Pairs::within(budget) }
+        let span = hull(&scan.ranges);
+        Self::Scan { max_bytes: scan.max_bytes, scanner: scanner(scan), span, found: Pairs::within(budget) }
+    }
+
+    pub(super) fn encoded_scan(scan: Scan, budget: AnswerBudget) -> Self {
+        let span = hull(&scan.ranges);
+        let found = EncodedAnswer::within(budget);
+        Self::EncodedScan { max_bytes: scan.max_bytes, scanner: scanner(scan), span, found }
     }
 
     pub(super) fn checksum(ranges: Vec<KeyRange>) -> Self {
@@ -65,7 +69,11 @@ impl Cursor {
             }
             Self::Scan { scanner, max_bytes, found, .. } => scanner.advance(region, slice, |key, value| {
                 found.copy(key, value)?;
-                Ok(if found.bytes() < *max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+                Ok(go_on_below(*max_bytes, found.bytes()))
+            }),
+            Self::EncodedScan { scanner, max_bytes, found, .. } => scanner.advance(region, slice, |key, value| {
+                found.copy(key, value)?;
+                Ok(go_on_below(*max_bytes, found.bytes()))
             }),
             Self::Checksum { scanner, sum, .. } => scanner.advance(region, slice, |key, value| {
                 sum.add(key, value);
@@ -89,6 +97,10 @@ impl Cursor {
                 let stats = found.stats(range);
                 (Found::Pairs { pairs: found.into_inner(), exhausted: scanner.saw_all() }, stats)
             }
+            Self::EncodedScan { span, found, .. } => {
+                let stats = found.stats(span);
+                (Found::Encoded(found.into_inner()), stats)
+            }
             Self::Checksum { span, sum, .. } => {
                 (Found::Checksum(sum), ReadStats { range: span, keys: sum.pairs, bytes: sum.bytes })
             }
@@ -96,10 +108,13 @@ impl Cursor {
     }
 }
 
-/// The load of a read of one key.
-pub(super) fn stats_of_key(key: &Bytes, value: Option<&Bytes>) -> ReadStats {
-    let bytes = value.map_or(0, |value| (key.len() + value.len()) as u64);
-    ReadStats { range: enclosing(std::iter::once(key)), keys: value.is_some().into(), bytes }
+fn scanner(scan: Scan) -> Scanner {
+    let Scan { family, ranges, limit, reverse, key_only, skip_cache, .. } = scan;
+    Scanner::new(family, ranges, limit, reverse, IterRange { key_only, skip_cache, ..IterRange::default() })
+}
+
+fn go_on_below(max_bytes: usize, bytes: usize) -> ControlFlow<()> {
+    if bytes < max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
 
 /// The smallest range that holds all of the keys.

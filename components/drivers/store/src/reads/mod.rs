@@ -6,8 +6,8 @@
 //!    machine asks a quorum, or as a follower its leader, and waits until it has applied all entries that the read must
 //!    see. The machine does not know what will be read, and pollers read no user data (V5).
 //! 2. A **quick worker** reads one key or takes a snapshot, checks the region's range guard, and reads a short first slice.
-//!    Under a lease, the calling thread does this for a few keys. If the guard has ended, the request goes back to the machine
-//!    once, which knows the region's present range. Most reads end in this stage.
+//!    Under a lease, the calling thread does this for a few keys and for most scans (V8). If the guard has ended, the request
+//!    goes back to the machine once, which knows the region's present range. Most reads end in this stage.
 //! 3. A **long worker** continues an unfinished read at its position, on the same snapshot. So a get waits only for
 //!    other short reads, however many scans must pass deleted keys.
 //!
@@ -18,11 +18,12 @@
 //! - No user data leave the store before the check of the range guard (V1). `unchecked` is the one place of this rule.
 //! - Both kinds of workers have a bounded queue. When it is full, the answer is "busy".
 //!
-//! Reading order: [`query`], `unchecked`, `local` with `read_leases`, `fast`, `worker`, `cursor` with `pairs`, `scanner`. The
-//! reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`.
+//! Reading order: [`query`], `unchecked`, `local` with `read_leases` and `detour`, `fast`, `worker`, `cursor` with `pairs`,
+//! `scanner`. The reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`.
 
 mod checksum;
 mod cursor;
+mod detour;
 mod exports;
 mod fast;
 mod local;
@@ -45,12 +46,13 @@ use runtime::jobs::{Jobs, PushError};
 use types::{ColumnFamily, Instant, RegionId, RequestError};
 
 use self::cursor::Cursor;
+use self::detour::Detours;
 use self::exports::Exports;
-use self::local::Detour;
 use self::pairs::AnswerBudget;
 use self::query::{AnswerResponder, Pair, ReadRequest, Scan};
 use self::scanner::Slice;
-use self::worker::{Granted, PendingRead, Unfinished};
+use self::worker::{Granted, Meter, PendingRead, Unfinished};
+use crate::disk::Watermark;
 use crate::env::{Env, catch};
 use crate::error::StoreError;
 use crate::peer::Router;
@@ -86,6 +88,7 @@ pub(crate) type Job = Box<dyn FnOnce() + Send>;
 struct Queues {
     quick: Jobs<Quick>,
     long: Jobs<Long>,
+    meter: Meter,
 }
 
 /// The reads of a store.
@@ -93,20 +96,27 @@ pub(crate) struct Reads {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    watermark: Arc<Watermark>,
     /// A read in a mailbox holds the queues alone, so it does not keep the store open.
     queues: Arc<Queues>,
-    detour: Detour,
+    detours: Detours,
     exports: Exports,
 }
 
 impl Reads {
-    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        regions: &Arc<Regions>,
+        router: &Arc<Router>,
+        watermark: &Arc<Watermark>,
+    ) -> Self {
         let metrics = |queue| QueueMetrics {
             length: env.metrics.queue_length[queue].clone(),
             full: env.metrics.channel_full[queue].clone(),
         };
         let quick = Jobs::new(env.config.reads.max_quick, metrics(Queue::QuickRead));
         let long = Jobs::new(env.config.reads.max_long, metrics(Queue::LongRead));
+        let meter = Meter::new(env);
         let env = Arc::clone(env);
         let regions = Arc::clone(regions);
         let router = Arc::clone(router);
@@ -114,8 +124,9 @@ impl Reads {
             env,
             regions,
             router,
-            queues: Arc::new(Queues { quick, long }),
-            detour: Detour::default(),
+            watermark: Arc::clone(watermark),
+            queues: Arc::new(Queues { quick, long, meter }),
+            detours: Detours::default(),
             exports: Exports::default(),
         }
     }
@@ -134,12 +145,12 @@ impl Reads {
         if let Some(error) = self.env.status.refusal() {
             return responder.respond(Err(error));
         }
-        let mut pending = PendingRead::new(self, header, deadline, budget, replica_read, responder);
+        let mut pending = PendingRead::new(self.meter(), header, deadline, budget, replica_read, responder);
         let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(pending, query) };
         let grant = leased.read_lease.grant();
-        pending.counters = Some(Arc::clone(&leased.counters));
+        pending.leased = Some(leased);
         self.env.metrics.lease_reads.inc();
-        let detour = &self.detour;
+        let detour = self.detours.of_this_thread();
         let began = pending.since;
         if self.is_short(&query) && detour.is_over(began) {
             Granted { pending, query, grant }.begin(self);
@@ -169,9 +180,10 @@ impl Reads {
     /// Does a read of so many keys on this thread if that is allowed now, and otherwise on a quick worker.
     pub(crate) fn run_here(&self, keys: usize, job: impl FnOnce() + Send + 'static) {
         let began = self.env.clock.now();
-        if self.may_read_here(keys) && self.detour.is_over(began) {
+        let detour = self.detours.of_this_thread();
+        if self.may_read_here(keys) && detour.is_over(began) {
             job();
-            self.detour.note_read(began, self.env.clock.now());
+            detour.note_read(began, self.env.clock.now());
         } else {
             self.run_soon(Box::new(job));
         }
@@ -215,6 +227,10 @@ impl Reads {
         self.queues.long.stop();
     }
 
+    fn meter(&self) -> &Meter {
+        &self.queues.meter
+    }
+
     fn begin(&self, read: Quick) {
         match read {
             Quick::Data(read) => read.begin(self),
@@ -253,7 +269,7 @@ pub fn get(region: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result
     Ok(cursor::value(region, family, key)?)
 }
 
-/// Reads pairs of a snapshot, on this thread, however many they are. Also tells whether it was stats that there are no others.
+/// Reads pairs of a snapshot, on this thread, however many they are. Also tells whether it was seen that there are no others.
 ///
 /// # Errors
 /// `Invalid` with the engine's words when reading fails.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use types::{KeyRange, RequestError};
+use proto::scan::EncodedPairs;
+use types::{KeyRange, RequestError, successor};
 
 use super::cursor::ReadStats;
 use super::query::{MemoryBudget, Pair};
@@ -175,6 +176,49 @@ impl Pairs {
     }
 }
 
+/// The pairs of an answer, encoded as they are read. A pair needs no allocation and no reference count of its own.
+#[derive(Debug)]
+pub(super) struct EncodedAnswer {
+    pairs: EncodedPairs,
+    room: AnswerRoom,
+    first_key: Option<Bytes>,
+    last_key: Vec<u8>,
+}
+
+impl EncodedAnswer {
+    pub(super) fn within(budget: AnswerBudget) -> Self {
+        Self { pairs: EncodedPairs::default(), room: AnswerRoom::within(budget), first_key: None, last_key: Vec::new() }
+    }
+
+    /// # Errors
+    /// Those of [`AnswerRoom::take`].
+    pub(super) fn copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), RequestError> {
+        self.room.take(key.len() + value.len())?;
+        self.pairs.push(key, value);
+        self.first_key.get_or_insert_with(|| Bytes::copy_from_slice(key));
+        key.clone_into(&mut self.last_key);
+        Ok(())
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.room.bytes
+    }
+
+    pub(super) fn into_inner(self) -> EncodedPairs {
+        self.pairs
+    }
+
+    /// The load lies between the first and the last pair. Without a pair it lies in `span`.
+    pub(super) fn stats(&self, span: KeyRange) -> ReadStats {
+        let range = match &self.first_key {
+            None => span,
+            Some(first) if *first <= self.last_key => KeyRange::new(first.clone(), successor(&self.last_key)),
+            Some(first) => KeyRange::new(self.last_key.clone(), successor(first)),
+        };
+        ReadStats { range, keys: self.room.pairs as u64, bytes: self.bytes() as u64 }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -214,6 +258,18 @@ mod tests {
             let found = found.into_inner();
             assert_eq!((found[100].1.is_unique(), found[2999].1.is_unique()), (!shares, true));
             assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn encoded_pairs_count_as_load_and_against_the_budget() {
+        for keys in [["c", "d", "f"], ["f", "d", "c"]] {
+            let mut found = EncodedAnswer::within(AnswerBudget::Shared(Arc::new(Bounded(Mutex::new(0)))));
+            assert_eq!(found.stats(KeyRange::all()).range, KeyRange::all());
+            keys.iter().for_each(|key| found.copy(key.as_bytes(), b"value").unwrap());
+            let expected = ReadStats { range: KeyRange::new("c", "f\0"), keys: 3, bytes: 18 };
+            assert_eq!(found.stats(KeyRange::all()), expected);
+            assert!(matches!(found.copy(b"g", &vec![0; SMALL_BYTES]), Err(RequestError::ServerIsBusy { .. })));
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::RegionSnapshot;
 use proto::backup::{Export, Page};
+use proto::scan::EncodedPairs;
 use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder};
 
 use super::checksum::Checksum;
@@ -63,6 +64,8 @@ pub enum Query {
     },
     /// The pairs of ranges.
     Scan(Scan),
+    /// The same, in the encoding of the answer to a raw scan.
+    EncodedScan(Scan),
     /// The checksum of all pairs of ranges, in column family `default`.
     Checksum {
         /// Which keys; what lies outside of the region is left out.
@@ -79,7 +82,7 @@ impl Query {
     pub(super) fn kind(&self) -> Option<RequestKind> {
         match self {
             Self::Get { .. } | Self::MultiGet { .. } => Some(RequestKind::Get),
-            Self::Scan(_) | Self::Checksum { .. } => Some(RequestKind::Scan),
+            Self::Scan(_) | Self::EncodedScan(_) | Self::Checksum { .. } => Some(RequestKind::Scan),
             Self::Export(_) | Self::Snapshot => None,
         }
     }
@@ -125,6 +128,8 @@ pub enum Found {
         /// Whether it was seen that the region holds no other pair of the ranges.
         exhausted: bool,
     },
+    /// By [`Query::EncodedScan`].
+    Encoded(EncodedPairs),
     /// By [`Query::Checksum`].
     Checksum(Checksum),
     /// By [`Query::Export`].
@@ -159,6 +164,17 @@ impl Found {
         match self {
             Self::Pairs { pairs, exhausted } => (pairs, exhausted),
             other => other.confused("pairs"),
+        }
+    }
+
+    /// Encoded pairs.
+    ///
+    /// # Panics
+    /// See [`into_value`](Self::into_value).
+    pub fn into_encoded(self) -> EncodedPairs {
+        match self {
+            Self::Encoded(pairs) => pairs,
+            other => other.confused("encoded pairs"),
         }
     }
 

@@ -15,7 +15,7 @@ use types::{ColumnFamily, KeyRange};
 /// How much is looked at in one go: it ends with the pair that reaches one of the bounds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slice {
-    pairs: usize,
+    pub(super) pairs: usize,
     bytes: usize,
 }
 

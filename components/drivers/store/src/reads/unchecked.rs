@@ -32,7 +32,7 @@ pub(super) struct Unchecked<G, T> {
     data: T,
 }
 
-/// Reads a key as users see it. Takes no snapshot, because that needs a lock which all readers and writers of the engine share.
+/// Reads a key as users see it. One key needs no snapshot.
 #[inline]
 pub(super) fn get<G>(grant: G, state: &dyn StateEngine, family: ColumnFamily, key: &[u8]) -> Unchecked<G, Value> {
     let data = if is_reserved(family, key) { Ok(None) } else { state.get(family.into(), key) };

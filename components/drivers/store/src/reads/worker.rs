@@ -12,20 +12,31 @@ use region::{GrantResponder, Input, Read, ReadGrant, Request};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
 use slog::error;
-use types::{Instant, RegionDescriptor, RequestError, RequestHeader};
+use types::{Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, successor};
 
-use super::cursor::{Cursor, ReadStats, check_key, stats_of_key};
+use super::cursor::{Cursor, ReadStats, check_key};
 use super::exports::OpenPage;
 use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::scanner::Slice;
 use super::unchecked::{self, Value};
 use super::{Long, Queues, Quick, Reads};
-use crate::env::metrics;
-use crate::regions::RequestKind;
-use crate::regions::flow::Counters;
+use crate::env::{Env, metrics};
+use crate::regions::{Leased, RequestKind};
 
-/// A read that is not answered yet: its client, and its metrics.
+/// The clock and the metrics of reads. A read borrows them: all threads would contend for their reference counts.
+pub(super) struct Meter {
+    metrics: Arc<StoreMetrics>,
+    clock: Arc<dyn Clock>,
+}
+
+impl Meter {
+    pub(super) fn new(env: &Env) -> Self {
+        Self { metrics: Arc::clone(&env.metrics), clock: Arc::clone(&env.clock) }
+    }
+}
+
+/// A read that is not answered yet.
 pub(super) struct PendingRead {
     header: RequestHeader,
     deadline: Option<Instant>,
@@ -34,76 +45,67 @@ pub(super) struct PendingRead {
     /// The kind under which the read is counted, once the read has begun.
     kind: Option<RequestKind>,
     pub(super) since: Instant,
-    /// The region's counters, if they came with a read lease.
-    pub(super) counters: Option<Arc<Counters>>,
+    /// The read lease, with the region's counters, if the read began under a lease.
+    pub(super) leased: Option<Arc<Leased>>,
     /// Whether a range guard has ended under the read.
     is_repeated: bool,
     responder: AnswerResponder,
-    metrics: Arc<StoreMetrics>,
-    clock: Arc<dyn Clock>,
 }
 
 impl PendingRead {
     pub(super) fn new(
-        reads: &Reads,
+        meter: &Meter,
         header: RequestHeader,
         deadline: Option<Instant>,
         budget: Option<Arc<dyn MemoryBudget>>,
         replica_read: bool,
         responder: AnswerResponder,
     ) -> Self {
-        let metrics = Arc::clone(&reads.env.metrics);
-        let clock = Arc::clone(&reads.env.clock);
-        metrics.proposals[ProposalKind::Read].inc();
-        let since = clock.now();
+        meter.metrics.proposals[ProposalKind::Read].inc();
+        let since = meter.clock.now();
         let budget = budget.map_or(AnswerBudget::Own, AnswerBudget::Shared);
-        Self {
-            header,
-            deadline,
-            budget,
-            replica_read,
-            kind: None,
-            since,
-            counters: None,
-            is_repeated: false,
-            responder,
-            metrics,
-            clock,
-        }
+        Self { header, deadline, budget, replica_read, kind: None, since, leased: None, is_repeated: false, responder }
     }
 
     /// Whether the client waits no more.
-    fn is_late(&self) -> bool {
-        self.deadline.is_some_and(|deadline| self.clock.now() >= deadline)
+    fn is_late(&self, meter: &Meter) -> bool {
+        self.deadline.is_some_and(|deadline| meter.clock.now() >= deadline)
     }
 
-    fn respond(self, answer: Result<ReadAnswer, RequestError>) {
-        let took = self.clock.now().since(self.since);
-        self.metrics.request_duration[ProposalKind::Read].observe(took.as_secs_f64());
+    fn respond(self, meter: &Meter, answer: Result<ReadAnswer, RequestError>) {
+        let took = meter.clock.now().since(self.since);
+        meter.metrics.request_duration[ProposalKind::Read].observe(took.as_secs_f64());
         self.responder.respond(answer);
     }
 
     /// The region does not serve it. The refusal was counted where it was made.
-    fn refuse(self, error: RequestError) {
-        self.respond(Err(error));
+    fn refuse(self, meter: &Meter, error: RequestError) {
+        self.respond(meter, Err(error));
     }
 
     /// The workers do not serve it.
-    fn refuse_as_busy(self, reason: &'static str) {
+    fn refuse_as_busy(self, meter: &Meter, reason: &'static str) {
         let error = RequestError::ServerIsBusy { reason };
-        metrics::refused(&self.metrics, &error);
-        self.refuse(error);
+        metrics::refused(&meter.metrics, &error);
+        self.refuse(meter, error);
     }
 
-    fn answer(mut self, reads: &Reads, region: Arc<RegionDescriptor>, found: Found, stats: &ReadStats) {
-        let counters = self.counters.take().unwrap_or_else(|| reads.regions.flows().open(region.id));
-        counters.note_read(self.kind, || stats.range.clone(), stats.keys, stats.bytes);
-        self.respond(Ok(ReadAnswer { region, found }));
+    /// Counts the read as load of its region. Only a sampled read needs its range.
+    fn count(&self, reads: &Reads, region: &RegionDescriptor, range: impl FnOnce() -> KeyRange, keys: u64, bytes: u64) {
+        match &self.leased {
+            Some(leased) => leased.counters.note_read(self.kind, range, keys, bytes),
+            None => reads.regions.flows().open(region.id).note_read(self.kind, range, keys, bytes),
+        }
+    }
+
+    fn answer(self, reads: &Reads, region: Arc<RegionDescriptor>, found: Found, stats: ReadStats) {
+        self.count(reads, &region, || stats.range, stats.keys, stats.bytes);
+        self.respond(reads.meter(), Ok(ReadAnswer { region, found }));
     }
 
     /// A backup is no load of its region: it must not make the coordinator move or split the region.
-    fn answer_page(self, region: Arc<RegionDescriptor>, page: Page) {
-        self.respond(Ok(ReadAnswer { region, found: Found::Page(page) }));
+    fn answer_page(self, meter: &Meter, region: Arc<RegionDescriptor>, page: Page) {
+        self.respond(meter, Ok(ReadAnswer { region, found: Found::Page(page) }));
     }
 
     fn answer_get(self, reads: &Reads, region: Arc<RegionDescriptor>, key: &Bytes, value: Value) {
@@ -114,8 +116,10 @@ impl PendingRead {
         });
         match value {
             Ok(value) => {
-                let stats = stats_of_key(key, value.as_ref());
-                self.answer(reads, region, Found::Value(value), &stats);
+                let bytes = value.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
+                let range = || KeyRange { start: key.clone(), end: successor(key) };
+                self.count(reads, &region, range, value.is_some().into(), bytes);
+                self.respond(reads.meter(), Ok(ReadAnswer { region, found: Found::Value(value) }));
             }
             Err(error) => self.fail(reads, error),
         }
@@ -126,14 +130,14 @@ impl PendingRead {
             error!(reads.env.logger, "the state engine cannot be read";
                 "region_id" => self.header.region_id.0, "code" => error.code().0, "error" => %error);
         }
-        self.refuse(error.into());
+        self.refuse(reads.meter(), error.into());
     }
 
     /// The region has changed under the read: its machine knows what it is now, or soon will.
     fn ask_again(mut self, reads: &Reads, query: Query) {
         let was_repeated = std::mem::replace(&mut self.is_repeated, true);
         if was_repeated {
-            return self.refuse_as_busy("the region changes faster than it can be read");
+            return self.refuse_as_busy(reads.meter(), "the region changes faster than it can be read");
         }
         reads.ask_for_grant(self, query);
     }
@@ -155,16 +159,17 @@ impl Granted {
             Err(PushError::Stopped(read)) => (STOPPED, read),
         };
         if let Quick::Data(read) = refused {
-            read.pending.refuse_as_busy(reason);
+            read.pending.refuse_as_busy(&queues.meter, reason);
         }
     }
 
     /// Reads the first slice. Most reads are over then.
     pub(super) fn begin(self, reads: &Reads) {
         let Self { mut pending, query, grant } = self;
+        let meter = reads.meter();
         pending.kind = query.kind();
-        if pending.is_late() {
-            return pending.refuse_as_busy(LATE);
+        if pending.is_late(meter) {
+            return pending.refuse_as_busy(meter, LATE);
         }
         let state = &*reads.env.engines.state;
         if let Query::Get { family, key } = &query {
@@ -184,17 +189,20 @@ impl Granted {
                 let descriptor = Arc::clone(&region.descriptor);
                 // What the caller reads is unknown. But the region is in use, and must not count as quiet.
                 let stats = ReadStats { range: descriptor.range.clone(), keys: 0, bytes: 0 };
-                return pending.answer(reads, descriptor, Found::Snapshot(region), &stats);
+                return pending.answer(reads, descriptor, Found::Snapshot(region), stats);
             }
             Query::MultiGet { family, keys } => Cursor::multi_get(family, keys, pending.budget.clone()),
             Query::Scan(scan) => Cursor::scan(scan, pending.budget.clone()),
+            Query::EncodedScan(scan) => Cursor::encoded_scan(scan, pending.budget.clone()),
             Query::Checksum { ranges } => Cursor::checksum(ranges),
-            Query::Export(export) => match reads.exports.open(export, region.clone(), pending.clock.now()) {
+            Query::Export(export) => match reads.exports.open(export, region.clone(), meter.clock.now()) {
                 Ok(Some((snapshot, scan, open))) => {
                     (region, page) = (snapshot, Some(open));
                     Cursor::scan(scan, pending.budget.clone())
                 }
-                Ok(None) => return pending.answer_page(region.descriptor, Page { is_lost: true, ..Page::default() }),
+                Ok(None) => {
+                    return pending.answer_page(meter, region.descriptor, Page { is_lost: true, ..Page::default() });
+                }
                 Err(error) => return pending.fail(reads, error),
             },
         };
@@ -202,8 +210,8 @@ impl Granted {
             return;
         };
         match reads.queues.long.push(Long::Data(unfinished)) {
-            Err(PushError::Full(Long::Data(read))) => read.pending.refuse_as_busy("too many long reads wait"),
-            Err(PushError::Stopped(Long::Data(read))) => read.pending.refuse_as_busy(STOPPED),
+            Err(PushError::Full(Long::Data(read))) => read.pending.refuse_as_busy(meter, "too many long reads wait"),
+            Err(PushError::Stopped(Long::Data(read))) => read.pending.refuse_as_busy(meter, STOPPED),
             _ => {}
         }
     }
@@ -226,8 +234,12 @@ impl Unfinished {
             Ok(true) => {
                 let (found, stats) = self.cursor.end();
                 match self.page {
-                    Some(page) => self.pending.answer_page(self.region.descriptor, reads.exports.close(page, found)),
-                    None => self.pending.answer(reads, self.region.descriptor, found, &stats),
+                    Some(page) => self.pending.answer_page(
+                        reads.meter(),
+                        self.region.descriptor,
+                        reads.exports.close(page, found),
+                    ),
+                    None => self.pending.answer(reads, self.region.descriptor, found, stats),
                 }
             }
             Err(error) => self.pending.fail(reads, error),
@@ -237,12 +249,13 @@ impl Unfinished {
 
     /// Reads to the end, unless the client waits no more or the store stops.
     pub(super) fn finish(mut self, reads: &Reads) {
+        let meter = reads.meter();
         loop {
-            if self.pending.is_late() {
-                return self.pending.refuse_as_busy(LATE);
+            if self.pending.is_late(meter) {
+                return self.pending.refuse_as_busy(meter, LATE);
             }
             if reads.queues.long.is_stopped() {
-                return self.pending.refuse_as_busy(STOPPED);
+                return self.pending.refuse_as_busy(meter, STOPPED);
             }
             match self.advance(reads, Slice::LONG) {
                 Some(unfinished) => self = unfinished,
@@ -259,16 +272,15 @@ impl Reads {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
     pub(super) fn ask_for_grant(&self, pending: PendingRead, query: Query) {
         let header = pending.header;
-        let metrics = Arc::clone(&pending.metrics);
         let request = if pending.replica_read { Request::ReplicaRead } else { Request::Read };
-        metrics.read_index_pending.inc();
+        self.env.metrics.read_index_pending.inc();
         // Not the store itself: a read that waits must not keep it open.
         let queues = Arc::clone(&self.queues);
         let responder = GrantResponder::new(move |granted| {
-            metrics.read_index_pending.dec();
+            queues.meter.metrics.read_index_pending.dec();
             match granted {
                 Ok(grant) => Granted { pending, query, grant }.queue(&queues),
-                Err(error) => pending.refuse(error),
+                Err(error) => pending.refuse(&queues.meter, error),
             }
         });
         self.router.ask(header.region_id, Input::Request(request(Read { header, responder })));

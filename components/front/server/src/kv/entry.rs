@@ -21,7 +21,7 @@ impl EntryKey {
     /// `None` for a read that names no such key.
     pub(super) fn of(query: &Query) -> Option<Self> {
         let (ranges, reverse) = match query {
-            Query::Scan(scan) => (&scan.ranges, scan.reverse),
+            Query::Scan(scan) | Query::EncodedScan(scan) => (&scan.ranges, scan.reverse),
             Query::Checksum { ranges } => (ranges, false),
             Query::Get { .. } | Query::MultiGet { .. } | Query::Export(_) | Query::Snapshot => return None,
         };

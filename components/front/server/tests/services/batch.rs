@@ -187,7 +187,8 @@ async fn a_slow_read_holds_nobody_up() {
     stream.send(vec![(0, put(&store, "k", "v"))]).await;
     stream.answers(1).await;
     let (stall, release) = store.stall(FaultPoint::StateRead);
-    let scan = RawScanRequest { context: store.context("k"), limit: 1000, ..Default::default() };
+    // A backward scan begins on a worker (V8).
+    let scan = RawScanRequest { context: store.context("k"), limit: 1000, reverse: true, ..Default::default() };
     stream.send(vec![(1, Some(Command::RawScan(scan)))]).await;
     // The stream works only while its answers are asked for.
     tokio::select! {

@@ -350,7 +350,8 @@ async fn a_scan_ends_with_its_client_s_patience_and_sends_it_on() {
 
     let patience_ms = 20;
     let context = store.context("0").map(|context| Context { max_execution_duration_ms: patience_ms, ..context });
-    let request = RawScanRequest { context, limit: 100, ..Default::default() };
+    // A backward scan begins on a worker (V8), so its stall leaves this thread free.
+    let request = RawScanRequest { context, limit: 100, reverse: true, ..Default::default() };
     let (stall, release) = store.stall(FaultPoint::StateRead);
     let mut reader = client.clone();
     let mut scan = tokio::spawn(async move { reader.raw_scan(request).await.unwrap().into_inner() });

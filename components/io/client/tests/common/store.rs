@@ -227,7 +227,7 @@ impl Tikv for FakeStore {
     ) -> Result<Response<kvrpcpb::RawScanResponse>, Status> {
         let request = request.into_inner();
         let context = request.context.clone();
-        let refuse = |region_error, _| kvrpcpb::RawScanResponse { region_error, kvs: Vec::new() };
+        let refuse = |region_error, _| kvrpcpb::RawScanResponse { region_error, ..Default::default() };
         let act = |state: &mut State| {
             let (start, end) = match request.reverse {
                 true => (request.end_key, request.start_key),
@@ -242,7 +242,7 @@ impl Tikv for FakeStore {
             if request.key_only {
                 kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
             }
-            kvrpcpb::RawScanResponse { region_error: None, kvs }
+            kvrpcpb::RawScanResponse { kvs, ..Default::default() }
         };
         Ok(Response::new(self.serve("scan", context, refuse, act).await?))
     }

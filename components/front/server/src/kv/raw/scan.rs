@@ -17,7 +17,10 @@ impl RawRequest for RawScanRequest {
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawScanResponse>, RequestError> {
         let range = directed(self.start_key, self.end_key, self.reverse);
         let scan = pages(&self.cf, vec![range], self.limit, self.key_only, self.reverse)?;
-        Ok(Plan::read(scan, |response| RawScanResponse { kvs: kv_pairs(response), ..RawScanResponse::default() }))
+        Ok(Plan::read(Query::EncodedScan(scan), |response| RawScanResponse {
+            encoded_kvs: response.into_found().into_encoded(),
+            ..RawScanResponse::default()
+        }))
     }
 }
 
@@ -34,7 +37,7 @@ impl RawRequest for RawBatchScanRequest {
             directed(range.start_key, end, self.reverse)
         });
         let scan = pages(&self.cf, ranges.collect(), self.each_limit, self.key_only, self.reverse)?;
-        Ok(Plan::read(scan, |response| RawBatchScanResponse {
+        Ok(Plan::read(Query::Scan(scan), |response| RawBatchScanResponse {
             kvs: kv_pairs(response),
             ..RawBatchScanResponse::default()
         }))
@@ -73,13 +76,7 @@ fn directed(start: Bytes, end: Bytes, reverse: bool) -> KeyRange {
 }
 
 /// One page for each range, each up to the limit.
-fn pages(
-    family: &str,
-    ranges: Vec<KeyRange>,
-    limit: u32,
-    key_only: bool,
-    reverse: bool,
-) -> Result<Query, RequestError> {
+fn pages(family: &str, ranges: Vec<KeyRange>, limit: u32, key_only: bool, reverse: bool) -> Result<Scan, RequestError> {
     if limit > MAX_SCAN_PAIRS {
         return Err(invalid(format!("a scan of {limit} pairs is above the limit of {MAX_SCAN_PAIRS}: ask in pages")));
     }
@@ -87,7 +84,7 @@ fn pages(
     // Bytes end no page: a store that has no memory for one refuses it.
     let limit = limit as usize;
     let max_bytes = usize::MAX;
-    Ok(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
+    Ok(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false })
 }
 
 #[cfg(test)]
