@@ -1,5 +1,7 @@
 //! Keeps timestamps that the oracle has not given away from a store, and out of the answers to commits (T11, T12).
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use mvcc::{Answer, Request};
@@ -14,6 +16,8 @@ const SLACK: Duration = Duration::from_millis(10);
 /// A request waits at most so long for the oracle to reach its timestamp.
 const MAX_AHEAD: Duration = Duration::from_secs(10);
 
+/// With so many commits in progress, a further one asks the oracle only if its answer needs that.
+const MANY_COMMITS: usize = 8;
 const UNCONFIRMED: RequestError =
     RequestError::Undetermined { reason: "the coordinator has not confirmed the commit timestamp in time" };
 
@@ -22,6 +26,8 @@ const UNCONFIRMED: RequestError =
 #[derive(Clone)]
 pub struct Gate {
     cluster: ClusterSession,
+    /// The commits that their regions have not answered yet.
+    commits: Arc<AtomicUsize>,
 }
 
 /// Why a request has not passed the [`Gate`].
@@ -46,7 +52,7 @@ pub enum Refusal {
 impl Gate {
     /// A gate that learns the time from each timestamp that the client or one of its clones takes.
     pub fn new(client: &Client) -> Self {
-        Self { cluster: client.cluster().clone() }
+        Self { cluster: client.cluster().clone(), commits: Arc::default() }
     }
 
     /// Whether the request may pass without a question to the oracle. If not, [`admit`](Self::admit) decides.
@@ -82,10 +88,14 @@ impl Gate {
             Request::CheckTxnStatus(_) | Request::Cleanup(_) | Request::PessimisticLock(_) => false,
             _ => return responder,
         };
-        // The question travels while the region writes, so as a rule the answer does not wait.
-        let early = (commits && !self.has_reached(request.newest_timestamp())).then(|| self.cluster.oracle().ask());
+        let others = self.commits.fetch_add(commits.into(), Ordering::Relaxed);
+        // The question travels while the region writes, so as a rule the answer does not wait. Among many commits, questions would
+        // follow each other without a pause. There, the question of one answer serves all commits that have arrived before it.
+        let asks_early = commits && others < MANY_COMMITS && !self.has_reached(request.newest_timestamp());
+        let early = asks_early.then(|| self.cluster.oracle().ask());
         let gate = self.clone();
         Responder::new(move |result: Result<Answer, RequestError>| {
+            gate.commits.fetch_sub(commits.into(), Ordering::Relaxed);
             let timestamp = result.as_ref().map_or(Timestamp::ZERO, Answer::newest_timestamp);
             if gate.has_reached(timestamp) {
                 return responder.respond(result);

@@ -228,6 +228,26 @@ fn commits_share_one_question_that_costs_no_time_and_reads_ask_none() {
 }
 
 #[test]
+fn a_stream_of_commits_asks_about_once_in_the_time_of_a_write() {
+    let mut world = quiet_world();
+    let other = world.shared.client();
+    let host = world.client.host().clone();
+    let write = Duration::from_millis(50);
+    let before = questions(&world);
+    let began = host.now();
+    let mut commits = Vec::new();
+    for _ in 0..200 {
+        world.pass(Duration::from_millis(1));
+        let start_ts = world.run(other.timestamp()).unwrap();
+        commits.push(enter(&world, one_phase(&start_ts.to_string(), start_ts), write));
+    }
+    assert!(world.run(join_all(commits)).iter().all(Result::is_ok));
+    let writes = host.now().since(began).div_duration_f64(write).ceil() as u64;
+    let asked = questions(&world) - before - 200;
+    assert!(asked <= 8 + 2 * writes, "{asked} questions in the time of {writes} writes");
+}
+
+#[test]
 fn a_commit_that_the_oracle_does_not_reach_in_time_has_an_unknown_outcome() {
     let mut world = quiet_world();
     let start_ts = now(&mut world);
