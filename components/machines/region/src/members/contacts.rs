@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Peer, PeerId};
 
+/// Most peers that are asked between two periodic questions, because an answer has named them.
+const MAX_NAMED: usize = 256;
+
 /// The addresses of peers that are not in the descriptor, so that this peer can answer them.
 #[derive(Debug)]
 pub(super) struct Contacts {
@@ -26,9 +29,12 @@ impl Contacts {
         }
     }
 
-    /// Remembers a peer that an answer has named. Returns whether it is the first time since [`Self::forget_answers`].
+    /// Remembers a peer that an answer has named. Returns whether to ask it: once until [`Self::forget_answers`], within a bound.
     pub(super) fn add_named(&mut self, peer: Peer) -> bool {
         self.add(peer);
+        if self.named.len() == MAX_NAMED {
+            return false;
+        }
         self.named.insert(peer.id)
     }
 
@@ -52,6 +58,15 @@ mod tests {
     use types::StoreId;
 
     use super::*;
+
+    #[test]
+    fn answers_bring_a_bounded_number_of_questions() {
+        let mut contacts = Contacts::new(16);
+        let named = |contacts: &mut Contacts, id| contacts.add_named(Peer::voter(PeerId(id), StoreId(1)));
+        assert_eq!((1..1000).filter(|id| named(&mut contacts, *id)).count(), MAX_NAMED);
+        contacts.forget_answers();
+        assert!(named(&mut contacts, 1000));
+    }
 
     #[test]
     fn the_oldest_give_way() {
