@@ -216,7 +216,7 @@ impl<L: Layer> Host<L> {
         let is_first = retry.is_none();
         let now = self.now();
         let last_try = now + to.deadline.since(now + LAST_TRY);
-        let retry = retry.get_or_insert_with(|| Retry::until(&*self.executor, PAUSES, last_try).seeded());
+        let retry = retry.get_or_insert_with(|| Retry::until(&*self.executor, PAUSES, last_try));
         if retry.left().is_zero() || !error.is_retryable() || matches!(error, RequestError::DiskFull { .. }) {
             return Err(error);
         }

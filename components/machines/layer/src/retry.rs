@@ -45,15 +45,7 @@ impl<'a> Retry<'a> {
 
     /// For a task that tries until it succeeds or is dropped.
     pub fn endless(executor: &'a dyn Executor, pauses: Pauses) -> Self {
-        Self::until(executor, pauses, Instant(u64::MAX)).seeded()
-    }
-
-    /// Draws the seed of the pauses now.
-    pub(crate) fn seeded(mut self) -> Self {
-        if let Pauses::Growing { first, longest } = self.pauses {
-            self.backoff = Some(Backoff::new(first, longest, self.executor.seed()));
-        }
-        self
+        Self::until(executor, pauses, Instant(u64::MAX))
     }
 
     /// The time until the deadline.

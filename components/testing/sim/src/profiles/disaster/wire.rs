@@ -204,9 +204,7 @@ impl Disaster {
     /// A request leaves a driver. During the faults it may meet a crash.
     fn meet_request(&mut self, world: &mut World, request: &Request, is_dry: bool) -> Result<(), Wrong> {
         let Some(kind) = request.kind.as_ref().filter(|kind| !matches!(kind, Kind::Survey(_))) else { return Ok(()) };
-        // The text enters the trace's hash, so it keeps the earlier name of a recovery fence.
-        let text = format!("{kind:?}").replace("RecoveryFence", "Cordon").replace("recovery_fence", "cordon");
-        world.recorder.tell(request.store_id, "is asked", text);
+        world.recorder.tell(request.store_id, "is asked", format!("{kind:?}"));
         if is_dry {
             let only_reads = matches!(kind, Kind::ReadRecords(_));
             return if only_reads { Ok(()) } else { Err(format!("recovery: a dry run sends {kind:?}")) };
