@@ -7,7 +7,7 @@
 //!   the other clients find regions with it. For transactions it is the oracle.
 //! - [`http::request`] sends one HTTP request to a store's status port or to the coordinator.
 //! - [`admin`] asks a whole cluster over HTTP, for `raftyard ctl` and the status page.
-//! - [`store_report`] asks a store what it knows about its cluster.
+//! - [`store_report`] asks a store for its view of the cluster.
 //!
 //! Invariants:
 //! - A write with an unknown outcome ends with [`ClientError::Undetermined`], never with success or failure. A

@@ -120,7 +120,7 @@ fn make(
         flush_fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
     }
     fail_point!("bootstrap-fenced");
-    // After the flush fence: with the identity in L the store counts as complete, so S must not lose its regions any more (D14).
+    // After the flush fence: with the identity in L the store counts as complete, so S must keep its regions from then on (D14).
     engines.log.write(log_batch, Durability::Synced)?;
     fail_point!("bootstrap-log-written");
     Ok(())
