@@ -220,7 +220,7 @@ pub const UNKNOWN_OUTCOME: &str = "outcome unknown";
 #[derive(Clone, Debug, PartialEq)]
 pub enum Refusal {
     /// In the answer's `region_error`: the request had no effect and never will, so clients may repeat it.
-    Region(errorpb::Error),
+    Region(Box<errorpb::Error>),
     /// In the answer's `error` string, which clients do not repeat: the outcome is unknown, or repeating changes
     /// nothing.
     Text(String),
@@ -231,8 +231,8 @@ impl From<&RequestError> for Refusal {
         match error {
             // Its own field in errorpb would be repeated by clients that take every region error for "no effect".
             RequestError::Undetermined { .. } | RequestError::Invalid { .. } => Self::Text(error.to_string()),
-            RequestError::ServerIsBusy { reason } => Self::Region(busy((*reason).to_owned())),
-            other => Self::Region(region_error(other)),
+            RequestError::ServerIsBusy { reason } => Self::Region(Box::new(busy((*reason).to_owned()))),
+            other => Self::Region(Box::new(region_error(other))),
         }
     }
 }

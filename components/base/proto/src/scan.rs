@@ -23,7 +23,7 @@ const MAX_PREFIX_BYTES: usize = 11;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RawScanResponse {
     /// Why the region did not serve the scan.
-    pub region_error: Option<errorpb::Error>,
+    pub region_error: Option<Box<errorpb::Error>>,
     /// The pairs.
     pub kvs: Vec<KvPair>,
     /// Further pairs, which are sent behind `kvs`. The receiver finds all pairs in `kvs`.
@@ -125,7 +125,7 @@ mod tests {
         let sizes = [0, 1, 120, 127, 128, BUFFER_BYTES - 1, BUFFER_BYTES, 3 * BUFFER_BYTES];
         let pair = |key, value| KvPair { key: vec![1; key].into(), value: vec![2; value].into(), ..KvPair::default() };
         let kvs: Vec<KvPair> = sizes.iter().flat_map(|key| sizes.map(|value| pair(*key, value))).collect();
-        let region_error = Some(errorpb::Error { message: "text".to_owned(), ..errorpb::Error::default() });
+        let region_error = Some(Box::new(errorpb::Error { message: "text".to_owned(), ..errorpb::Error::default() }));
         let generated = RawBatchScanResponse { region_error: region_error.clone(), kvs: kvs.clone() }.encode_to_vec();
 
         let mut answer = RawScanResponse { region_error, kvs: kvs[..2].to_vec(), ..RawScanResponse::default() };

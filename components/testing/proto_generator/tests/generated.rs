@@ -31,8 +31,9 @@ const FILES: [&str; 21] = [
     "tikvpb.proto",
 ];
 
-/// Fields of the types `kvrpcpb.KeyError` and `kvrpcpb.LockInfo` that are not repeated.
-const LARGE_ERRORS: [&str; 15] = [
+/// Fields of the types `errorpb.Error`, `kvrpcpb.KeyError` and `kvrpcpb.LockInfo` that are not repeated.
+const LARGE_ERRORS: [&str; 16] = [
+    "region_error",
     ".kvrpcpb.KvPair.error",
     ".kvrpcpb.GetResponse.error",
     ".kvrpcpb.BatchGetResponse.error",
@@ -59,7 +60,7 @@ fn generate(protocol: &Path) -> BTreeMap<String, String> {
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     // Errors are large and rare. Inline they would make every pair of a page 900 bytes, also for a stranger who sends
-    // two bytes for each.
+    // two bytes for each. And each move of an answer would copy them.
     for field in LARGE_ERRORS {
         config.boxed(field);
     }

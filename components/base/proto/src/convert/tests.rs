@@ -18,7 +18,7 @@ fn region() -> RegionDescriptor {
 
 fn refused(error: RequestError) -> errorpb::Error {
     match Refusal::from(&error) {
-        Refusal::Region(region_error) => region_error,
+        Refusal::Region(region_error) => *region_error,
         Refusal::Text(text) => panic!("{error:?} became the text {text:?}"),
     }
 }

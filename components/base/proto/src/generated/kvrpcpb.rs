@@ -94,8 +94,10 @@ pub struct RawGetRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawGetResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "3")]
@@ -114,8 +116,10 @@ pub struct RawBatchGetRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawBatchGetResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, repeated, tag = "2")]
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
 }
@@ -136,8 +140,10 @@ pub struct RawPutRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawPutResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -159,8 +165,10 @@ pub struct RawBatchPutRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawBatchPutResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -177,8 +185,10 @@ pub struct RawDeleteRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawDeleteResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -195,8 +205,10 @@ pub struct RawBatchDeleteRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawBatchDeleteResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -235,8 +247,10 @@ pub struct RawBatchScanRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawBatchScanResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, repeated, tag = "2")]
     pub kvs: ::prost::alloc::vec::Vec<KvPair>,
 }
@@ -253,8 +267,10 @@ pub struct RawDeleteRangeRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawDeleteRangeResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -269,8 +285,10 @@ pub struct RawGetKeyTtlRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawGetKeyTtlResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
@@ -300,8 +318,10 @@ pub struct RawCasRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawCasResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
@@ -323,8 +343,10 @@ pub struct RawChecksumRequest {
 /// The exclusive or of the CRC-64 (XZ) of every pair, key and value one behind the other.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawChecksumResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
@@ -347,8 +369,10 @@ pub struct GetRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     #[prost(bytes = "bytes", tag = "3")]
@@ -372,8 +396,10 @@ pub struct BatchGetRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchGetResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, repeated, tag = "2")]
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
     /// Not here, skipped when it comes: 4 exec_details_v2.
@@ -401,8 +427,10 @@ pub struct ScanRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, repeated, tag = "2")]
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
     #[prost(message, optional, boxed, tag = "3")]
@@ -509,8 +537,10 @@ pub mod prewrite_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PrewriteResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<KeyError>,
     #[prost(uint64, tag = "3")]
@@ -540,8 +570,10 @@ pub struct CommitRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     /// Not here, skipped when it comes: 4 exec_details_v2.
@@ -582,8 +614,10 @@ pub struct PessimisticLockRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PessimisticLockResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<KeyError>,
     /// Deprecated.
@@ -626,8 +660,10 @@ pub struct PessimisticRollbackRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PessimisticRollbackResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     /// Not here, skipped when it comes: 3 exec_details_v2.
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<KeyError>,
@@ -649,8 +685,10 @@ pub struct TxnHeartBeatRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TxnHeartBeatResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     /// Not here, skipped when it comes: 4 exec_details_v2.
@@ -682,8 +720,10 @@ pub struct CheckTxnStatusRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckTxnStatusResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     #[prost(uint64, tag = "3")]
@@ -707,8 +747,10 @@ pub struct CheckSecondaryLocksRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckSecondaryLocksResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     #[prost(message, repeated, tag = "3")]
@@ -730,8 +772,10 @@ pub struct BatchRollbackRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchRollbackResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     /// Not here, skipped when it comes: 3 exec_details_v2.
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
@@ -749,8 +793,10 @@ pub struct CleanupRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CleanupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     #[prost(uint64, tag = "3")]
@@ -771,8 +817,10 @@ pub struct ScanLockRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanLockResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
     /// Not here, skipped when it comes: 4 exec_details_v2.
@@ -798,8 +846,10 @@ pub struct ResolveLockRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveLockResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     /// Not here, skipped when it comes: 3 exec_details_v2.
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
@@ -822,8 +872,10 @@ pub struct GcRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GcResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
 }
@@ -840,8 +892,10 @@ pub struct DeleteRangeRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteRangeResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -856,8 +910,10 @@ pub struct UnsafeDestroyRangeRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnsafeDestroyRangeResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -875,8 +931,10 @@ pub struct SplitRegionRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SplitRegionResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     /// Deprecated.
     #[prost(message, optional, tag = "2")]
     pub left: ::core::option::Option<super::metapb::Region>,
@@ -1101,8 +1159,10 @@ pub struct RawCoprocessorRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawCoprocessorResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "3")]
@@ -1115,8 +1175,10 @@ pub struct GetHealthFeedbackRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetHealthFeedbackResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::errorpb::Error>,
+    >,
     #[prost(message, optional, tag = "2")]
     pub health_feedback: ::core::option::Option<HealthFeedback>,
 }

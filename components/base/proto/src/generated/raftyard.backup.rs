@@ -9,8 +9,10 @@ pub struct ExportRequest {
 /// Without a field, the region has no pairs.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExportResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::super::errorpb::Error>,
+    >,
     /// The request is wrong, and this is why.
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,

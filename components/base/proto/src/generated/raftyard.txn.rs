@@ -17,8 +17,10 @@ pub struct LayerRequest {
 /// One of the fields is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LayerResponse {
-    #[prost(message, optional, tag = "1")]
-    pub region_error: ::core::option::Option<super::super::errorpb::Error>,
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::super::errorpb::Error>,
+    >,
     /// The request is wrong, and this is why.
     #[prost(string, tag = "2")]
     pub invalid: ::prost::alloc::string::String,

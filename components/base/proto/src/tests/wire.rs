@@ -147,7 +147,7 @@ fn raw_answers() {
 
 #[test]
 fn region_errors() {
-    let answer = |error| kvrpcpb::RawPutResponse { region_error: Some(error), error: String::new() };
+    let answer = |error| kvrpcpb::RawPutResponse { region_error: Some(Box::new(error)), error: String::new() };
     let wire = |field, content: &[u8]| vec![bytes(1, &[bytes(1, b"m"), bytes(field, content)].concat())];
     let error = || errorpb::Error { message: "m".to_owned(), ..Default::default() };
 

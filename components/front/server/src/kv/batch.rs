@@ -7,6 +7,7 @@
 //! Requests that are not answered keep no other from being begun: some may wait for a region without a quorum, and their client has
 //! forgotten them. Only a client that does not read its answers is not read, either.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -58,7 +59,7 @@ type Answer = Option<(u64, Option<Reply>, Option<Arc<Reservation>>)>;
 /// Answers that the store's threads have given, until the stream takes them.
 #[derive(Default)]
 struct Inbox {
-    answers: Mutex<Vec<Answer>>,
+    answers: Mutex<VecDeque<Answer>>,
     waker: AtomicWaker,
 }
 
@@ -66,7 +67,7 @@ impl Inbox {
     fn put(&self, answer: Answer) {
         let first = {
             let mut answers = self.answers.lock();
-            answers.push(answer);
+            answers.push_back(answer);
             answers.len() == 1
         };
         // The first one woke the stream already, which has not come yet to take them all.
@@ -91,7 +92,7 @@ pub(super) struct BatchStream<S> {
     in_flight: usize,
     inbox: Arc<Inbox>,
     /// Answers taken out of the inbox.
-    answers: std::vec::IntoIter<Answer>,
+    answers: VecDeque<Answer>,
     /// The reservations of the answers that leave.
     reservations: Reservations,
     /// Delayed answers. They end with the stream.
@@ -116,7 +117,7 @@ impl<S> BatchStream<S> {
             waiting: Vec::new().into_iter().zip(Vec::new()),
             in_flight: 0,
             inbox: Arc::default(),
-            answers: Vec::new().into_iter(),
+            answers: VecDeque::new(),
             reservations: Reservations::default(),
             delayed: FuturesUnordered::new(),
             ended: false,
@@ -223,6 +224,9 @@ impl<S> BatchStream<S> {
     /// Puts a message together from what is done. Empty when nothing is.
     fn collect(&mut self, cx: &mut Context<'_>) -> BatchCommandsResponse {
         let mut message = BatchCommandsResponse::default();
+        let ready = self.unsent().min(MAX_ANSWERS_PER_MESSAGE);
+        message.request_ids.reserve(ready);
+        message.responses.reserve(ready);
         let mut bytes = 0;
         while message.request_ids.len() < MAX_ANSWERS_PER_MESSAGE && bytes < FULL_MESSAGE_BYTES {
             let Some(answer) = self.next_answer(cx) else { break };
@@ -248,10 +252,12 @@ impl<S> BatchStream<S> {
         {
             return Some(Some((id, reply, None)));
         }
-        if self.answers.len() == 0 {
-            self.answers = std::mem::take(&mut *self.inbox.answers.lock()).into_iter();
+        if self.answers.is_empty() {
+            // Both queues keep the memory for one message, so that an answer needs no allocation.
+            self.answers.shrink_to(MAX_ANSWERS_PER_MESSAGE);
+            std::mem::swap(&mut self.answers, &mut *self.inbox.answers.lock());
         }
-        self.answers.next()
+        self.answers.pop_front()
     }
 }
 

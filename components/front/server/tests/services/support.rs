@@ -310,7 +310,7 @@ pub fn b(text: &str) -> Bytes {
 }
 
 /// Which fields of an error are set.
-pub fn kind(error: &Option<errorpb::Error>) -> &'static str {
+pub fn kind(error: &Option<Box<errorpb::Error>>) -> &'static str {
     let Some(error) = error else { return "none" };
     match () {
         () if error.not_leader.is_some() => "not_leader",

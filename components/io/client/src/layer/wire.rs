@@ -31,7 +31,7 @@ pub fn outcome(region: RegionId, response: LayerResponse) -> Result<Bytes, Reque
         LayerResponse { is_undetermined: true, .. } => {
             Err(RequestError::Undetermined { reason: "the store does not know the outcome" })
         }
-        LayerResponse { region_error: Some(error), .. } => Err(region_error(region, error)),
+        LayerResponse { region_error: Some(error), .. } => Err(region_error(region, *error)),
         LayerResponse { invalid: reason, .. } if !reason.is_empty() => Err(RequestError::Invalid { reason }),
         LayerResponse { answer, .. } => Ok(answer),
     }

@@ -44,7 +44,7 @@ pub(crate) trait Call: prost::Message + Clone + 'static {
     /// The answer in a reply on such a stream; `None` when it is another command's.
     fn from_reply(reply: Reply) -> Option<Self::Answer>;
 
-    fn take_region_error(answer: &mut Self::Answer) -> Option<errorpb::Error>;
+    fn take_region_error(answer: &mut Self::Answer) -> Option<Box<errorpb::Error>>;
 
     /// Why the store refused, in its own words.
     fn refusal(answer: &Self::Answer) -> Option<String>;
@@ -83,7 +83,7 @@ macro_rules! call {
                 from(reply)
             }
 
-            fn take_region_error(answer: &mut Self::Answer) -> Option<errorpb::Error> {
+            fn take_region_error(answer: &mut Self::Answer) -> Option<Box<errorpb::Error>> {
                 answer.region_error.take()
             }
 
@@ -157,7 +157,7 @@ impl Call for ExportRequest {
         None
     }
 
-    fn take_region_error(answer: &mut ExportResponse) -> Option<errorpb::Error> {
+    fn take_region_error(answer: &mut ExportResponse) -> Option<Box<errorpb::Error>> {
         answer.region_error.take()
     }
 

@@ -97,7 +97,7 @@ impl Router {
         call.set_context(self.context(route));
         let mut answer = store.send(call, limit).await.map_err(|error| self.not_answered(route, &store, error))?;
         if let Some(error) = C::take_region_error(&mut answer) {
-            return Err(self.region_error(route, &store, error));
+            return Err(self.region_error(route, &store, *error));
         }
         match C::refusal(&answer) {
             Some(reason) if reason.starts_with(UNKNOWN_OUTCOME) => Err(Failure::Unknown(reason)),

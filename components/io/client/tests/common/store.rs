@@ -33,7 +33,7 @@ impl FakeStore {
         &self,
         command: &str,
         context: Option<Context>,
-        refuse: impl FnOnce(Option<errorpb::Error>, String) -> A,
+        refuse: impl FnOnce(Option<Box<errorpb::Error>>, String) -> A,
         act: impl FnOnce(&mut State) -> A,
     ) -> Result<A, Status> {
         let (answer, fault) = {
@@ -41,12 +41,12 @@ impl FakeStore {
             state.asked.push(format!("{} {command}", self.id));
             let fault = state.faults.pop_front();
             match fault {
-                Some(Fault::RegionError(error)) => return Ok(refuse(Some(error), String::new())),
+                Some(Fault::RegionError(error)) => return Ok(refuse(Some(Box::new(error)), String::new())),
                 Some(Fault::Text(text)) => return Ok(refuse(None, text.to_owned())),
                 _ => {}
             }
             if let Some(error) = self.check(&state, &context.unwrap_or_default()) {
-                return Ok(refuse(Some(error), String::new()));
+                return Ok(refuse(Some(Box::new(error)), String::new()));
             }
             (act(&mut state), fault)
         };

@@ -99,7 +99,10 @@ impl MemoryBudget for Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.answers.bytes.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+        // Most answers are small, and need not write to a count that all threads share.
+        if self.is_taken() {
+            self.answers.bytes.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+        }
     }
 }
 

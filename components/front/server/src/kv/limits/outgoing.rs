@@ -21,7 +21,9 @@ pub(crate) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
 impl Reservations {
     /// Adds the reservation of an answer that is about to be encoded, if it has one.
     pub(crate) fn add(&self, reservation: Option<Arc<Reservation>>) {
-        self.0.lock().extend(reservation.filter(|reservation| reservation.is_taken()));
+        if let Some(reservation) = reservation.filter(|reservation| reservation.is_taken()) {
+            self.0.lock().push(reservation);
+        }
     }
 
     fn take(&self) -> Vec<Arc<Reservation>> {

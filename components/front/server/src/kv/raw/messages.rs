@@ -47,7 +47,7 @@ macro_rules! in_region_error {
     ($text:ident) => {{
         let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
         let error = errorpb::Error { message: $text, raft_entry_too_large, ..Default::default() };
-        Self { region_error: Some(error), ..Self::default() }
+        Self { region_error: Some(Box::new(error)), ..Self::default() }
     }};
 }
 

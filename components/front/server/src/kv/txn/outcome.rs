@@ -42,12 +42,12 @@ fn refusal(region: RegionId, error: &RequestError) -> Refusal {
     match error {
         // The other commands may be repeated.
         RequestError::Undetermined { .. } => {
-            Refusal::Region(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..told })
+            Refusal::Region(Box::new(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..told }))
         }
         // After this error, all clients pause and try again.
         RequestError::ServerIsBusy { .. } => {
             let not_leader = Some(errorpb::NotLeader { region_id: region.0, leader: None });
-            Refusal::Region(errorpb::Error { not_leader, ..told })
+            Refusal::Region(Box::new(errorpb::Error { not_leader, ..told }))
         }
         other => Refusal::from(other),
     }
