@@ -35,6 +35,10 @@ pub trait Layer: Send + Sync + 'static {
     /// Says what the next evaluation of the request reads or writes.
     fn declare(&self, memory: &Self::Memory, request: &Self::Request, progress: &mut Self::Progress) -> Access;
 
+    /// Runs after the wait for the latches, and before the snapshot. So the snapshot has each write that was [settled](Self::settle) by
+    /// now. A reader holds no latch, and must look here at any memory that has to fit its snapshot.
+    fn prepare(&self, _memory: &Self::Memory, _request: &Self::Request, _progress: &mut Self::Progress) {}
+
     /// Reads the snapshot, and says what follows.
     ///
     /// # Errors
@@ -46,6 +50,12 @@ pub trait Layer: Send + Sync + 'static {
         progress: &mut Self::Progress,
         turn: &Turn<'_>,
     ) -> Result<Step<Self::Answer>, ReadError>;
+
+    /// Takes the outcome of a batch that is not empty, before the batch's latches are freed: it was applied, or it never will be. After
+    /// an unknown outcome there is no call, and the tenure serves no further request (T3).
+    ///
+    /// This may run on a thread that applies the writes of many regions, and must be short.
+    fn settle(&self, _memory: &Self::Memory, _progress: &mut Self::Progress, _is_applied: bool) {}
 
     /// Writes the changes that the layer has [kept](Turn::may_keep) only in its memory, before a leader transfer, a split or a merge
     /// ends the tenure (T27).

@@ -115,6 +115,11 @@ impl<L: Layer> Sandbox<L> {
         &self.layer
     }
 
+    /// The layer's memory of this tenure.
+    pub fn memory(&self) -> &L::Memory {
+        &self.memory
+    }
+
     /// The region.
     pub fn region(&self) -> &RegionDescriptor {
         &self.region
@@ -169,6 +174,7 @@ impl<L: Layer> Sandbox<L> {
     fn evaluate(&self, task: &mut Task<L>) -> Result<Step<L::Answer>, RequestError> {
         let claim = Claim::from(self.layer.declare(&self.memory, &task.request, &mut task.progress));
         claim.check_rows(&self.region)?;
+        self.layer.prepare(&self.memory, &task.request, &mut task.progress);
         let data = self.state.snapshot();
         let now = Instant(self.now.load(Ordering::SeqCst));
         let mut slice = Slice {
@@ -182,10 +188,10 @@ impl<L: Layer> Sandbox<L> {
             let turn = Turn::new(&self.region, &*data, &slice);
             match self.layer.evaluate(&self.memory, &task.request, &mut task.progress, &turn)? {
                 Step::More => slice.is_long = true,
-                Step::Write(mut batch, answer) => {
-                    claim.check_batch(&mut batch, &self.region, L::row)?;
-                    self.apply(&batch)?;
-                    return Ok(Step::Write(batch, answer));
+                Step::Write(mut batch, answer) if !batch.is_empty() => {
+                    let written = claim.check_batch(&mut batch, &self.region, L::row).and_then(|()| self.apply(&batch));
+                    self.layer.settle(&self.memory, &mut task.progress, written.is_ok());
+                    return written.map(|()| Step::Write(batch, answer));
                 }
                 step => return Ok(step),
             }

@@ -38,8 +38,14 @@ impl<L: Layer> Work for Handover<L> {
         Access::Region
     }
 
+    fn prepare(&mut self, _: &Memory) {}
+
     fn evaluate(&mut self, memory: &Memory, turn: &Turn<'_>) -> Result<Step<()>, ReadError> {
         self.layer.hand_over(typed::<L>(memory), &mut self.progress, turn)
+    }
+
+    fn settle(&mut self, memory: &Memory, is_applied: bool) {
+        self.layer.settle(typed::<L>(memory), &mut self.progress, is_applied);
     }
 
     fn reset(&mut self) {

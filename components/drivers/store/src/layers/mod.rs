@@ -9,7 +9,7 @@
 //!
 //! Invariants:
 //! - Each request is answered exactly once, and the number of unanswered requests has a bound.
-//! - A request that has waited continues on a read worker. No layer runs on a poller (T6).
+//! - A request that has waited continues on a read worker. No layer evaluates on a poller (T6).
 //! - A waiting request does not keep the store open.
 //!
 //! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task`, `handover`.

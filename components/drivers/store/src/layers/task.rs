@@ -242,7 +242,9 @@ impl From<Granted<Claiming>> for Holding {
 
 impl Holding {
     /// Takes the snapshot, after the latches (T3, T4).
-    fn begin(self, layers: &Layers) {
+    fn begin(mut self, layers: &Layers) {
+        // First: the snapshot must have each write that the layer sees as settled.
+        self.running.task.work.prepare(&*self.running.tenure.memory);
         let data = layers.env.engines.state.snapshot();
         // After the snapshot: if the tenure still lasts, the snapshot has all of the region and every earlier write (V1, T5).
         if self.running.tenure.has_ended() {
@@ -290,17 +292,21 @@ impl Holding {
         }
     }
 
-    fn propose(self, layers: &Layers, mut batch: WriteBatch, is_last: bool) {
+    fn propose(mut self, layers: &Layers, mut batch: WriteBatch, is_last: bool) {
         let row_of = layers.row_of().expect("a layer's handle comes after its rows");
         let checked = self.claim.check_batch(&mut batch, self.running.tenure.region(), row_of);
         if checked.is_ok() && batch.is_empty() {
+            self.tell_layer(true);
             return self.go_on(layers, is_last);
         }
         let growth = batch.growth;
         let command = build::batch(batch.mutations.into_iter().map(operation).collect());
         let keys = match checked.and_then(|()| Ok(apply::check_command(&command)?)) {
             Ok(keys) => keys,
-            Err(error) => return self.release(layers).task.finish(layers, Err(error)),
+            Err(error) => {
+                self.tell_layer(false);
+                return self.release(layers).task.finish(layers, Err(error));
+            }
         };
         let Running { task, tenure, .. } = &self.running;
         let header = task.header;
@@ -319,6 +325,7 @@ impl Holding {
     fn settle(mut self, layers: &Layers, result: WriteResult, is_last: bool) {
         match result {
             Ok(_) => {
+                self.tell_layer(true);
                 self.running.task.has_written = true;
                 self.go_on(layers, is_last);
             }
@@ -327,9 +334,17 @@ impl Holding {
                 layers.close(&self.running.tenure);
                 self.running.task.finish(layers, Err(error));
             }
-            Err(_) if self.running.tenure.has_ended() => self.release(layers).task.restart(layers),
-            Err(error) => self.release(layers).task.finish(layers, Err(error)),
+            Err(error) => {
+                self.tell_layer(false);
+                let Running { task, tenure, .. } = self.release(layers);
+                if tenure.has_ended() { task.restart(layers) } else { task.finish(layers, Err(error)) }
+            }
         }
+    }
+
+    /// Settles a batch in the layer's memory, while the request still holds its latches (T3).
+    fn tell_layer(&mut self, is_applied: bool) {
+        self.running.task.work.settle(&*self.running.tenure.memory, is_applied);
     }
 
     fn go_on(self, layers: &Layers, is_last: bool) {

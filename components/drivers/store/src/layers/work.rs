@@ -13,8 +13,10 @@ pub(crate) type Memory = dyn Any + Send + Sync;
 pub(crate) trait Work: Send {
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Arc<Memory>;
     fn declare(&mut self, memory: &Memory) -> Access;
+    fn prepare(&mut self, memory: &Memory);
     /// Keeps the answer of the step for [`finish`](Self::finish).
     fn evaluate(&mut self, memory: &Memory, turn: &Turn<'_>) -> Result<Step<()>, ReadError>;
+    fn settle(&mut self, memory: &Memory, is_applied: bool);
     /// Forgets the progress, for another tenure.
     fn reset(&mut self);
     /// Gives the caller the answer of the last evaluation, or an error.
@@ -53,9 +55,17 @@ impl<L: Layer> Work for Typed<L> {
         self.layer.declare(typed::<L>(memory), &self.request, &mut self.progress)
     }
 
+    fn prepare(&mut self, memory: &Memory) {
+        self.layer.prepare(typed::<L>(memory), &self.request, &mut self.progress);
+    }
+
     fn evaluate(&mut self, memory: &Memory, turn: &Turn<'_>) -> Result<Step<()>, ReadError> {
         let step = self.layer.evaluate(typed::<L>(memory), &self.request, &mut self.progress, turn)?;
         Ok(step.map(|answer| self.answer = Some(answer)))
+    }
+
+    fn settle(&mut self, memory: &Memory, is_applied: bool) {
+        self.layer.settle(typed::<L>(memory), &mut self.progress, is_applied);
     }
 
     fn reset(&mut self) {
