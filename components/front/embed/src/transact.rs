@@ -26,6 +26,14 @@ impl Config {
         self.life_time = life_time;
         self
     }
+
+    /// Lets this member keep the locks of `get_for_update` in its memory, for the regions that it leads. A lock then costs no write. But
+    /// a crash or an election loses the lock, and its transaction may fail with a conflict. By default all locks are replicated.
+    #[must_use]
+    pub fn in_memory_locks(mut self, is_on: bool) -> Self {
+        self.has_locks_in_memory = is_on;
+        self
+    }
 }
 
 impl Store {

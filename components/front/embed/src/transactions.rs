@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::member::ClusterHandle;
-use mvcc::{Mvcc, TaskQueue};
+use mvcc::{LockBounds, Mvcc, TaskQueue};
 use node::layers::AnyLayer;
 use node::{Error, StaticNode};
 use observe::{Registry, TxnMetrics};
@@ -38,9 +38,13 @@ pub fn border(key: Bytes) -> Bytes {
 }
 
 impl Unstarted {
-    /// Old versions stay for `life_time`.
+    /// Old versions stay for `life_time`, and all locks go through the log.
     pub fn new(store: StoreId, life_time: Duration, metrics: &Registry) -> Self {
-        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(metrics, store));
+        Self::with_bounds(store, life_time, metrics, LockBounds::default().in_log())
+    }
+
+    fn with_bounds(store: StoreId, life_time: Duration, metrics: &Registry, bounds: LockBounds) -> Self {
+        let (mvcc, queue) = Mvcc::with_bounds(TxnMetrics::new(metrics, store), bounds);
         Self { store, mvcc, queue, gc: GcConfig { life_time, walks: true } }
     }
 
@@ -56,7 +60,8 @@ impl Unstarted {
         } else if *life_time < GcConfig::MIN_LIFE_TIME {
             return Err(Error::Config(format!("Config::life_time is {life_time:?}: give at least 1s")));
         }
-        let unstarted = Self::new(member.store, *life_time, &config.metrics);
+        let bounds = LockBounds::new(config.has_locks_in_memory);
+        let unstarted = Self::with_bounds(member.store, *life_time, &config.metrics, bounds);
         member.layer = Some(unstarted.layer());
         member.split_keys = std::mem::take(&mut member.split_keys).into_iter().map(border).collect();
         config.replicas.get_or_insert(member.members.len().min(MAX_REPLICAS));

@@ -89,8 +89,10 @@ impl<'a> Changes<'a> {
             return self.put_unchanged(row, stored, Entry::Lock { start_ts: record.start_ts, last_change: None });
         }
         // Records do not arrive in the order of their timestamps, so the version may lie below the rollback of a later transaction.
-        for (stored, entry) in self.context.versions().leading_past(row, commit_ts)? {
-            self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(commit_ts).encode());
+        if self.context.may_have_record_above(row, commit_ts) {
+            for (stored, entry) in self.context.versions().leading_past(row, commit_ts)? {
+                self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(commit_ts).encode());
+            }
         }
         self.batch.put(ColumnFamily::Write, stored, record.encode());
         Ok(())
@@ -143,7 +145,7 @@ impl<'a> Changes<'a> {
     /// Keeps a transaction from ever locking a row.
     pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
         // Another transaction's lock may commit below this record, under a leader whose release corrects no last change.
-        if self.context.versions().lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
+        if self.context.lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
             let entry = Entry::Rollback { last_change: None };
             self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), entry.encode());
             return Ok(());
@@ -171,14 +173,16 @@ impl<'a> Changes<'a> {
 
     /// The step that applies the changes. Wakes the waiters of the locks that go.
     pub(crate) fn write<R>(mut self, answer: Option<R>) -> Step<R> {
-        let Context { mvcc, memory, turn } = self.context;
+        let Context { mvcc, memory, turn, .. } = self.context;
         self.unlocked.iter().for_each(|row| memory.waiters.wake(row, turn.now()));
         if let Some(mode) = self.commit {
             mvcc.metrics().commits[mode].inc();
         }
-        if !self.unlocked.is_empty() && self.batch.growth == Growth::Frees && self.commit != Some(CommitMode::OnePhase)
+        if self.batch.growth == Growth::Frees
+            && self.commit != Some(CommitMode::OnePhase)
+            && self.unlocked.iter().any(|row| !memory.locks.is_unstored(row))
         {
-            // The existing locks bound the number of such batches (T8).
+            // The stored locks bound the number of such batches (T8). A full disk does not stop new locks in memory.
             self.batch.growth = Growth::Ends;
         }
         Step::Write(self.batch, answer)

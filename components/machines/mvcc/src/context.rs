@@ -10,6 +10,7 @@ use types::codec::DecodeError;
 use types::{Responder, Timestamp};
 
 use crate::errors::abort;
+use crate::lock_view::LockView;
 use crate::state::Mvcc;
 use crate::tasks::{LayerTask, Outcome, Resolve};
 use crate::tenure::Memory;
@@ -49,12 +50,13 @@ impl From<KeyError> for Stop {
 /// The result of a command's evaluation.
 pub(crate) type Evaluated<R> = Result<Step<R>, Stop>;
 
-/// The store's layer, the tenure and the turn.
+/// The store's layer, the tenure, the turn, and the request's view of the locks.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) mvcc: &'a Mvcc,
     pub(crate) memory: &'a Memory,
     pub(crate) turn: &'a Turn<'a>,
+    pub(crate) view: &'a LockView,
 }
 
 impl<'a> Context<'a> {

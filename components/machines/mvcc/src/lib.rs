@@ -9,14 +9,15 @@
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
 //! - A commit timestamp that this layer computes is above each timestamp at which the key was read without that version (T9, T10).
+//! - A pessimistic lock may be lost with its tenure. Its transaction then commits only if the key has not changed (T30, T31).
 //! - Every request may be repeated, and may arrive late.
 //! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is served in several
 //!   batches, and an earlier one is written (T25).
 //!
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `state`, `graph`, `waiters`, `gaps`, `tenure`, `context`, `changes`,
-//! then `commands`.
+//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `lock_map`, `lock_table`, `state`, `graph`, `waiters`, `gaps`,
+//! `tenure`, `context`, `lock_view`, `changes`, then `commands`.
 
 mod changes;
 mod commands;
@@ -26,6 +27,9 @@ mod gaps;
 mod graph;
 pub mod key;
 mod limits;
+mod lock_map;
+mod lock_table;
+mod lock_view;
 mod message;
 mod range_deletes;
 pub mod record;
@@ -38,9 +42,10 @@ mod tests;
 mod versions;
 mod waiters;
 
-pub use commands::CommandProgress;
+pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
 pub use gaps::GapBounds;
 pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
+pub use lock_map::LockBounds;
 pub use message::{Answer, Command, Request};
 pub use range_deletes::BACKUP_SOURCE;
 pub use state::Mvcc;

@@ -164,6 +164,17 @@ impl Lock {
         })
     }
 
+    /// The bytes of the lock's keys and value in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        let secondaries: usize = self.secondaries.iter().map(|key| size_of::<Bytes>() + key.len()).sum();
+        self.primary.len() + secondaries + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// Whether encoded bytes are a pessimistic lock.
+    pub(crate) fn is_pessimistic(bytes: &[u8]) -> bool {
+        matches!(open("lock", bytes), Ok((_, Kind::Pessimistic)))
+    }
+
     /// Whether the lock's time was over at a timestamp.
     pub fn is_expired(&self, at: Timestamp) -> bool {
         !at.is_finite() || self.start_ts.physical_ms().saturating_add(self.ttl_ms) < at.physical_ms()

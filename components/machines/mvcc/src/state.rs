@@ -1,4 +1,4 @@
-//! The state that all tenures of a store share: the safe points, the queue of tasks, and the metrics.
+//! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, and the metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,6 +8,8 @@ use observe::TxnMetrics;
 use parking_lot::{Mutex, MutexGuard};
 use types::{SafePoints, Timestamp};
 
+use crate::lock_map::{Budget, LockBounds};
+use crate::lock_table::LockTable;
 use crate::range_deletes::RangeDeletes;
 use crate::tasks::{LayerTask, TaskQueue};
 
@@ -24,12 +26,19 @@ struct LayerState {
     oldest_used: AtomicU64,
     queue: Mutex<mpsc::Sender<LayerTask>>,
     range_deletes: Mutex<RangeDeletes>,
-    metrics: TxnMetrics,
+    index_budget: Budget,
+    unstored_budget: Budget,
+    metrics: Arc<TxnMetrics>,
 }
 
 impl Mvcc {
     /// A layer that knows no safe point yet. Most requests wait until the store serves the layer's queue.
     pub fn new(metrics: TxnMetrics) -> (Self, TaskQueue) {
+        Self::with_bounds(metrics, LockBounds::default())
+    }
+
+    /// The same with other bounds for the locks in memory.
+    pub fn with_bounds(metrics: TxnMetrics, bounds: LockBounds) -> (Self, TaskQueue) {
         let (sender, queue) = mpsc::channel(MAX_TASKS);
         let (gc_safe_point, txn_safe_point) = Default::default();
         let state = LayerState {
@@ -38,7 +47,9 @@ impl Mvcc {
             oldest_used: u64::MAX.into(),
             queue: Mutex::new(sender),
             range_deletes: Mutex::default(),
-            metrics,
+            index_budget: Budget::new(bounds.region_index_bytes, bounds.store_index_bytes),
+            unstored_budget: Budget::new(bounds.region_unstored_bytes, bounds.store_unstored_bytes),
+            metrics: Arc::new(metrics),
         };
         (Self(Arc::new(state)), queue)
     }
@@ -64,6 +75,11 @@ impl Mvcc {
     /// The layer's metrics.
     pub fn metrics(&self) -> &TxnMetrics {
         &self.0.metrics
+    }
+
+    /// The table of a new tenure.
+    pub(crate) fn lock_table(&self) -> LockTable {
+        LockTable::new(self.0.index_budget.clone(), self.0.unstored_budget.clone(), Arc::clone(&self.0.metrics))
     }
 
     pub(crate) fn note_used(&self, timestamp: Timestamp) {

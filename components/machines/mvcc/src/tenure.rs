@@ -1,14 +1,16 @@
-//! What the layer remembers within one tenure: max_ts and its sync (T9, T10), the waiters, and the graph of waits (T16).
+//! What the layer remembers within one tenure: max_ts and its sync (T9, T10), the locks (T28, T30), the waiters, and the graph of waits (T16).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use bytes::Bytes;
 use layer::Waker;
 use parking_lot::Mutex;
-use types::{Responder, Timestamp};
+use types::{KeyRange, Responder, Timestamp};
 
 use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
+use crate::lock_table::LockTable;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
 use crate::waiters::Waiters;
@@ -17,6 +19,7 @@ use crate::waiters::Waiters;
 #[derive(Default)]
 pub struct Memory {
     reads: Arc<Reads>,
+    pub(crate) locks: LockTable,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
     pub(crate) gaps: Arc<Gaps>,
@@ -35,6 +38,15 @@ struct Reads {
 }
 
 impl Memory {
+    pub(crate) fn new(mvcc: &Mvcc) -> Self {
+        Self { locks: mvcc.lock_table(), ..Self::default() }
+    }
+
+    /// The pessimistic locks that the end of this tenure would lose: each row with its encoded lock (T30).
+    pub fn unstored_locks(&self) -> Vec<(Bytes, Bytes)> {
+        self.locks.unstored(&KeyRange::all())
+    }
+
     pub(crate) fn max_ts(&self) -> Timestamp {
         Timestamp(self.reads.max_ts.load(Ordering::SeqCst))
     }

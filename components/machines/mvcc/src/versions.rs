@@ -1,4 +1,4 @@
-//! Reads the locks, versions and values of a snapshot.
+//! Reads the versions and values of a snapshot.
 
 use bytes::Bytes;
 use engine::IterRange;
@@ -8,7 +8,7 @@ use types::{ColumnFamily, KeyRange, Timestamp};
 
 use crate::errors::ConflictingWrite;
 use crate::key;
-use crate::record::{Entry, Kind, Lock, Record};
+use crate::record::{Entry, Kind, Record};
 use crate::tasks::Outcome;
 
 /// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for long reads.
@@ -40,6 +40,8 @@ pub(crate) struct History {
     pub(crate) own: Option<Outcome>,
     /// The newest version at or after the start, of any kind.
     pub(crate) newest: Option<Version>,
+    /// The timestamp of the newest version or rollback at or after the start.
+    pub(crate) newest_record: Option<Timestamp>,
 }
 
 /// The stored keys of one turn.
@@ -47,15 +49,6 @@ pub(crate) struct History {
 pub(crate) struct Versions<'a>(pub(crate) &'a Turn<'a>);
 
 impl<'a> Versions<'a> {
-    pub(crate) fn lock(self, row: &[u8]) -> Result<Option<Lock>, ReadError> {
-        Ok(self.0.get(ColumnFamily::Lock, row)?.map(|bytes| Lock::decode(&bytes)).transpose()?)
-    }
-
-    /// The lock of a row, if it belongs to this transaction.
-    pub(crate) fn own_lock(self, row: &[u8], start_ts: Timestamp) -> Result<Option<Lock>, ReadError> {
-        Ok(self.lock(row)?.filter(|lock| lock.start_ts == start_ts))
-    }
-
     /// Reads from the newest version down, because a transaction with an early start may have a late commit.
     pub(crate) fn history(self, row: &[u8], start_ts: Timestamp) -> Result<History, ReadError> {
         let end =
@@ -63,7 +56,9 @@ impl<'a> Versions<'a> {
         let mut cursor = self.row_cursor(key::commit(row, Timestamp::MAX), end)?;
         let mut history = History::default();
         while let Some((stored, value)) = cursor.entry().filter(|_| history.own.is_none()) {
-            match parts(stored)? {
+            let record_key = parts(stored)?;
+            history.newest_record.get_or_insert(record_key.1);
+            match record_key {
                 (_, timestamp, true) => history.own = (timestamp == start_ts).then_some(Outcome::RolledBack),
                 (_, commit_ts, false) => {
                     let record = Record::decode(value)?;

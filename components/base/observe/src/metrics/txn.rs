@@ -45,6 +45,16 @@ labels! {
     }
 }
 
+labels! {
+    /// A kind of locks in the memory of leaders.
+    LockMemory: "type" {
+        /// The index of the stored locks.
+        Index = "index",
+        /// The pessimistic locks that are not in the log.
+        Pessimistic = "pessimistic",
+    }
+}
+
 metric_set! {
     /// Counters, gauges and histograms of one store's transactions.
     #[derive(Clone)]
@@ -60,6 +70,10 @@ metric_set! {
             durations("txn_lock_wait_duration_seconds", "How long requests have waited for a lock.");
         pub gaps: ByLabel<GapEvent, IntCounter> =
             counters("txn_gaps_total", "Ranges of deleted keys that scans have found or skipped, or that a bound has dropped.");
+        pub lock_memory_full: ByLabel<LockMemory, IntCounter> =
+            counters("txn_lock_memory_full_total", "Times that the memory for locks was full, so that requests took a slower path.");
+        pub lost_locks: IntCounter =
+            counter("txn_lost_locks_total", "Pessimistic locks that a leader has lost with its memory. Their transactions may fail.");
         pub swept_keys: IntCounter =
             counter("txn_swept_keys_total", "Old versions, values and rollbacks that were deleted.");
         pub safe_point_age: IntGauge =

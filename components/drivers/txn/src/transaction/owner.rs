@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use layer::BoxFuture;
-use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, TxnHeartBeatRequest};
+use proto::kvrpcpb::{Context, Mutation, Op, PessimisticLockRequest, TxnHeartBeatRequest};
 use types::{RequestError, Timestamp};
 
 use crate::cluster::ClusterSession;
@@ -71,7 +71,8 @@ impl Owner {
 
     /// Takes a pessimistic lock. Returns the key's newest value, and the timestamp at which that value was read.
     ///
-    /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
+    /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`. A key must be
+    /// locked only once: a second lock would hide the loss of the first one (T31).
     pub async fn lock(
         &mut self,
         key: &Bytes,
@@ -82,6 +83,7 @@ impl Owner {
         loop {
             let wait = (retry.left() / 2).clamp(MIN_ROUND, MAX_WAIT);
             let request = PessimisticLockRequest {
+                context: Some(Context { request_source: mvcc::LOCKS_ONCE_SOURCE.to_owned(), ..Default::default() }),
                 mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() }],
                 primary_lock: self.primary.clone(),
                 start_version: self.start_ts.get(),

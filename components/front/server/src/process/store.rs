@@ -223,7 +223,8 @@ async fn start(
     let transactions = (handle.kind() != ClusterKind::Raw).then(|| {
         let clock = Arc::clone(&clock);
         let observer = Arc::clone(&observer);
-        Attachment { runtime, clock, observer, registry, logger: &logger }.attach(&handle, &pd, config.gc)
+        let lock_bounds = mvcc::LockBounds::new(config.storage.in_memory_locks);
+        Attachment { runtime, clock, observer, registry, logger: &logger, lock_bounds }.attach(&handle, &pd, config.gc)
     });
     local.set(&handle);
     hosted.attach(&handle);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use client::PdClient;
 use client::layer::{GrpcLinks, TokioExecutor};
 use layer::{BoxFuture, Executor};
+use mvcc::LockBounds;
 use observe::Registry;
 use observe::metrics::txn::TxnMetrics;
 use runtime::clock::Clock;
@@ -35,6 +36,7 @@ pub(super) struct Attachment<'a> {
     pub(super) observer: Arc<NodeObserver>,
     pub(super) registry: &'a Registry,
     pub(super) logger: &'a Logger,
+    pub(super) lock_bounds: LockBounds,
 }
 
 impl Attachment<'_> {
@@ -46,6 +48,7 @@ impl Attachment<'_> {
             links: Arc::new(GrpcLinks::new(pd.clone(), self.clock)),
             oracle: Arc::new(pd.clone()),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
+            lock_bounds: self.lock_bounds,
         };
         let transactions = Transactions::attach(store, dependencies);
         executor.spawn(Box::pin(start(transactions.clone(), store.clone(), pd.clone(), config, self.logger.clone())));

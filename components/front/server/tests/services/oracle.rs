@@ -85,6 +85,7 @@ pub fn attach(store: &StoreHandle, clock: MonotonicClock, oracle: &TestOracle, r
         links: Arc::new(NoOtherStore),
         oracle: Arc::new(oracle.clone()),
         metrics: TxnMetrics::new(registry, store.ident().store),
+        lock_bounds: Default::default(),
     };
     let transactions = Transactions::attach(store, dependencies);
     transactions.start(GcConfig { walks: false, ..GcConfig::default() }, &observe::discard_logger());

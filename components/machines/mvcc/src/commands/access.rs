@@ -5,18 +5,20 @@
 
 use bytes::Bytes;
 use layer::Access;
-use proto::kvrpcpb::{Assertion, Op, ScanRequest};
+use proto::kvrpcpb::{Assertion, Op, ScanLockRequest, ScanRequest};
+use proto::txn::ValidateRequest;
 use types::{KeyRange, Timestamp};
 
 use super::progress::{CommandProgress, PART_ROWS};
 use crate::key;
+use crate::lock_view::LockView;
 use crate::message::{Answer, Request};
 use crate::tenure::Memory;
 
 /// No row, and no wait.
 pub(super) const NOTHING: Access = Access::Read { rows: Vec::new(), at: 0 };
 /// A search for rows that are latched afterwards.
-const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
+pub(super) const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
 
 /// The rows of a scan. A reverse scan names its upper end first.
 pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
@@ -25,6 +27,14 @@ pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
     } else {
         key::encode_range(&scan.start_key, &scan.end_key)
     }
+}
+
+fn listed_range(scan: &ScanLockRequest) -> KeyRange {
+    key::encode_range(&scan.start_key, &scan.end_key)
+}
+
+fn validated_ranges(validate: &ValidateRequest) -> Vec<KeyRange> {
+    validate.ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key)).collect()
 }
 
 pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
@@ -40,13 +50,8 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
         Request::Get(get) => Access::Read { rows, at: get.version },
         Request::BatchGet(get) => Access::Read { rows, at: get.version },
         Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: scan.version },
-        Request::ScanLock(scan) => {
-            Access::Scan { ranges: vec![key::encode_range(&scan.start_key, &scan.end_key)], at: scan.max_version }
-        }
-        Request::Validate(validate) => {
-            let ranges = validate.ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key));
-            Access::Scan { ranges: ranges.collect(), at: validate.commit_ts }
-        }
+        Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: scan.max_version },
+        Request::Validate(validate) => Access::Scan { ranges: validated_ranges(validate), at: validate.commit_ts },
         // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses the write.
         Request::Prewrite(prewrite) => Access::Write {
             rows,
@@ -69,6 +74,31 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
         },
         Request::DeleteRange(delete) if !delete.notify_only => Access::Region,
         Request::DeleteRange(_) | Request::Detect(_) | Request::Waits(_) => NOTHING,
+    }
+}
+
+/// Whether a request is the traffic of a transaction. A region that only sees upkeep loads no index (T28).
+pub(super) fn wants_index(request: &Request) -> bool {
+    use Request::{BatchGet, Get, PessimisticLock, Prewrite, Scan};
+    matches!(request, Get(_) | BatchGet(_) | Scan(_) | Prewrite(_) | PessimisticLock(_))
+}
+
+/// A request's view of the locks, just before its snapshot (T28).
+pub(super) fn view(memory: &Memory, request: &Request, rows: &[Bytes]) -> LockView {
+    let table = &memory.locks;
+    let reading = |stored| LockView::of_reader(stored, Vec::new());
+    let listing = |range: KeyRange| {
+        // In this order: a lock may move from the memory to the engine, and never back.
+        let unstored = table.unstored(&range);
+        LockView::of_reader(table.stored_in(&[range]), unstored)
+    };
+    match request {
+        Request::Get(_) | Request::BatchGet(_) => reading(table.stored_among(rows)),
+        Request::Scan(scan) => reading(table.stored_in(&[scan_range(scan)])),
+        Request::Validate(validate) => reading(table.stored_in(&validated_ranges(validate))),
+        Request::ScanLock(scan) => listing(listed_range(scan)),
+        Request::ResolveLock(_) | Request::PessimisticRollback(_) if rows.is_empty() => listing(KeyRange::all()),
+        _ => LockView::default(),
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn commit(
     let mut changes = Changes::new(context, Growth::Ends);
     let mut left = Vec::new();
     for (at, row) in progress.rows.iter().enumerate() {
-        match versions.own_lock(row, start_ts)? {
+        match context.own_lock(row, start_ts)? {
             // A reader at or above this timestamp has passed the lock.
             Some(lock) if lock.kind != Kind::Pessimistic && commit_ts < lock.min_commit_ts => {
                 let start_ts = start_ts.0;
@@ -82,7 +82,7 @@ pub(super) fn roll_back(
     // A row without a lock is still untouched.
     let mut open = Vec::new();
     for row in &progress.rows {
-        match versions.own_lock(row, start_ts)? {
+        match context.own_lock(row, start_ts)? {
             Some(lock) => open.push((row, Some(Lock { secondaries: Vec::new(), ..lock }))),
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(commit_ts)) => {
@@ -136,7 +136,7 @@ pub(super) fn clean_up(
     let start_ts = Timestamp(request.start_version);
     let versions = context.versions();
     let mut changes = Changes::new(context, Growth::Ends);
-    let outcome = match versions.own_lock(row, start_ts)? {
+    let outcome = match context.own_lock(row, start_ts)? {
         Some(lock) if request.current_ts != 0 && !lock.is_expired(Timestamp(request.current_ts)) => {
             return Err(errors::locked(&request.key, &lock).into());
         }

@@ -24,7 +24,7 @@ pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -
         return Ok(Step::Answer(DeleteRangeResponse::default()));
     }
     let range = key::encode_range(&request.start_key, &request.end_key);
-    let batch = match few_keys(context.turn, &range) {
+    let mut batch = match few_keys(context.turn, &range) {
         Ok(Some(batch)) => batch,
         Ok(None) | Err(ReadError::Engine(engine::EngineError::Unfinished)) => {
             let mut batch = WriteBatch::default();
@@ -36,6 +36,7 @@ pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -
     if !batch.mutations.is_empty() {
         context.mvcc.range_deletes().note(&range, context.memory.max_ts());
     }
+    context.memory.locks.unstored(&range).into_iter().for_each(|(row, _)| batch.delete(ColumnFamily::Lock, row));
     context.memory.waiters.wake_all();
     Ok(Step::Write(batch, Some(DeleteRangeResponse::default())))
 }

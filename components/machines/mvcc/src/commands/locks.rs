@@ -11,7 +11,7 @@ use proto::kvrpcpb::{
     PessimisticRollbackRequest, PessimisticRollbackResponse, ResolveLockRequest, ResolveLockResponse, ScanLockRequest,
     ScanLockResponse,
 };
-use types::{ColumnFamily, Growth, KeyRange, Timestamp};
+use types::{Growth, KeyRange, Timestamp};
 
 use super::progress::CommandProgress;
 use crate::changes::Changes;
@@ -39,20 +39,18 @@ enum Stopped {
 fn visit_locks(
     context: Context<'_>,
     rest: &mut KeyRange,
-    mut visit: impl FnMut(&[u8], Lock) -> Result<bool, Stop>,
+    mut visit: impl FnMut(&Bytes, Lock) -> Result<bool, Stop>,
 ) -> Result<Stopped, Stop> {
-    let mut cursor = context.versions().cursor(ColumnFamily::Lock, rest.clone())?;
-    cursor.seek_to_first()?;
-    while let Some((row, value)) = cursor.entry() {
-        let wants_more = visit(row, Lock::decode(value)?)?;
-        rest.start = key::behind(row);
+    let mut locks = context.locks(rest, false)?;
+    while let Some((row, lock)) = locks.next()? {
+        let wants_more = visit(&row, lock)?;
+        rest.start = key::behind(&row);
         if !wants_more {
             return Ok(Stopped::Satisfied);
         }
         if context.turn.is_slice_over() {
             return Ok(Stopped::SliceOver);
         }
-        cursor.forward()?;
     }
     Ok(Stopped::AtEnd)
 }
@@ -135,7 +133,7 @@ fn end_locks<'a, Plan, R: Default>(
         let stopped = visit_locks(context, rest, |row, lock| {
             if choose(&lock).is_some() {
                 bytes += row.len();
-                found.push(Bytes::copy_from_slice(row));
+                found.push(row.clone());
             }
             Ok(found.len() < BATCH_LOCKS && bytes < BATCH_BYTES)
         })?;
@@ -148,7 +146,7 @@ fn end_locks<'a, Plan, R: Default>(
     let mut changes = Changes::new(context, Growth::Ends);
     let mut left = Vec::new();
     for row in &progress.rows {
-        if let Some(lock) = context.versions().lock(row)?
+        if let Some(lock) = context.lock(row)?
             && let Some(plan) = choose(&lock)
         {
             changes.add(|changes| end(changes, row, &lock, plan))?;

@@ -20,8 +20,10 @@ use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
 use types::{RegionDescriptor, RequestError, Term};
 
+pub use self::pessimistic::LOCKS_ONCE_SOURCE;
 pub use self::progress::CommandProgress;
 use crate::context::{Context, Evaluated, Stop, TASK_PAUSE};
+use crate::lock_table::Keep;
 use crate::message::{Answer, Request};
 use crate::state::Mvcc;
 use crate::tenure::Memory;
@@ -39,18 +41,28 @@ impl Layer for Mvcc {
     }
 
     fn begin(&self, _: &RegionDescriptor, _: Term) -> Memory {
-        Memory::default()
+        Memory::new(self)
     }
 
     fn declare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
         // A request with rows has passed the check.
         if progress.rows.is_empty() {
             progress.refusal = limits::check(request).err();
+            if progress.refusal.is_none() && access::wants_index(request) {
+                progress.load = memory.locks.begin_load();
+            }
+        }
+        if progress.load.is_some() {
+            return access::SEARCH;
         }
         let access =
             if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) };
         progress.gaps = scan::GapRole::of(memory, request, &access);
         access
+    }
+
+    fn prepare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) {
+        progress.view = access::view(memory, request, &progress.rows);
     }
 
     fn evaluate(
@@ -60,14 +72,16 @@ impl Layer for Mvcc {
         progress: &mut CommandProgress,
         turn: &Turn<'_>,
     ) -> Result<Step<Answer>, ReadError> {
-        let step = match evaluate(Context { mvcc: self, memory, turn }, request, progress) {
-            Ok(step) => step,
-            Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
-            Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
-            // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
-            Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
-            Err(Stop::Read(error)) => return Err(error),
-        };
+        let may_add = matches!(request, Request::PessimisticLock(lock) if pessimistic::survives_loss(lock));
+        let step =
+            match self.run(memory, progress, turn, may_add, |context, progress| evaluate(context, request, progress)) {
+                Ok(step) => step,
+                Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
+                Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
+                // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
+                Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
+                Err(Stop::Read(error)) => return Err(error),
+            };
         if let Step::Answer(answer) = &step
             && let Some(conflict) = conflict_in(answer)
         {
@@ -75,11 +89,50 @@ impl Layer for Mvcc {
         }
         Ok(step)
     }
+
+    fn settle(&self, memory: &Memory, progress: &mut CommandProgress, is_applied: bool) {
+        let announced = std::mem::take(&mut progress.announced);
+        if is_applied {
+            memory.locks.settle(announced);
+        }
+    }
+}
+
+impl Mvcc {
+    /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `may_add` says whether new
+    /// pessimistic locks may stay in memory (T31).
+    fn run<R>(
+        &self,
+        memory: &Memory,
+        progress: &mut CommandProgress,
+        turn: &Turn<'_>,
+        may_add: bool,
+        command: impl FnOnce(Context<'_>, &mut CommandProgress) -> Evaluated<R>,
+    ) -> Evaluated<R> {
+        let view = std::mem::take(&mut progress.view);
+        let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
+        if let Ok(Step::Write(batch, answer)) = &mut evaluated {
+            // A request may still fail after an earlier batch, and the store must then know that the batch had an effect (T1).
+            let keep = match (answer, may_add) {
+                (None, _) => Keep::None,
+                (Some(_), false) => Keep::Changed,
+                (Some(_), true) => Keep::All,
+            };
+            progress.announced = memory.locks.announce(batch, keep, |row| view.newest(row), || turn.may_keep());
+        }
+        progress.view = view;
+        evaluated
+    }
 }
 
 fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgress) -> Evaluated<Answer> {
     if let Some(text) = progress.refusal.take() {
         return Err(errors::abort(text).into());
+    }
+    if let Some(load) = &mut progress.load {
+        let has_ended = context.load_index(load)?;
+        progress.load.take_if(|_| has_ended);
+        return Ok(if has_ended { Step::Again } else { Step::More });
     }
     let rows = &progress.rows;
     let now = context.turn.now();

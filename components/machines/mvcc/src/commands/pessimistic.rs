@@ -25,6 +25,9 @@ use crate::tasks::{LayerTask, Outcome};
 use crate::versions::Version;
 use crate::waiters::Joined;
 
+/// The `request_source` of a client that never asks again for a lock that it has got (T31).
+pub const LOCKS_ONCE_SOURCE: &str = "raftyard";
+
 /// A request's wait for one lock. Dropping it ends the wait.
 pub(super) struct Wait {
     /// The key's place in the request.
@@ -41,6 +44,15 @@ pub(super) struct Wait {
 /// In this mode a request locks its one key even above a newer version, and tells that version's timestamp.
 fn is_forced(request: &PessimisticLockRequest) -> bool {
     request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock
+}
+
+/// Whether the prewrite would notice each write between the loss of these locks and the commit (T31).
+///
+/// client-rust locks a key again for each write, at a new timestamp. It sets no `min_commit_ts`, and client-go always does. A late copy
+/// of a forced request would take a lost lock again above the write.
+pub(super) fn survives_loss(request: &PessimisticLockRequest) -> bool {
+    let is_ours = request.context.as_ref().is_some_and(|sent| sent.request_source == LOCKS_ONCE_SOURCE);
+    (is_ours || request.min_commit_ts != 0) && !is_forced(request)
 }
 
 pub(super) fn refusal(request: &PessimisticLockRequest, error: KeyError) -> PessimisticLockResponse {
@@ -67,7 +79,7 @@ pub(super) fn lock(
     if let Some(present) = wait {
         let key = &request.mutations[present.index].key;
         let row = &rows[present.index];
-        let ended = match versions.own_lock(row, present.holder)? {
+        let ended = match context.own_lock(row, present.holder)? {
             Some(lock) => match present.end(request, key, &lock, now) {
                 None => return Ok(Step::Wait(since + wait_timeout(request))),
                 ended => ended,
@@ -92,7 +104,7 @@ pub(super) fn lock(
     let mut changes = Changes::new(context, Growth::Frees);
     let mut found = Vec::new();
     for (index, (mutation, row)) in request.mutations.iter().zip(rows).enumerate() {
-        let held = match versions.lock(row)? {
+        let held = match context.lock(row)? {
             Some(lock) if lock.start_ts != start_ts => {
                 let until = since + wait_timeout(request);
                 if until <= now {
@@ -153,7 +165,7 @@ fn lock_key(
         return Err(ended("LockTypeNotMatch, the key is prewritten").into());
     }
     // Also for a lock that is held: the repeat of a forced request must tell the conflict again.
-    let history = versions.history(row, start_ts)?;
+    let history = context.history_for_write(row, start_ts)?;
     match history.own {
         Some(Outcome::Committed(_)) => return Err(ended("the transaction is committed").into()),
         Some(Outcome::RolledBack) => {

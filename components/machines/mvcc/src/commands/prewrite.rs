@@ -153,23 +153,23 @@ impl Prewrite<'_> {
         (self.for_update_ts != Timestamp::ZERO).then(|| named.unwrap_or(PessimisticAction::SkipPessimisticCheck))
     }
 
-    fn examine(&self, index: usize, mutation: &Mutation, row: &[u8]) -> Result<Found, Stop> {
+    fn examine(&self, index: usize, mutation: &Mutation, row: &Bytes) -> Result<Found, Stop> {
         let key = &mutation.key;
         let start_ts = self.start_ts;
         let action = self.action(index);
         let must_hold = action == Some(PessimisticAction::DoPessimisticCheck);
-        let other_lock = match self.context.versions().lock(row)? {
+        let other_lock = match self.context.lock(row)? {
             Some(lock) if lock.start_ts == start_ts => return self.examine_own(index, mutation, row, lock),
             other => other,
         };
-        let history = self.context.versions().history(row, start_ts)?;
+        let history = self.context.history_for_write(row, start_ts)?;
         let is_blind = action == Some(PessimisticAction::SkipPessimisticCheck);
         let conflict =
             |write, reason| errors::conflict(key, &self.request.primary_lock, start_ts, write, reason).into();
         let newer = history.newest.as_ref().filter(|newest| newest.commit_ts > start_ts);
         Ok(match (history.own, other_lock, newer) {
             (Some(Outcome::Committed(commit_ts)), ..) => Found::Committed(commit_ts),
-            // A lost pessimistic lock is taken again only if the key has not changed since the start.
+            // A lost pessimistic lock is taken again only if the key has not changed since the start (T31).
             (own, other_lock, newer) if must_hold && (own.is_some() || other_lock.is_some() || newer.is_some()) => {
                 errors::pessimistic_lock_not_found(key, start_ts).into()
             }

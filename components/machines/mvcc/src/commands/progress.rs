@@ -12,6 +12,8 @@ use super::gc::GcPass;
 use super::pessimistic::Wait;
 use super::scan::GapRole;
 use crate::changes::Changes;
+use crate::lock_table::{Announced, Load};
+use crate::lock_view::LockView;
 use crate::tasks::Outcome;
 
 /// Most rows that are latched at a time by a request which may be served part by part (T25).
@@ -44,6 +46,11 @@ pub struct CommandProgress {
     /// The question to the store's resolver.
     pub(super) resolving: Option<oneshot::Receiver<Outcome>>,
     pub(super) wait: Option<Box<Wait>>,
+    /// The load of the index, which comes before the request's own work.
+    pub(super) load: Option<Load>,
+    pub(super) view: LockView,
+    /// The changes of locks in the batch that is being written.
+    pub(super) announced: Announced,
     pub(super) gc: Option<Box<GcPass>>,
 }
 

@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
     /// Reads one key. A lock that blocks gives a pair with the error alone.
     fn read(&self, context: Context<'_>, row: &[u8], key: &Bytes) -> Result<Option<KvPair>, Stop> {
         let versions = context.versions();
-        let version = match versions.lock(row)?.map_or(Meaning::Nothing, |lock| self.meaning(key, &lock)) {
+        let version = match context.lock(row)?.map_or(Meaning::Nothing, |lock| self.meaning(key, &lock)) {
             Meaning::Nothing => versions.visible(row, self.horizon())?,
             Meaning::Committed(version) => Some(version),
             Meaning::Blocks(error) => return blocked(context, error).map(Some),

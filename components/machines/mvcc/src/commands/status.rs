@@ -29,10 +29,8 @@ pub(super) fn heartbeat(
     row: &Bytes,
 ) -> Evaluated<TxnHeartBeatResponse> {
     let start_ts = Timestamp(request.start_version);
-    let lock = context
-        .versions()
-        .own_lock(row, start_ts)?
-        .ok_or_else(|| errors::txn_not_found(&request.primary_lock, start_ts))?;
+    let lock =
+        context.own_lock(row, start_ts)?.ok_or_else(|| errors::txn_not_found(&request.primary_lock, start_ts))?;
     context.note_used(start_ts);
     let mut changes = Changes::new(context, Growth::Frees);
     let lock_ttl = lock.ttl_ms.max(request.advise_lock_ttl);
@@ -51,7 +49,7 @@ pub(super) fn check_primary(
     let start_ts = Timestamp(request.lock_ts);
     let versions = context.versions();
     let mut changes = Changes::new(context, Growth::Ends);
-    match versions.own_lock(row, start_ts)? {
+    match context.own_lock(row, start_ts)? {
         // A pessimistic transaction may choose another primary, and then this key decides nothing.
         Some(lock) if request.verify_is_primary && lock.primary != key => {
             if lock.kind != Kind::Pessimistic || request.resolving_pessimistic_lock {
@@ -153,7 +151,7 @@ pub(super) fn check_secondaries(
     let mut locks = Vec::new();
     for row in &progress.rows {
         let mut response = CheckSecondaryLocksResponse::default();
-        match versions.own_lock(row, start_ts)? {
+        match context.own_lock(row, start_ts)? {
             Some(lock) if lock.kind != Kind::Pessimistic => {
                 let info = lock_info(&plain(row)?, &lock);
                 context.turn.take_room(prost::Message::encoded_len(&info))?;

@@ -199,18 +199,15 @@ fn read_locks(
     range: &KeyRange,
     direction: Direction,
 ) -> Result<(Locks, Option<Bytes>), ReadError> {
-    let mut cursor = context.versions().cursor(ColumnFamily::Lock, range.clone())?;
-    direction.start(&mut cursor)?;
+    let mut source = context.locks(range, direction == Direction::Reverse)?;
     let mut locks = Vec::new();
     let mut bytes = 0;
-    while let Some((row, value)) = cursor.entry() {
-        let row = Bytes::copy_from_slice(row);
-        bytes += row.len() + value.len();
-        locks.push((row.clone(), Lock::decode(value)?));
+    while let Some((row, lock)) = source.next()? {
+        bytes += row.len() + lock.bytes();
+        locks.push((row.clone(), lock));
         if locks.len() >= CHUNK_LOCKS || bytes >= CHUNK_LOCK_BYTES {
             return Ok((locks, Some(row)));
         }
-        if direction == Direction::Forward { cursor.forward()? } else { cursor.back()? }
     }
     Ok((locks, None))
 }

@@ -10,7 +10,7 @@ use proto::txn::WaitsRequest;
 use super::*;
 use crate::key;
 
-fn lock(keys: &[&str], start_version: u64, for_update_ts: u64) -> PessimisticLockRequest {
+pub(super) fn lock(keys: &[&str], start_version: u64, for_update_ts: u64) -> PessimisticLockRequest {
     let mutations = keys.iter().map(|key| mutation(Op::PessimisticLock, key)).collect();
     PessimisticLockRequest {
         mutations,
@@ -22,7 +22,7 @@ fn lock(keys: &[&str], start_version: u64, for_update_ts: u64) -> PessimisticLoc
     }
 }
 
-fn holding(key: &str, start_ts: u64, for_update_ts: u64) -> PrewriteRequest {
+pub(super) fn holding(key: &str, start_ts: u64, for_update_ts: u64) -> PrewriteRequest {
     let pessimistic_actions = vec![PessimisticAction::DoPessimisticCheck.into()];
     PrewriteRequest { for_update_ts, pessimistic_actions, ..one_phase(prewrite(vec![put(key, "new")], start_ts)) }
 }

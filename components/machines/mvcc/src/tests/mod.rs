@@ -4,6 +4,7 @@ mod formats;
 mod gaps;
 mod gc;
 mod locking;
+mod memory;
 mod model;
 mod parts;
 mod status;
@@ -21,15 +22,17 @@ use layer::Sandbox;
 use observe::{Registry, TxnMetrics};
 use proto::kvrpcpb::{CommitRequest, GetRequest, GetResponse, KeyError, Mutation, Op, PrewriteRequest};
 use proto::txn::DetectRequest;
+use types::seed::Rng;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Responder, SafePoints, StoreId, Timestamp};
 
-use crate::{Answer, Command, LayerTask, Mvcc, Outcome, Resolve, TaskQueue};
+use crate::{Answer, Command, LayerTask, LockBounds, Mvcc, Outcome, Resolve, TaskQueue};
 
 const MAX: u64 = u64::MAX;
 
 struct Region {
     sandbox: Sandbox<Mvcc>,
     queue: TaskQueue,
+    bounds: LockBounds,
     /// The oracle's next answer, and how many it has given.
     oracle: (u64, SafePoints),
     syncs: usize,
@@ -48,14 +51,18 @@ impl<C: Command> Pending<C> {
 
 impl Region {
     fn new() -> Self {
-        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
+        Self::with_bounds(LockBounds::default())
+    }
+
+    fn with_bounds(bounds: LockBounds) -> Self {
+        let (mvcc, queue) = Mvcc::with_bounds(TxnMetrics::new(&Registry::new(), StoreId(1)), bounds);
         let sandbox = Sandbox::new(mvcc, RegionDescriptor::default());
-        Self { sandbox, queue, oracle: (1, SafePoints::default()), syncs: 0, resolves: Vec::new() }
+        Self { sandbox, queue, bounds, oracle: (1, SafePoints::default()), syncs: 0, resolves: Vec::new() }
     }
 
     /// The same data at another store.
     fn next_tenure(&self) -> Self {
-        let next = Self::new();
+        let next = Self::with_bounds(self.bounds);
         let sandbox =
             Sandbox::on(next.sandbox.layer().clone(), RegionDescriptor::default(), Arc::clone(self.sandbox.state()));
         Self { sandbox, oracle: self.oracle, ..next }
@@ -124,6 +131,17 @@ impl Region {
             std::iter::successors(keys.seek_to_first().unwrap().then_some(()), |()| keys.next().unwrap().then_some(()))
                 .count()
         })
+    }
+}
+
+/// Bounds with room for no lock, for a few, or for many.
+fn some_bounds(rng: &mut Rng) -> LockBounds {
+    let mut pick = |sizes: [usize; 4]| sizes[rng.below(4) as usize];
+    LockBounds {
+        region_index_bytes: pick([0, 400, 1 << 20, 1 << 20]),
+        store_index_bytes: pick([700, 1 << 20, 1 << 20, 1 << 20]),
+        region_unstored_bytes: pick([0, 400, 1 << 20, 1 << 20]),
+        store_unstored_bytes: pick([200, 1 << 20, 1 << 20, 1 << 20]),
     }
 }
 

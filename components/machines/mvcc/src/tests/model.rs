@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::kvrpcpb::{BatchGetRequest, BatchRollbackRequest, KvPair, ScanRequest};
 use proto::txn::RegionGcRequest;
-use types::seed::Rng;
 
 use super::*;
 
@@ -35,12 +34,15 @@ fn gc(region: &mut Region) -> usize {
 fn reads_equal_the_history_before_and_after_gc() {
     const KEYS: [&str; 8] = ["", "a", "a\0", "abcdefg", "abcdefgh", "abcdefgh\0", "b", "c"];
     for seed in 0..30 {
-        let mut region = Region::new();
         let mut rng = Rng::new(seed);
+        let mut region = Region::with_bounds(some_bounds(&mut rng));
         let mut history = BTreeMap::<&str, Vec<(u64, Option<Bytes>)>>::new();
         let mut locked = BTreeSet::new();
         let mut safe_point = 0;
         for now in (10..1000).step_by(4) {
+            if rng.one_in(20) {
+                region = region.next_tenure();
+            }
             let mut pick = || KEYS[rng.below(8) as usize];
             let key = pick();
             let range = (pick(), pick());

@@ -4,13 +4,12 @@ use layer::{Caller, Layer, Step, Turn, Waker};
 use proto::kvrpcpb::{self, BatchRollbackRequest, ScanRequest};
 use proto::txn::ValidateRequest;
 use types::Instant;
-use types::seed::Rng;
 
 use super::*;
 use crate::{CommandProgress, Request, key};
 
 /// The first slice of a request.
-struct FirstSlice;
+pub(super) struct FirstSlice;
 
 impl Caller for FirstSlice {
     fn now(&self) -> Instant {
@@ -51,11 +50,16 @@ fn steps(region: &mut Region, request: Request) -> usize {
     mvcc.declare(&memory, &request, &mut progress);
     let step = mvcc.evaluate(&memory, &request, &mut progress, &turn).unwrap();
     assert!(matches!(step, Step::Answer(_) | Step::Write(_, Some(_))), "{step:?}");
+    spent(&turn, &*data)
+}
+
+/// The steps that a first slice has taken.
+pub(super) fn spent(turn: &Turn<'_>, data: &dyn engine::StateRead) -> usize {
     // A turn shows only when its steps are spent.
     let left = |turn: &Turn<'_>| {
         std::iter::from_fn(|| (!turn.is_slice_over()).then(|| turn.get(ColumnFamily::Lock, b"").unwrap())).count()
     };
-    left(&Turn::new(&descriptor, &*data, &FirstSlice)) - left(&turn)
+    left(&Turn::new(turn.region(), data, &FirstSlice)) - left(turn)
 }
 
 fn roll_back(region: &mut Region, start_version: u64) {

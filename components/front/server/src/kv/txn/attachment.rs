@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use layer::{Call, Executor, Host, Links};
-use mvcc::{Answer, Mvcc, Request, TaskQueue};
+use mvcc::{Answer, LockBounds, Mvcc, Request, TaskQueue};
 use observe::metrics::txn::TxnMetrics;
 use parking_lot::Mutex;
 use slog::Logger;
@@ -23,6 +23,8 @@ pub struct TxnDependencies {
     pub oracle: Arc<dyn Oracle>,
     /// The layer's metrics.
     pub metrics: TxnMetrics,
+    /// The layer's memory for locks.
+    pub lock_bounds: LockBounds,
 }
 
 /// The transactions of one store; cheap to clone.
@@ -50,7 +52,7 @@ pub(super) struct Submission {
 impl Transactions {
     /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
     pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
-        let (mvcc, queue) = Mvcc::new(dependencies.metrics);
+        let (mvcc, queue) = Mvcc::with_bounds(dependencies.metrics, dependencies.lock_bounds);
         let layer = store.attach_layer(mvcc.clone());
         let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: dependencies.links };
         let client = txn::Client::new(Host::new(dependencies.executor, Arc::new(links)), dependencies.oracle);

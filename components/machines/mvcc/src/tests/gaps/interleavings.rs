@@ -140,6 +140,7 @@ impl World {
                 Stage::Release(answer)
             }
             Stage::Release(answer) => {
+                self.tenure.settle(&mut task.running);
                 let granted = task.ticket.take().map(|ticket| self.latches.release(ticket));
                 self.grant(granted.unwrap_or_default());
                 answer.map_or(Stage::Declare, Stage::End)

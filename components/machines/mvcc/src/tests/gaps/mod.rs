@@ -84,7 +84,10 @@ impl Tenure {
         let data = region.sandbox.state().snapshot();
         let slice_steps =
             [false, true].map(|is_long| steps_left(&Turn::new(region.sandbox.region(), &*data, &Slice { is_long })));
-        Self { region, memory, now: 10, slice_steps }
+        let tenure = Self { region, memory, now: 10, slice_steps };
+        // The first request also loads the index of locks (T28).
+        tenure.serve(GetRequest::default());
+        tenure
     }
 
     fn mvcc(&self) -> &Mvcc {
@@ -105,6 +108,7 @@ impl Tenure {
     }
 
     fn take_snapshot(&self, running: &mut Running) {
+        self.mvcc().prepare(&self.memory, &running.request, &mut running.progress);
         running.data = Some(self.region.sandbox.state().snapshot());
         running.is_long = false;
     }
@@ -133,6 +137,10 @@ impl Tenure {
         self.region.sandbox.state().write(&changes).unwrap();
     }
 
+    fn settle(&self, running: &mut Running) {
+        self.mvcc().settle(&self.memory, &mut running.progress, true);
+    }
+
     /// Serves a request up to its snapshot.
     fn begin(&self, request: impl Into<Request>) -> Running {
         let mut running = Running::new(request);
@@ -152,6 +160,7 @@ impl Tenure {
                 Step::Answer(answer) => Some(answer),
                 Step::Write(batch, answer) => {
                     self.apply(batch);
+                    self.settle(&mut running);
                     answer
                 }
                 Step::Again => None,

@@ -70,6 +70,14 @@ impl Layer for Spy {
         progress.declared.insert(self.mvcc.declare(memory, request, &mut progress.inner)).clone()
     }
 
+    fn prepare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) {
+        self.mvcc.prepare(memory, request, &mut progress.inner);
+    }
+
+    fn settle(&self, memory: &Self::Memory, progress: &mut SpyProgress, is_applied: bool) {
+        self.mvcc.settle(memory, &mut progress.inner, is_applied);
+    }
+
     fn evaluate(
         &self,
         memory: &Self::Memory,
