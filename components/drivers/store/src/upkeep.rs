@@ -10,7 +10,7 @@ use observe::metrics::store::Queue;
 use slog::{debug, info};
 use types::{Instant, planted};
 
-use crate::disk::{DiskWatch, Watermark, flush_fence};
+use crate::disk::{DiskWatch, UnflushedLog, Watermark, flush_fence};
 use crate::env::Env;
 use crate::error::StoreError;
 use crate::lifecycle::Lifecycle;
@@ -34,14 +34,13 @@ pub(crate) struct Upkeep {
     snapshots: Arc<Snapshots>,
     reads: Arc<Reads>,
     lifecycle: Arc<Lifecycle>,
-    /// What the log engine had written when the state engine was last flushed.
-    log_bytes_at_flush: u64,
+    unflushed: UnflushedLog,
 }
 
 impl Upkeep {
     pub(crate) fn new(parts: &StoreParts) -> Self {
         let StoreParts { env, regions, router, disk, watermark, snapshots, reads, lifecycle, .. } = parts.clone();
-        Self { env, regions, router, disk, watermark, snapshots, reads, lifecycle, log_bytes_at_flush: 0 }
+        Self { env, regions, router, disk, watermark, snapshots, reads, lifecycle, unflushed: UnflushedLog::default() }
     }
 
     /// One pass: forces a flush when too much is behind the watermark, then deletes what it has passed.
@@ -69,17 +68,19 @@ impl Upkeep {
         self.delete_passed(now)
     }
 
-    fn must_flush(&self, now: Instant) -> bool {
+    fn must_flush(&mut self, now: Instant) -> bool {
         let (rounds, since) = self.watermark.lag();
         let age = since.map(|since| now.since(since));
-        let log_bytes = self.env.engines.log.statistics().bytes_written.saturating_sub(self.log_bytes_at_flush);
+        let max_bytes = self.env.config.max_unflushed_log_bytes;
+        let log_end = self.env.engines.log.statistics().bytes_written;
+        let log_bytes = self.unflushed.measure(&self.watermark, log_end, max_bytes);
         let metrics = &self.env.metrics;
         metrics.flush_lag_rounds.set(rounds as i64);
         metrics.flush_lag_bytes.set(if rounds > 0 { log_bytes as i64 } else { 0 });
         metrics.flush_lag.set(age.unwrap_or_default().as_secs_f64());
         let max_age = self.env.config.max_unflushed_age;
         let max_age = if self.disk.status().is_full { max_age.min(MAX_AGE_ON_FULL_DISK) } else { max_age };
-        rounds > 0 && (log_bytes > self.env.config.max_unflushed_log_bytes || age.is_some_and(|age| age > max_age))
+        rounds > 0 && (log_bytes > max_bytes || age.is_some_and(|age| age > max_age))
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {
@@ -90,7 +91,7 @@ impl Upkeep {
         fail_point!("upkeep-begun");
         flush_fence(&*self.env.engines.state, &written)?;
         fail_point!("upkeep-flushed");
-        self.log_bytes_at_flush = log_bytes;
+        self.unflushed = UnflushedLog::from_place(log_bytes);
         self.env.metrics.forced_flushes.inc();
         let took = self.env.clock.now().since(started);
         info!(self.env.logger, "state engine flushed"; "took_ms" => took.as_millis() as u64);

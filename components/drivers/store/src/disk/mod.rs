@@ -11,4 +11,4 @@ mod watermark;
 pub(crate) use self::instances::Instances;
 pub(crate) use self::usage::DiskWatch;
 pub use self::usage::{DiskStatus, make_room};
-pub(crate) use self::watermark::{Watermark, flush_fence, read_round};
+pub(crate) use self::watermark::{UnflushedLog, Watermark, flush_fence, read_round};

@@ -1,6 +1,6 @@
 //! The flush watermark, fences, and the deletions of log entries that wait for the watermark (D3, D4, D5).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use apply::Truncation;
@@ -96,6 +96,11 @@ impl Watermark {
         self.inner.lock().writers.iter().map(|(writer, progress)| (*writer, progress.written)).collect()
     }
 
+    fn has_passed(&self, rounds: &[(WriterId, Round)]) -> bool {
+        let inner = self.inner.lock();
+        rounds.iter().all(|(writer, round)| inner.writers.get(writer).is_some_and(|known| known.durable >= *round))
+    }
+
     /// How many rounds are not known to be durable, and since when the oldest is waiting.
     pub(crate) fn lag(&self) -> (u64, Option<Instant>) {
         let inner = self.inner.lock();
@@ -127,6 +132,35 @@ impl Watermark {
         });
         assert!(ready.iter().all(passed), "no log is deleted before the watermark has passed (D5)");
         ready
+    }
+}
+
+/// Most marks of an [`UnflushedLog`]. Its size is too high by about one part in so many of its bound.
+const LOG_MARKS: usize = 16;
+
+/// The size of the log behind the watermark (D5). Places in the log are counts of the bytes that the log engine has written.
+#[derive(Default)]
+pub(crate) struct UnflushedLog {
+    start: u64,
+    /// Places, each with the rounds that were written by then. The oldest first.
+    marks: VecDeque<(u64, Vec<(WriterId, Round)>)>,
+}
+
+impl UnflushedLog {
+    /// The bytes of a log that ends at `end`, and that may have `max_bytes`.
+    pub(crate) fn measure(&mut self, watermark: &Watermark, end: u64, max_bytes: u64) -> u64 {
+        let passed = self.marks.iter().take_while(|(_, rounds)| watermark.has_passed(rounds)).count();
+        self.start = self.marks.drain(..passed).next_back().map_or(self.start, |(place, _)| place);
+        let marked = self.marks.back().map_or(self.start, |(place, _)| *place);
+        if self.marks.len() < LOG_MARKS && end.saturating_sub(marked) > max_bytes / LOG_MARKS as u64 {
+            self.marks.push_back((end, watermark.written()));
+        }
+        end.saturating_sub(self.start)
+    }
+
+    /// The log behind a flush fence that began at a place.
+    pub(crate) fn from_place(start: u64) -> Self {
+        Self { start, marks: VecDeque::new() }
     }
 }
 
@@ -231,6 +265,20 @@ mod tests {
         assert_eq!(passed(&watermark, 4), [10], "the oldest waits on its own, the newest replaces the ones between");
         assert_eq!(passed(&watermark, 9), [90]);
         assert!(watermark.inner.lock().waiting.is_empty());
+    }
+
+    #[test]
+    fn a_flush_that_the_engine_began_shortens_the_log_behind_the_watermark() {
+        let watermark = Watermark::new(2);
+        let mut log = UnflushedLog::default();
+        for round in 1..=10 {
+            watermark.wrote(WRITER, Round(round), Instant::default());
+            assert_eq!(log.measure(&watermark, 100 * round, 1000), 100 * round);
+        }
+        watermark.advance(WRITER, Round(7), Instant::default());
+        assert_eq!(log.measure(&watermark, 1100, 1000), 400);
+        (12..100).for_each(|hundreds| _ = log.measure(&watermark, 100 * hundreds, 1000));
+        assert_eq!(log.marks.len(), LOG_MARKS);
     }
 
     #[test]
