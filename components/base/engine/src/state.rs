@@ -263,7 +263,7 @@ pub struct StateStatistics {
     pub flushed_bytes: u64,
     /// Bytes written by compactions.
     pub compacted_bytes: u64,
-    /// Flushes that completed.
+    /// Flushes that have begun. One flush writes all column families.
     pub flushes: u64,
     /// Bytes in memtables that no flush has made durable yet.
     pub unflushed_bytes: u64,

@@ -44,7 +44,8 @@ pub struct StateEngineConfig {
     /// Size of a memtable of each column family, in bytes. Small ones stay in the processor's caches: with sorted
     /// batches, 16 MiB took a tenth off the CPU of a write.
     pub memtable_bytes: u64,
-    /// Size of a memtable of a column family that holds much data. No effect up to `memtable_bytes`.
+    /// Size of a memtable once a column family holds much data. The memtables of all families together have twice this size. No effect
+    /// up to `memtable_bytes`.
     pub max_memtable_bytes: u64,
     /// Size of the block cache that all column families share, in bytes.
     pub block_cache_bytes: u64,

@@ -23,7 +23,7 @@ use engine::{
     StateRead, StateStatistics, WriterId,
 };
 use parking_lot::Mutex;
-use rocksdb::statistics::{Histogram, Ticker};
+use rocksdb::statistics::Ticker;
 use rocksdb::{ColumnFamily, DB, FlushOptions, Options, ReadOptions, WriteOptions, properties};
 use slog::Logger;
 use types::{KeyRange, Round};
@@ -43,6 +43,14 @@ use crate::error::Engine;
 use crate::gauges::{compaction_bytes, family_property, level_bytes, level0_files, property};
 use crate::manifest::{Manifest, ManifestNotes};
 use crate::{format, in_use};
+
+/// RocksDB counts the flushes of all families by their reasons.
+const FLUSHES: [Ticker; 4] = [
+    Ticker::AtomicFlushRequestReasonWriteBufferFull,
+    Ticker::AtomicFlushRequestReasonWriteBufferManager,
+    Ticker::AtomicFlushRequestReasonMemtableMaxRangeDeletions,
+    Ticker::AtomicFlushRequestReasonOther,
+];
 
 /// The data of a store, on RocksDB.
 pub struct RocksStateEngine {
@@ -276,7 +284,7 @@ impl StateEngine for RocksStateEngine {
         StateStatistics {
             flushed_bytes: self.options.get_ticker_count(Ticker::FlushWriteBytes),
             compacted_bytes: self.options.get_ticker_count(Ticker::CompactWriteBytes),
-            flushes: self.options.get_histogram_data(Histogram::FlushTime).count(),
+            flushes: FLUSHES.into_iter().map(|reason| self.options.get_ticker_count(reason)).sum(),
             unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
             pending_compaction_bytes: sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             stall_micros: self.options.get_ticker_count(Ticker::StallMicros) + self.pace.waited_micros(),

@@ -27,6 +27,9 @@ const MEMTABLE_RANGE_DELETIONS: u32 = 2_000;
 /// about as many in all, so a large one makes no scan much slower. RocksDB counts only forwards: `iterator` has the other direction.
 pub(super) const MEMTABLE_DEAD_ENTRIES: u32 = 200_000;
 
+/// All families are flushed when their memtables together reach the size of so many large ones. Transactions fill two: locks and versions.
+const LARGE_MEMTABLES: u64 = 2;
+
 /// A file is compacted soon when so many of so many neighbours in it are deletions: a scan passes over each of them.
 const CROWDED_DELETIONS: usize = 10_000;
 const CROWDED_NEIGHBOURS: usize = 2 * CROWDED_DELETIONS;
@@ -57,6 +60,10 @@ pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger)
     options.set_atomic_flush(true);
     // D3: with it, a flush could persist a writer's round before an older batch of the same writer.
     options.set_unordered_write(false);
+    if config.max_memtable_bytes > config.memtable_bytes {
+        // RocksDB flushes at seven eighths of this size.
+        options.set_db_write_buffer_size((LARGE_MEMTABLES * config.max_memtable_bytes / 7 * 8) as usize);
+    }
     options
 }
 

@@ -1,8 +1,8 @@
-//! The sizes of a column family's memtables and first levels follow its amount of data.
+//! The sizes of the memtables and of the first levels follow the amount of data.
 //!
 //! Small memtables stay in the processor's caches, and hold few overwritten values for a scan to pass. But compactions rewrite a byte
-//! more often the smaller the first levels are beside the last. So a family gets large ones once it holds much data. The files are
-//! the same in each shape.
+//! more often the smaller the first levels are beside the last. So a family gets large ones once it holds much data. One full memtable
+//! flushes all families (D2), so the others then get large memtables too. The files are the same in each shape.
 
 use engine::Family;
 use rocksdb::DB;
@@ -13,9 +13,9 @@ use crate::config::StateEngineConfig;
 use crate::gauges::level_bytes;
 use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
 
-/// A family is large from so many small memtables below level 0, and small again below half as many. Level 0 does not count: its
-/// files may all hold the same keys.
-const LARGE_FROM_MEMTABLES: u64 = 8;
+/// A family holds much data from so many small memtables below level 0, and until it has less than half as many. So the first
+/// compaction of new keys decides. Level 0 does not count: its files may all hold the same keys.
+const LARGE_FROM_MEMTABLES: u64 = 2;
 
 /// Files of level 0 that a large family compacts together. More would save writes, but a scan seeks in each of them.
 const LARGE_TRIGGER: i32 = 8;
@@ -25,6 +25,8 @@ enum Shape {
     /// What a family is opened with.
     #[default]
     Small,
+    /// Large memtables above small levels: the tables of this family hold a small part of much data.
+    LargeMemtables,
     Large,
     /// Small, for a disk that is low on space (D18).
     Hurried,
@@ -41,20 +43,19 @@ impl Shapes {
     /// Gives each family the shape that fits it now.
     pub(super) fn adapt(&mut self, db: &DB, config: &StateEngineConfig, logger: &Logger) {
         let (small, large) = (config.memtable_bytes, config.max_memtable_bytes);
-        for (of, shape) in Family::ALL.into_iter().zip(&mut self.families) {
-            let least = LARGE_FROM_MEMTABLES * small / if *shape == Shape::Large { 2 } else { 1 };
-            let (wanted, memtable, trigger) = if self.is_low_on_space {
-                (Shape::Hurried, small, HURRIED_TRIGGER)
-            } else if large > small && level_bytes(db, family(db, of), 1..) >= least {
-                (Shape::Large, large, LARGE_TRIGGER)
-            } else {
-                (Shape::Small, small, COMPACTION_TRIGGER)
-            };
+        let wanted = self.wanted(db, config);
+        for ((of, shape), wanted) in Family::ALL.into_iter().zip(&mut self.families).zip(wanted) {
             if *shape == wanted {
                 continue;
             }
             *shape = wanted;
-            let level = memtable * trigger.max(COMPACTION_TRIGGER) as u64;
+            let small_level = small * COMPACTION_TRIGGER as u64;
+            let (memtable, trigger, level) = match wanted {
+                Shape::Small => (small, COMPACTION_TRIGGER, small_level),
+                Shape::LargeMemtables => (large, COMPACTION_TRIGGER, small_level),
+                Shape::Large => (large, LARGE_TRIGGER, large * LARGE_TRIGGER as u64),
+                Shape::Hurried => (small, HURRIED_TRIGGER, small_level),
+            };
             let [memtable, trigger, level] = [memtable, trigger as u64, level].map(|number| number.to_string());
             let options =
                 [("write_buffer_size", &*memtable), (TRIGGER_OPTION, &trigger), ("max_bytes_for_level_base", &level)];
@@ -62,6 +63,25 @@ impl Shapes {
                 warn!(logger, "compactions of the state engine go on as before"; "cause" => %error);
             }
         }
+    }
+
+    fn wanted(&self, db: &DB, config: &StateEngineConfig) -> [Shape; Family::ALL.len()] {
+        if self.is_low_on_space {
+            return [Shape::Hurried; _];
+        }
+        if config.max_memtable_bytes <= config.memtable_bytes {
+            return [Shape::Small; _];
+        }
+        let is_much = |bytes, was_much| bytes >= (LARGE_FROM_MEMTABLES * config.memtable_bytes) >> u8::from(was_much);
+        let tables = Family::ALL.map(|of| level_bytes(db, family(db, of), 1..));
+        let are_memtables_large = matches!(self.families[0], Shape::LargeMemtables | Shape::Large);
+        if !tables.iter().any(|bytes| is_much(*bytes, are_memtables_large)) {
+            return [Shape::Small; _];
+        }
+        std::array::from_fn(|at| {
+            let is_large = is_much(tables[at], self.families[at] == Shape::Large);
+            if is_large { Shape::Large } else { Shape::LargeMemtables }
+        })
     }
 }
 
@@ -91,7 +111,7 @@ mod tests {
 
     use super::super::RocksStateEngine;
     use super::super::options::MEMTABLE_DEAD_ENTRIES;
-    use super::Shape::{Hurried, Large, Small};
+    use super::Shape::{Hurried, Large, LargeMemtables, Small};
     use super::*;
 
     const MEMTABLE: u64 = 256 << 10;
@@ -128,13 +148,46 @@ mod tests {
         assert!(2 * large < small, "{large} and {small} bytes");
     }
 
+    /// A lock and its deletion take more of a memtable than the version that stays.
+    #[test]
+    fn locks_do_not_end_the_flush_period_of_a_large_family() {
+        const VALUES: u64 = 3_000;
+        let directory = tempfile::tempdir().unwrap();
+        fill(&open(directory.path(), 0), 8);
+        let engine = open(directory.path(), 8 * MEMTABLE);
+        for seed in 0..VALUES {
+            batch(&engine, |batch| batch.put(ColumnFamily::Lock, noise(seed, 27), noise(seed, 270)));
+            batch(&engine, |batch| {
+                batch.put(ColumnFamily::Default, noise(seed, 36), noise(seed, 211));
+                batch.delete(ColumnFamily::Lock, noise(seed, 27));
+            });
+        }
+        assert_eq!(engine.statistics().flushes, 0);
+    }
+
+    #[test]
+    fn the_memtables_of_all_families_have_one_bound() {
+        let directory = tempfile::tempdir().unwrap();
+        fill(&open(directory.path(), 0), 8);
+        let engine = open(directory.path(), 8 * MEMTABLE);
+        let flushes_after = |seeds: std::ops::Range<u64>| {
+            for seed in seeds {
+                let value = noise(seed, MEMTABLE as usize / 4);
+                batch(&engine, |batch| Family::ALL.into_iter().for_each(|of| batch.put(of, "key", value.clone())));
+            }
+            engine.statistics().flushes
+        };
+        assert_eq!(flushes_after(0..14), 0);
+        assert_eq!(flushes_after(14..20), 1, "no memtable is full, but together they exceed two large ones");
+    }
+
     #[test]
     fn the_shape_follows_the_data_and_the_disk() {
         let directory = tempfile::tempdir().unwrap();
         fill(&open(directory.path(), 0), 16);
         let engine = open(directory.path(), 64 * MEMTABLE);
         let shapes = || engine.shapes.lock().families;
-        assert_eq!(shapes(), [Large, Small, Small, Small]);
+        assert_eq!(shapes(), [Large, LargeMemtables, LargeMemtables, LargeMemtables]);
 
         engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
         let before = engine.compaction_bytes();
