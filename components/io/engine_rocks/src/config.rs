@@ -57,6 +57,8 @@ pub struct StateEngineConfig {
     pub bottommost_compression: Compression,
     /// Threads for flushes and compactions; see [`LogEngineConfig::background_jobs`].
     pub background_jobs: u32,
+    /// Threads that share one compaction out of level 0, or one by hand. All but one are in addition to `background_jobs`.
+    pub subcompactions: u32,
 }
 
 /// How blocks are compressed.
@@ -92,6 +94,7 @@ impl Default for StateEngineConfig {
             compression: Compression::Lz4,
             bottommost_compression: Compression::Zstd,
             background_jobs: 4,
+            subcompactions: 1,
         }
     }
 }
@@ -149,10 +152,13 @@ impl LogEngineConfig {
 }
 
 impl StateEngineConfig {
-    /// What the compactions of more than the usual jobs may write (D18).
+    /// What the compactions of more than the usual jobs may write (D18). Subcompactions share the input of their compaction, but each
+    /// takes the space of a whole file in advance.
     pub(crate) fn further_compaction_bytes(&self) -> u64 {
         let compactions = self.background_jobs - self.background_jobs / 4;
-        u64::from(compactions.saturating_sub(USUAL_COMPACTIONS)) * MEMTABLES_PER_COMPACTION * self.memtable_bytes
+        let further = u64::from(compactions.saturating_sub(USUAL_COMPACTIONS)) * MEMTABLES_PER_COMPACTION;
+        let open_files = u64::from(compactions) * u64::from(self.subcompactions.saturating_sub(1));
+        (further + open_files) * self.memtable_bytes
     }
 
     /// The same for a disk of this size, if that is a small one: with smaller memtables, and fewer jobs.
@@ -160,7 +166,9 @@ impl StateEngineConfig {
     pub fn for_disk(&self, bytes: u64) -> Self {
         let share = share_of(bytes, MEMTABLE_SHARES.1);
         let (memtable_bytes, background_jobs) = for_disk(self.memtable_bytes, self.background_jobs, share);
-        Self { memtable_bytes, max_memtable_bytes: self.max_memtable_bytes.min(share), background_jobs, ..self.clone() }
+        let max_memtable_bytes = self.max_memtable_bytes.min(share);
+        let subcompactions = if self.memtable_bytes <= share { self.subcompactions } else { 1 };
+        Self { memtable_bytes, max_memtable_bytes, background_jobs, subcompactions, ..self.clone() }
     }
 
     /// Checks every value.
@@ -173,6 +181,7 @@ impl StateEngineConfig {
         section.within("max-memtable-bytes", self.max_memtable_bytes, (0, MEMTABLE_BYTES.1))?;
         section.within("block-cache-bytes", self.block_cache_bytes, BLOCK_CACHE_BYTES)?;
         section.within("block-bytes", self.block_bytes, BLOCK_BYTES)?;
+        section.within("subcompactions", self.subcompactions.into(), SUBCOMPACTIONS)?;
         section.within("background-jobs", self.background_jobs.into(), BACKGROUND_JOBS)
     }
 }
@@ -181,6 +190,7 @@ const MEMTABLE_BYTES: (u64, u64) = (MIB, 4096 * MIB);
 const BLOCK_CACHE_BYTES: (u64, u64) = (MIB, 1 << 44);
 const BLOCK_BYTES: (u64, u64) = (1 << 10, 4 * MIB);
 const BACKGROUND_JOBS: (u64, u64) = (2, 256);
+const SUBCOMPACTIONS: (u64, u64) = (1, 16);
 
 struct Section(&'static str);
 
@@ -218,6 +228,13 @@ mod tests {
         let log = LogEngineConfig { max_memtable_bytes: 1 << 30, ..log }.for_disk(64 << 30);
         let state = StateEngineConfig { max_memtable_bytes: 1 << 30, ..state }.for_disk(64 << 30);
         assert_eq!((log.max_memtable_bytes, state.max_memtable_bytes, state.background_jobs), (128 << 20, 64 << 20, 4));
+    }
+
+    #[test]
+    fn subcompactions_need_space() {
+        let state = StateEngineConfig { subcompactions: 4, ..StateEngineConfig::default() };
+        assert_eq!(state.further_compaction_bytes(), 3 * 3 * state.memtable_bytes);
+        assert_eq!([4 << 30, 32 << 30].map(|bytes| state.for_disk(bytes).subcompactions), [1, 4]);
     }
 
     #[test]

@@ -64,6 +64,7 @@ impl Config {
         choose!("state-engine.block-cache-bytes", state.block_cache_bytes, share(4, 1 << 44));
         // Each further compaction adds to the disk's reserve (D18).
         choose!("state-engine.background-jobs", state.background_jobs, (cores / 2).clamp(4, 8));
+        choose!("state-engine.subcompactions", state.subcompactions, (cores / 4).clamp(1, 4));
         // A written size of memtables is meant to hold.
         if !is_written("log-engine.memtable-bytes") {
             // A start on a full disk flushes the memtable into the real part of the reserve (D18).

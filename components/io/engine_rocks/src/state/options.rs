@@ -4,7 +4,7 @@ use std::path::Path;
 
 use engine::Family;
 use engine::state::VERSION_BYTES;
-use rocksdb::WriteOptions;
+use rocksdb::{AsRawPtr, WriteOptions};
 use rocksdb::{
     BlockBasedIndexType, BottommostLevelCompaction, Cache, ColumnFamilyDescriptor, CompactOptions, FlushOptions,
     IngestExternalFileOptions, Options, ReadOptions, ReadTier, SliceTransform,
@@ -60,6 +60,8 @@ pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger)
     options.set_atomic_flush(true);
     // D3: with it, a flush could persist a writer's round before an older batch of the same writer.
     options.set_unordered_write(false);
+    options.set_max_subcompactions(config.subcompactions);
+    count_without_timers(&options);
     if config.max_memtable_bytes > config.memtable_bytes {
         // RocksDB flushes at seven eighths of this size.
         options.set_db_write_buffer_size((LARGE_MEMTABLES * config.max_memtable_bytes / 7 * 8) as usize);
@@ -67,9 +69,27 @@ pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger)
     options
 }
 
+/// Keeps only the tickers of the statistics. Timers and histograms would cost each get and each seek. The crate's level of this name has
+/// the number of the next one, which keeps the histograms.
+fn count_without_timers(options: &Options) {
+    let level = librocksdb_sys::rocksdb_statistics_level_except_histogram_or_timers;
+    // SAFETY: the options live during the call, which keeps no pointer.
+    unsafe { librocksdb_sys::rocksdb_options_set_statistics_level(options.as_raw_ptr(), level as _) };
+}
+
+/// A hit in this cache takes no lock. Its table grows with its entries, in addresses that are reserved for a fifth of its size. A process
+/// that the kernel refuses these addresses is aborted, so the cache is never larger than the machine's memory.
+fn cache(bytes: u64) -> Cache {
+    const GROWING_TABLE: usize = 0;
+    // SAFETY: the call takes and gives only numbers.
+    let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
+    let memory = usize::try_from(pages).map_or(usize::MAX, |pages| pages.saturating_mul(rustix::param::page_size()));
+    Cache::new_hyper_clock_cache(memory.min(bytes as usize), GROWING_TABLE)
+}
+
 /// The four column families, each with options of its own; they share one block cache.
 pub(crate) fn families(keys: Keys, config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
-    let cache = Cache::new_lru_cache(config.block_cache_bytes as usize);
+    let cache = cache(config.block_cache_bytes);
     Family::ALL.map(|of| ColumnFamilyDescriptor::new(of.name(), family(base(keys, of), config, &cache))).into()
 }
 
@@ -185,7 +205,7 @@ mod tests {
 
     use engine::conformance::sample::noise;
     use engine::{IterRange, StateBatch, StateEngine, StateRead};
-    use rocksdb::statistics::Ticker;
+    use rocksdb::statistics::{Histogram, Ticker};
     use rocksdb::{CompactionDecision, DB, WaitForCompactOptions, properties};
     use slog::{Discard, Logger, o};
     use types::KeyRange;
@@ -233,6 +253,28 @@ mod tests {
         engine.get(ColumnFamily::Default.into(), b"050000").unwrap();
         let second = engine.statistics();
         assert!(second.cache_hits > first.cache_hits && second.cache_misses == first.cache_misses, "{second:?}");
+    }
+
+    #[test]
+    fn a_cache_of_any_size_begins_empty_and_keeps_its_bound() {
+        const MIB: u64 = 1 << 20;
+        for block_cache_bytes in [MIB, 1 << 44] {
+            let directory = tempfile::tempdir().unwrap();
+            let config = StateEngineConfig { block_cache_bytes, ..StateEngineConfig::default() };
+            let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+            assert!(engine.statistics().cache_bytes < MIB / 2);
+            let mut batch = StateBatch::default();
+            (0..400).for_each(|number| batch.put(ColumnFamily::Default, noise(number, 8), noise(number, 10_000)));
+            engine.write(&batch).unwrap();
+            engine.flush().unwrap();
+            assert!(
+                (0..400).all(|number| engine.get(ColumnFamily::Default.into(), &noise(number, 8)).unwrap().is_some())
+            );
+            let cached = engine.statistics().cache_bytes;
+            assert!((MIB / 2..block_cache_bytes + MIB / 8).contains(&cached), "{cached}");
+            let histograms = [Histogram::DbGet, Histogram::BytesPerRead];
+            assert_eq!(histograms.map(|of| engine.options.get_histogram_data(of).count()), [0, 0], "reads only count");
+        }
     }
 
     #[test]
