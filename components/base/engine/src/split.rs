@@ -150,7 +150,7 @@ fn key_only(range: &KeyRange) -> IterRange {
 
 /// A string above `low` and not above `high`, near the middle of the two: of the eight bytes behind what they have in
 /// common.
-fn middle(low: &[u8], high: &[u8]) -> Bytes {
+pub fn middle(low: &[u8], high: &[u8]) -> Bytes {
     let common = low.iter().zip(high).take_while(|(low, high)| low == high).count();
     let number = |key: &[u8]| {
         let mut window = [0; 8];

@@ -279,6 +279,12 @@ pub struct StateStatistics {
     pub cache_misses: u64,
     /// Bytes that the engine holds on disk, about.
     pub disk_bytes: u64,
+    /// The part of these bytes that lies in blob files, garbage included (D20).
+    pub blob_bytes: u64,
+    /// The garbage in blob files.
+    pub blob_garbage_bytes: u64,
+    /// The version of the engine's format on disk. Zero for an engine without files.
+    pub format_version: u8,
 }
 
 /// The data of a store: four column families, no write-ahead log, atomic flush (D2).
@@ -317,7 +323,7 @@ pub trait StateEngine: StateRead + 'static {
     }
 
     /// Rewrites the files of a range so that what was overwritten or deleted gives its space back, as far as the engine
-    /// has such and can. Blocks until that is done, and changes nothing that can be read.
+    /// has such and can. Blocks until that is done, and changes nothing that can be read. The space of blobs may return later (D20).
     fn compact(&self, _: &KeyRange) {}
 
     /// Tells whether the disk is low on space. As long as it is, what was deleted and flushed gives its space back
@@ -338,7 +344,8 @@ pub trait StateEngine: StateRead + 'static {
         0
     }
 
-    /// About how many bytes the keys of a range take in all user column families, memtables included.
+    /// About how many bytes the keys of a range take in all user column families, memtables included. Deleted values count until a
+    /// compaction, except for blobs.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 
     /// The part of these bytes that lies in one column family. An engine that cannot tell gives all of them.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine_rocks::{LogEngineConfig, StateEngineConfig};
+use engine_rocks::{LogEngineConfig, STATE_ENGINE_FORMAT, StateEngineConfig};
 use store::StoreConfig;
 
 const MIB: u64 = 1 << 20;
@@ -39,6 +39,9 @@ pub struct Settings {
     pub lease_reads: bool,
     /// Whether regions without work do without ticks and heartbeats. On by default.
     pub sleep: bool,
+    /// The format to which a start raises the store's data: 1 or 2. Format 2 writes values of 4 KiB and more only once. It ends an
+    /// upgrade: the format is never lowered, and version 0.2.0 refuses it. 1 by default.
+    pub format_version: u8,
 }
 
 impl Default for Settings {
@@ -60,6 +63,7 @@ impl Settings {
             copy_bytes_per_second: store.snapshots.bytes_per_second,
             lease_reads: store.region.lease_reads,
             sleep: store.region.sleep,
+            format_version: state.format_version,
         }
     }
 
@@ -79,6 +83,12 @@ impl Settings {
         if !(2..=256).contains(&self.file_threads) {
             return Err(format!("Settings::file_threads is {}: give 2 to 256", self.file_threads));
         }
+        if !(1..=STATE_ENGINE_FORMAT).contains(&self.format_version) {
+            return Err(format!(
+                "Settings::format_version is {}: give 1 to {STATE_ENGINE_FORMAT}",
+                self.format_version
+            ));
+        }
         if !(Duration::from_millis(100)..=Duration::from_secs(60)).contains(&self.election_timeout) {
             return Err(format!("Settings::election_timeout is {:?}: give 100ms to 60s", self.election_timeout));
         }
@@ -88,6 +98,7 @@ impl Settings {
     pub(crate) fn apply(&self, store: &mut StoreConfig, log: &mut LogEngineConfig, state: &mut StateEngineConfig) {
         state.block_cache_bytes = self.cache_bytes;
         state.memtable_bytes = self.write_buffer_bytes;
+        state.format_version = self.format_version;
         log.memtable_bytes = self.log_buffer_bytes;
         (state.background_jobs, log.background_jobs) = (self.file_threads, self.file_threads);
         store.split = store.split.with_region_bytes(self.region_bytes);
@@ -131,6 +142,7 @@ mod tests {
             region_bytes: 15 * MIB,
             election_timeout: Duration::from_secs(3),
             copy_bytes_per_second: 17,
+            format_version: 2,
         };
         settings.check().unwrap();
         let (store, log, state) = applied(&settings);
@@ -143,6 +155,7 @@ mod tests {
         let wrong = |settings: Settings| settings.check().unwrap_err();
         assert!(wrong(Settings { cache_bytes: 5, ..Default::default() }).starts_with("Settings::cache_bytes is 5"));
         assert!(wrong(Settings { file_threads: 1, ..Default::default() }).contains("file_threads"));
+        assert!(wrong(Settings { format_version: 3, ..Default::default() }).contains("format_version"));
         let election_timeout = Duration::from_millis(9);
         assert!(wrong(Settings { election_timeout, ..Default::default() }).contains("election_timeout is 9ms"));
     }

@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::{FIRST_FORMAT, STATE_ENGINE_FORMAT};
+
 /// A setting that the engines cannot run with.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("[{section}] {key} = {value}: must be from {least} to {most}")]
@@ -51,7 +53,7 @@ pub struct StateEngineConfig {
     pub block_cache_bytes: u64,
     /// Size of a block before compression, in bytes. Smaller ones read less for a point lookup and compress worse.
     pub block_bytes: u64,
-    /// Compression of the levels between the first two, which stay uncompressed, and the last.
+    /// Compression of the levels between the first two, which stay uncompressed, and the last. Also of blobs.
     pub compression: Compression,
     /// Compression of the last level, which holds most of the data.
     pub bottommost_compression: Compression,
@@ -59,6 +61,10 @@ pub struct StateEngineConfig {
     pub background_jobs: u32,
     /// Threads that share one compaction out of level 0, or one by hand. All but one are in addition to `background_jobs`.
     pub subcompactions: u32,
+    /// The format to which a start raises the directory, for good: earlier releases then refuse it. Format 2 allows blob files.
+    pub format_version: u8,
+    /// In format 2, values of `default` with at least so many bytes lie in blob files. Zero for none.
+    pub min_blob_bytes: u64,
 }
 
 /// How blocks are compressed.
@@ -95,6 +101,8 @@ impl Default for StateEngineConfig {
             bottommost_compression: Compression::Zstd,
             background_jobs: 4,
             subcompactions: 1,
+            format_version: FIRST_FORMAT,
+            min_blob_bytes: 4 << 10,
         }
     }
 }
@@ -182,6 +190,8 @@ impl StateEngineConfig {
         section.within("block-cache-bytes", self.block_cache_bytes, BLOCK_CACHE_BYTES)?;
         section.within("block-bytes", self.block_bytes, BLOCK_BYTES)?;
         section.within("subcompactions", self.subcompactions.into(), SUBCOMPACTIONS)?;
+        section.within("format-version", self.format_version.into(), FORMAT_VERSION)?;
+        section.within("min-blob-bytes", self.min_blob_bytes, BLOB_BYTES)?;
         section.within("background-jobs", self.background_jobs.into(), BACKGROUND_JOBS)
     }
 }
@@ -191,6 +201,8 @@ const BLOCK_CACHE_BYTES: (u64, u64) = (MIB, 1 << 44);
 const BLOCK_BYTES: (u64, u64) = (1 << 10, 4 * MIB);
 const BACKGROUND_JOBS: (u64, u64) = (2, 256);
 const SUBCOMPACTIONS: (u64, u64) = (1, 16);
+const FORMAT_VERSION: (u64, u64) = (FIRST_FORMAT as u64, STATE_ENGINE_FORMAT as u64);
+const BLOB_BYTES: (u64, u64) = (0, 4096 * MIB);
 
 struct Section(&'static str);
 

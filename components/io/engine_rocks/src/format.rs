@@ -14,11 +14,12 @@ use crate::error::Engine;
 /// has it (C1).
 pub const LOG_ENGINE_FORMAT: u8 = 2;
 
-/// The newest version of the state engine's keys and records that this build reads, and the one that it writes.
-pub const STATE_ENGINE_FORMAT: u8 = 1;
+/// The newest version of the state engine's keys and records that this build reads. A directory gets it only from the
+/// [setting](crate::StateEngineConfig::format_version) (D20).
+pub const STATE_ENGINE_FORMAT: u8 = 2;
 
 /// The version of a new directory.
-const FIRST_FORMAT: u8 = 1;
+pub(crate) const FIRST_FORMAT: u8 = 1;
 
 const FILE: &str = "FORMAT";
 
@@ -46,18 +47,19 @@ impl Engine {
 }
 
 /// Makes sure that the directory is of this engine and of a version that this build reads. A directory without a
-/// database becomes one of this engine.
+/// database becomes one of this engine. Gives the directory's version.
 ///
 /// # Errors
 /// `Record` for a newer version or another engine's directory; `Io` for a database that is not ours.
-pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<()> {
+pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<u8> {
     fs::create_dir_all(directory).map_err(|error| engine.file_error("open", directory, error))?;
     let path = directory.join(FILE);
     match fs::read(&path) {
         Ok(bytes) => check(engine, &bytes),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             refuse_foreign(engine, directory)?;
-            write(directory, &encode(engine, FIRST_FORMAT)).map_err(|error| engine.file_error("open", &path, error))
+            write(directory, &encode(engine, FIRST_FORMAT)).map_err(|error| engine.file_error("open", &path, error))?;
+            Ok(FIRST_FORMAT)
         }
         Err(error) => Err(engine.file_error("open", &path, error)),
     }
@@ -76,14 +78,14 @@ fn encode(engine: Engine, version: u8) -> Vec<u8> {
     Writer::record(version).u8(engine.number()).seal(crc32fast::hash)
 }
 
-fn check(engine: Engine, bytes: &[u8]) -> Result<()> {
-    let checked: std::result::Result<(), DecodeError> = (|| {
-        let (_, mut reader) = Reader::open(engine.record(), engine.format(), bytes, crc32fast::hash)?;
+fn check(engine: Engine, bytes: &[u8]) -> Result<u8> {
+    let checked: std::result::Result<u8, DecodeError> = (|| {
+        let (version, mut reader) = Reader::open(engine.record(), engine.format(), bytes, crc32fast::hash)?;
         let number = reader.u8()?;
         if number != engine.number() {
             return Err(reader.impossible("engine", number.into()));
         }
-        reader.finish()
+        reader.finish().map(|()| version)
     })();
     checked.map_err(|source| EngineError::Record { engine: engine.name(), source })
 }
@@ -136,12 +138,20 @@ mod tests {
     #[test]
     fn a_directory_has_version_1_until_it_is_raised() {
         let directory = tempfile::tempdir().unwrap();
-        let claimed = || claim(Engine::Log, directory.path()).map(|()| fs::read(directory.path().join(FILE)).unwrap());
+        let claimed = || claim(Engine::Log, directory.path()).map(|_| fs::read(directory.path().join(FILE)).unwrap());
         assert_eq!(claimed().unwrap(), encode(Engine::Log, 1));
         for _ in 0..2 {
             raise(Engine::Log, directory.path()).unwrap();
             assert_eq!(claimed().unwrap(), [2, 1, 0x04, 0xe8, 0x40, 0xeb]);
         }
+    }
+
+    #[test]
+    fn a_release_without_blobs_refuses_a_raised_state_engine_as_newer() {
+        let raised = encode(Engine::State, 2);
+        assert_eq!(raised, [2, 2, 0x9d, 0xe1, 0x11, 0x51]);
+        let refused = Reader::open(Engine::State.record(), 1, &raised, crc32fast::hash).map(drop).unwrap_err();
+        assert!(refused.to_string().contains("use a newer build"), "{refused}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::ops::RangeBounds;
 
 use rocksdb::properties::{self, PropName};
-use rocksdb::{ColumnFamily, DB};
+use rocksdb::{CStrLike, ColumnFamily, DB};
 
 use crate::config::MEMTABLES;
 
@@ -13,7 +13,7 @@ pub(crate) fn property(db: &DB, name: &PropName) -> u64 {
 }
 
 /// The same of a column family.
-pub(crate) fn family_property(db: &DB, family: &ColumnFamily, name: &PropName) -> u64 {
+pub(crate) fn family_property(db: &DB, family: &ColumnFamily, name: impl CStrLike) -> u64 {
     db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0)
 }
 

@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 
 use engine::conformance::{crash, log, random, sample, state};
 use engine::{Family, IterRange, StateEngine, StateRead};
-use engine_rocks::{Keys, RocksStateEngine};
+use engine_rocks::{Keys, RocksStateEngine, StateEngineConfig};
 use tempfile::TempDir;
 use types::{ColumnFamily, KeyRange};
 
-use crate::common::{child_part, die, logger, open_log, open_state, small_state_config, spawn_child};
+use crate::common::{
+    blob_state_config, child_part, die, logger, open_log, open_state, small_state_config, spawn_child,
+};
 
 const LOG_CRASHES: &str = "conformance::log_engine_over_a_crash";
 const STATE_CRASHES: &str = "conformance::state_engine_over_a_crash";
@@ -55,6 +57,17 @@ fn state_engine_with_the_filters_for_rows() {
         let directory = TempDir::new().unwrap();
         let (engine, files) = state_directories(directory.path());
         (check.run)(&RocksStateEngine::open_for(Keys::Rows, &engine, &small_state_config(), logger()).unwrap(), &files);
+    }
+}
+
+#[test]
+fn state_engine_with_blob_files() {
+    let config = StateEngineConfig { min_blob_bytes: 4, ..blob_state_config() };
+    for check in state::CHECKS.iter().chain(random::STATE_CHECKS) {
+        println!("state engine with blob files: {}", check.name);
+        let directory = TempDir::new().unwrap();
+        let (engine, files) = state_directories(directory.path());
+        (check.run)(&RocksStateEngine::open(&engine, &config, logger()).unwrap(), &files);
     }
 }
 

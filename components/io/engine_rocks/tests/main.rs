@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod blobs;
 mod clean_up;
 mod common;
 mod compact;

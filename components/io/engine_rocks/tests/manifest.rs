@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use testkit::wait::until;
 use types::{ColumnFamily, KeyRange, LogIndex, PeerId, RegionId, Round};
 
-use crate::common::{copy, open_log, open_state, try_open_log, try_open_state};
+use crate::common::{blob_files, blob_state_config, copy, logger, open_log, open_state, try_open_log, try_open_state};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -151,6 +151,36 @@ fn the_state_engine_loses_no_compaction() {
     state.compact(&KeyRange::all());
     drop(state);
     assert_eq!(open_after(directory.path(), count_keys, |copied| fs::write(manifest(copied), flushed).unwrap()), None);
+}
+
+fn flush_blob(state: &dyn StateEngine, number: u64) {
+    batch(state, |batch| batch.put(ColumnFamily::Default, format!("{number:0400}"), noise(number, 5000)));
+    state.flush().unwrap();
+}
+
+#[test]
+fn a_database_without_one_of_its_blob_files_is_refused() {
+    let directory = TempDir::new().unwrap();
+    flush_blob(&RocksStateEngine::open(directory.path(), &blob_state_config(), logger()).unwrap(), 1);
+    assert_eq!(open_after(directory.path(), count_keys, |_| {}), Some(1));
+    let remove = |copied: &Path| fs::remove_file(&blob_files(copied)[0]).unwrap();
+    assert_eq!(open_after(directory.path(), count_keys, remove), None);
+}
+
+#[test]
+fn a_power_cut_in_a_flush_of_blobs_is_no_damage() {
+    let [before, after] = [(); 2].map(|()| TempDir::new().unwrap());
+    let state = RocksStateEngine::open(after.path(), &blob_state_config(), logger()).unwrap();
+    flush_blob(&state, 1);
+    copy(after.path(), before.path());
+    flush_blob(&state, 2);
+    drop(state);
+    // The manifest names a blob file only when the file is on disk. Before that, any part of the file may be there.
+    let new = blob_files(after.path()).into_iter().max().unwrap();
+    let half =
+        |copied: &Path| fs::write(copied.join(new.file_name().unwrap()), &fs::read(&new).unwrap()[..2500]).unwrap();
+    assert_eq!(open_after(before.path(), count_keys, half), Some(1));
+    half_synced_changes_open(before.path(), after.path(), count_keys, [1, 2]);
 }
 
 /// RocksDB would make a new database, and delete the tables.

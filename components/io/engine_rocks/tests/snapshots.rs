@@ -19,7 +19,9 @@ use crate::common::logger;
 
 fn host() -> Host {
     let directory = TempDir::new().unwrap();
-    let engine = RocksStateEngine::open(&directory.path().join("state"), &StateEngineConfig::default(), logger());
+    // Snapshots carry plain values, also from blob files.
+    let config = StateEngineConfig { format_version: 2, min_blob_bytes: 64, ..StateEngineConfig::default() };
+    let engine = RocksStateEngine::open(&directory.path().join("state"), &config, logger());
     Host::real(Arc::new(engine.unwrap()), directory)
 }
 

@@ -143,7 +143,10 @@ impl Reclaimer {
             let plan = self.take(region).expect("each planned check has its plan");
             let range = &plan.range;
             let size = RegionSize { bytes: state.approximate_bytes(range)?, keys: state.approximate_keys(range)? };
-            if !HOLLOW_BYTES.contains(&size.bytes) || !is_hollow(&*state, &plan, size, &mut bytes)? {
+            let has_blobs = state.statistics().blob_bytes > 0;
+            let is_due =
+                is_worth_compacting(size, has_blobs) && is_hollow(&*state, &plan, size, has_blobs, &mut bytes)?;
+            if !is_due {
                 continue;
             }
             if self.disk.fits_temporary_file(size.bytes) {
@@ -172,9 +175,20 @@ impl Reclaimer {
     }
 }
 
-/// Whether a third of a region's keys are gone, or a third of the values that take most of its space. Adds the bytes that it reads
+/// A size leaves deleted blobs out, so a region that looks small may hide many bytes of them (D20).
+fn is_worth_compacting(size: RegionSize, has_blobs: bool) -> bool {
+    HOLLOW_BYTES.contains(&size.bytes) || has_blobs && size.bytes < *HOLLOW_BYTES.start()
+}
+
+/// Whether a third of a region's keys are gone, or a third of the values that may take most of its space. Adds the bytes that it reads
 /// to `read_bytes`.
-fn is_hollow(state: &dyn StateEngine, plan: &Plan, size: RegionSize, read_bytes: &mut u64) -> Result<bool, StoreError> {
+fn is_hollow(
+    state: &dyn StateEngine,
+    plan: &Plan,
+    size: RegionSize,
+    has_blobs: bool,
+    read_bytes: &mut u64,
+) -> Result<bool, StoreError> {
     let Plan { range, counters, .. } = plan;
     if size.keys < counters.deleted_keys.get().saturating_mul(LIVING_PER_DELETED) {
         return Ok(true);
@@ -195,8 +209,8 @@ fn is_hollow(state: &dyn StateEngine, plan: &Plan, size: RegionSize, read_bytes:
         return Ok(true);
     }
     // If `default` has all bytes, its keys have just been counted.
-    let has_most_bytes =
-        (size.bytes / 2..size.bytes).contains(&state.approximate_bytes_in(ColumnFamily::Default, range)?);
+    let least = if has_blobs { 0 } else { size.bytes / 2 };
+    let has_most_bytes = (least..size.bytes).contains(&state.approximate_bytes_in(ColumnFamily::Default, range)?);
     Ok(has_most_bytes && has_lost_a_third(&counters.deleted_values, &[ColumnFamily::Default])?)
 }
 
@@ -230,6 +244,14 @@ mod tests {
     use engine::memory::MemDisk;
 
     use super::*;
+
+    #[test]
+    fn a_small_region_is_worth_a_compaction_only_beside_blobs() {
+        let worth = |has_blobs| {
+            [0, 1 << 20, 2 << 30].map(|bytes| is_worth_compacting(RegionSize { bytes, keys: 0 }, has_blobs))
+        };
+        assert_eq!([false, true].map(worth), [[false, true, false], [true, true, false]]);
+    }
 
     #[test]
     fn the_keys_of_all_families_count() {

@@ -149,6 +149,7 @@ mod tests {
             "server.grpc-threads",
             "server.reserve-percent",
             "state-engine.background-jobs",
+            "state-engine.format-version",
             "state-engine.subcompactions",
         ];
         assert_eq!(counts, expected);

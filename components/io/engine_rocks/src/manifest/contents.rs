@@ -3,7 +3,7 @@
 //! A change is RocksDB's `VersionEdit`: a row of fields, each behind a tag. Tags and numbers are varints, and a string has its
 //! length in front.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const COMPARATOR: u64 = 1;
 const LOG_NUMBER: u64 = 2;
@@ -18,16 +18,25 @@ const FAMILY: u64 = 200;
 const NEW_FAMILY: u64 = 201;
 const LAST_FAMILY: u64 = 203;
 const ATOMIC_GROUP: u64 = 300;
+const NEW_BLOB_FILE: u64 = 400;
+const BLOB_GARBAGE: u64 = 401;
 /// A tag with this bit stands before a string, and a reader may pass over both.
 const OPTIONAL: u64 = 1 << 13;
 const FINISHED_LOG: u64 = OPTIONAL + 7;
 const LOGS_DELETED_BELOW: u64 = OPTIONAL + 8;
 /// Ends the further fields of a new table.
 const END_OF_TABLE: u64 = 1;
+/// One of these fields: the oldest blob file that the table points to.
+const OLDEST_BLOB_FILE: u64 = 4;
+/// Ends the further fields of a new blob file, and of its garbage.
+const END_OF_BLOB_FILE: u64 = 0;
 
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    tables: BTreeSet<u64>,
+    /// Each with the oldest blob file that it points to.
+    tables: BTreeMap<u64, Option<u64>>,
+    /// Each with the number of its blobs that are no garbage. No change names the deletion of a blob file.
+    blob_files: BTreeMap<u64, u64>,
     /// Finished files of the write-ahead log. The files below `first_log` are deleted.
     logs: BTreeSet<u64>,
     first_log: u64,
@@ -63,7 +72,21 @@ impl Contents {
                 let number = fields.number()?;
                 self.tables.remove(&number);
             }
-            NEW_TABLE => _ = self.tables.insert(fields.table()?),
+            NEW_TABLE => self.tables.extend([fields.table()?]),
+            NEW_BLOB_FILE => {
+                let (number, blobs) = fields.blobs()?;
+                let _checksum = (fields.string()?, fields.string()?);
+                fields.skip_to(END_OF_BLOB_FILE)?;
+                self.blob_files.insert(number, blobs);
+            }
+            BLOB_GARBAGE => {
+                let (number, garbage) = fields.blobs()?;
+                fields.skip_to(END_OF_BLOB_FILE)?;
+                let live = self.blob_files.remove(&number).unwrap_or(0).saturating_sub(garbage);
+                if live > 0 {
+                    self.blob_files.insert(number, live);
+                }
+            }
             FINISHED_LOG => _ = self.logs.insert(Fields(fields.string()?).number()?),
             LOGS_DELETED_BELOW => self.first_log = self.first_log.max(Fields(fields.string()?).number()?),
             tag if tag == COMPARATOR || tag == NEW_FAMILY || tag & OPTIONAL != 0 => _ = fields.string()?,
@@ -79,8 +102,12 @@ impl Contents {
 
     /// The names of the files that the database needs.
     pub(super) fn files(&self) -> impl Iterator<Item = String> {
-        let tables = self.tables.iter().map(|number| format!("{number:06}.sst"));
-        tables.chain(self.logs.range(self.first_log..).map(|number| format!("{number:06}.log")))
+        let tables = self.tables.keys().map(|number| format!("{number:06}.sst"));
+        // RocksDB also deletes the blob files that are older than all that the tables point to.
+        let oldest = self.tables.values().flatten().min();
+        let blob_files = oldest.into_iter().flat_map(|oldest| self.blob_files.range(oldest..));
+        let blob_files = blob_files.map(|(number, _)| format!("{number:06}.blob"));
+        tables.chain(blob_files).chain(self.logs.range(self.first_log..).map(|number| format!("{number:06}.log")))
     }
 }
 
@@ -99,17 +126,39 @@ impl<'a> Fields<'a> {
         self.0.split_off(..length)
     }
 
-    /// Reads the description of a new table, and gives the table's number.
-    fn table(&mut self) -> Option<u64> {
+    /// Reads the description of a new table, and gives the table's number and its oldest blob file.
+    fn table(&mut self) -> Option<(u64, Option<u64>)> {
         let _level = self.number()?;
         let number = self.number()?;
         let _bytes = self.number()?;
         let _keys = (self.string()?, self.string()?);
         let _sequences = (self.number()?, self.number()?);
-        while self.number()? != END_OF_TABLE {
+        let mut oldest_blob_file = None;
+        loop {
+            match self.number()? {
+                END_OF_TABLE => return Some((number, oldest_blob_file)),
+                OLDEST_BLOB_FILE => oldest_blob_file = Some(Fields(self.string()?).number()?),
+                _ => _ = self.string()?,
+            }
+        }
+    }
+
+    /// Reads the number of a blob file, and a count of its blobs.
+    fn blobs(&mut self) -> Option<(u64, u64)> {
+        let number = self.number()?;
+        let count = self.number()?;
+        let _bytes = self.number()?;
+        Some((number, count))
+    }
+
+    /// Passes over further fields, and over the tag that ends them.
+    fn skip_to(&mut self, end: u64) -> Option<()> {
+        loop {
+            if self.number()? == end {
+                return Some(());
+            }
             self.string()?;
         }
-        Some(number)
     }
 }
 
@@ -136,6 +185,18 @@ mod tests {
         let contents = contents(&[FLUSH, compaction, logs]);
         assert_eq!(contents.last_sequence(), Some(300));
         assert_eq!(contents.files().collect::<Vec<_>>(), ["000008.sst", "000005.log"]);
+    }
+
+    #[test]
+    fn a_blob_file_is_needed_while_a_table_may_point_to_it() {
+        // Table 9 points to the files from 5 on. The files 4, 5 and 6 have two blobs each.
+        let table = b"\x67\0\x09\x10\x01a\x01z\x01\x02\x04\x01\x05\x01";
+        let files = b"\x90\x03\x04\x02\x10\0\0\0\x90\x03\x05\x02\x10\0\0\0\x90\x03\x06\x02\x10\0\0\0";
+        let garbage = b"\x91\x03\x06\x01\x08\0";
+        let needed = |changes: &[&[u8]]| contents(changes).files().collect::<Vec<_>>().join(" ");
+        assert_eq!(needed(&[table, files, garbage]), "000009.sst 000005.blob 000006.blob");
+        assert_eq!(needed(&[table, files, garbage, garbage]), "000009.sst 000005.blob");
+        assert_eq!(needed(&[table, files, b"\x06\0\x09"]), "");
     }
 
     #[test]

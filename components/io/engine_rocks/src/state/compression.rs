@@ -82,8 +82,14 @@ fn sample(db: &DB, of: Family, start: &[u8], block_bytes: usize) -> Option<Vec<u
 }
 
 fn shrinks(block: &[u8]) -> bool {
+    packed_bytes(block) < block.len()
+}
+
+/// The size of a block in a level with Zstandard.
+pub(super) fn packed_bytes(block: &[u8]) -> usize {
     let mut packed = vec![0; zstd_safe::compress_bound(block.len())];
-    zstd_safe::compress(&mut packed[..], block, ZSTD_LEVEL).is_ok_and(|bytes| bytes <= block.len() / 8 * 7)
+    let bytes = zstd_safe::compress(&mut packed[..], block, ZSTD_LEVEL).ok();
+    bytes.filter(|bytes| *bytes <= block.len() / 8 * 7).unwrap_or(block.len())
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use rocksdb::{DB, LiveFile, Range, ReadTier, properties};
 use types::{ColumnFamily, KeyRange};
 
-use super::{family, options, read_error};
+use super::{blobs, family, options, read_error};
+use crate::config::StateEngineConfig;
 use crate::error::Engine;
 use crate::gauges::family_property;
 
@@ -57,13 +58,18 @@ pub(super) fn compact(db: &DB, range: &KeyRange) {
 }
 
 /// About how many bytes a range takes in the files and memtables of a column family.
-pub(super) fn approximate_bytes(db: &DB, of: Family, range: &KeyRange) -> Result<u64> {
-    Ok(file_bytes(db, of, range) + memtable_amount(db, of, range)?.bytes)
+pub(super) fn approximate_bytes(db: &DB, of: Family, range: &KeyRange, config: &StateEngineConfig) -> Result<u64> {
+    let in_blobs = if of == blobs::FAMILY { blobs::approximate_bytes(db, range, config)? } else { 0 };
+    Ok(table_bytes(db, of, range) + in_blobs + memtable_amount(db, of, range)?.bytes)
 }
 
-fn file_bytes(db: &DB, of: Family, range: &KeyRange) -> u64 {
+/// The part of these bytes that lies in tables, in whole blocks.
+pub(super) fn table_bytes(db: &DB, of: Family, range: &KeyRange) -> u64 {
     // Keys that begin with sixteen bytes of FF would be left out: they are rare, and this is an estimate.
     let end = range.end_bound().unwrap_or(&[0xFF; 16]);
+    if range.start[..] >= *end {
+        return 0;
+    }
     let sizes = db.get_approximate_sizes_cf(family(db, of), &[Range::new(&range.start, end)]);
     sizes.first().copied().unwrap_or(0)
 }
@@ -109,8 +115,8 @@ fn share(db: &DB, of: Family, file: &LiveFile, range: &KeyRange, entries: u64) -
         return 0;
     }
     // Other files of the same keys count in both estimates, and so cancel out, about.
-    let part = file_bytes(db, of, &shared);
-    let whole = file_bytes(db, of, &own).max(1);
+    let part = table_bytes(db, of, &shared);
+    let whole = table_bytes(db, of, &own).max(1);
     (u128::from(entries) * u128::from(part.min(whole)) / u128::from(whole)) as u64
 }
 
@@ -176,7 +182,6 @@ mod tests {
 
     use super::super::RocksStateEngine;
     use super::*;
-    use crate::config::StateEngineConfig;
 
     /// One file for each user family, with the same key.
     fn files(engine: &RocksStateEngine, directory: &std::path::Path) -> Vec<IngestFile> {

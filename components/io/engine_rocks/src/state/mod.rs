@@ -1,9 +1,10 @@
 //! The state engine: one RocksDB with four column families, no write-ahead log, atomic flush (D2).
 //!
-//! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], then [`snapshot`] and [`iterator`],
-//! [`sst`] and [`reader`].
+//! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], [`blobs`], then [`snapshot`] and
+//! [`iterator`], [`sst`] and [`reader`].
 
 mod batch;
+mod blobs;
 mod compression;
 mod files;
 mod iterator;
@@ -25,9 +26,10 @@ use engine::{
 use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
 use rocksdb::{ColumnFamily, DB, FlushOptions, Options, ReadOptions, WriteOptions, properties};
-use slog::Logger;
+use slog::{Logger, info};
 use types::{KeyRange, Round};
 
+use self::blobs::{BlobFiles, Collector};
 use self::compression::Compressions;
 use self::files::FileList;
 use self::iterator::{RocksIterator, read_options};
@@ -68,6 +70,9 @@ pub struct RocksStateEngine {
     manifest: ManifestNotes,
     flushing: Mutex<()>,
     config: StateEngineConfig,
+    /// The version in the directory's `FORMAT` file.
+    format: u8,
+    collector: Collector,
     shapes: Mutex<Shapes>,
     compressions: Mutex<Compressions>,
     pace: Pace,
@@ -89,12 +94,18 @@ impl RocksStateEngine {
     /// `Locked` when it is in use, `Record` when a newer build or another engine made it, `Corruption` when its
     /// files do not hang together.
     pub fn open_for(keys: Keys, path: &Path, config: &StateEngineConfig, logger: Logger) -> Result<Self> {
-        format::claim(Engine::State, path)?;
+        let found = format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
         Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.repair(&logger))?;
+        let format = found.max(config.format_version.min(format::STATE_ENGINE_FORMAT));
+        if format > found {
+            // Before RocksDB may write a blob: an earlier release would take the manifest's record of it for damage (D20).
+            format::raise(Engine::State, path)?;
+            info!(logger, "the state engine's format is raised: earlier releases refuse this directory"; "version" => format);
+        }
         let options = options::database(config, path, &logger);
         fail_point!("state-claimed");
-        let db = DB::open_cf_descriptors(&options, path, options::families(keys, config))
+        let db = DB::open_cf_descriptors(&options, path, options::families(keys, format, config))
             .map_err(|error| Engine::State.open_error(path, error))?;
         fail_point!("state-opened");
         let engine = Self {
@@ -110,6 +121,8 @@ impl RocksStateEngine {
             manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
             config: config.clone(),
+            format,
+            collector: Collector::default(),
             shapes: Mutex::default(),
             compressions: Mutex::default(),
             pace: Pace::default(),
@@ -242,6 +255,8 @@ impl StateEngine for RocksStateEngine {
 
     fn adapt(&self) {
         self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
+        let is_low_on_space = self.shapes.lock().is_low_on_space;
+        self.collector.adapt(&self.db, is_low_on_space, &self.config, &self.logger);
         let written =
             [Ticker::FlushWriteBytes, Ticker::CompactWriteBytes].map(|bytes| self.options.get_ticker_count(bytes));
         self.compressions.lock().adapt(&self.db, written.iter().sum(), &self.config, &self.logger);
@@ -250,7 +265,8 @@ impl StateEngine for RocksStateEngine {
     fn compaction_bytes(&self) -> u64 {
         let backlog = self.families().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes));
         let data = self.families().map(|family| level_bytes(&self.db, family, ..));
-        backlog.iter().sum::<u64>() + self.config.further_compaction_bytes().min(data.iter().sum())
+        let further = self.config.further_compaction_bytes().min(data.iter().sum());
+        backlog.iter().sum::<u64>() + further + self.collector.backlog_bytes()
     }
 
     fn start_compaction_bytes(&self) -> u64 {
@@ -262,12 +278,15 @@ impl StateEngine for RocksStateEngine {
         if range.is_empty() {
             return Ok(0);
         }
-        types::ColumnFamily::ALL.iter().map(|of| files::approximate_bytes(&self.db, (*of).into(), range)).sum()
+        types::ColumnFamily::ALL
+            .iter()
+            .map(|of| files::approximate_bytes(&self.db, (*of).into(), range, &self.config))
+            .sum()
     }
 
     fn approximate_bytes_in(&self, of: types::ColumnFamily, range: &KeyRange) -> Result<u64> {
         user_read(of.into());
-        if range.is_empty() { Ok(0) } else { files::approximate_bytes(&self.db, of.into(), range) }
+        if range.is_empty() { Ok(0) } else { files::approximate_bytes(&self.db, of.into(), range, &self.config) }
     }
 
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64> {
@@ -280,18 +299,23 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn statistics(&self) -> StateStatistics {
-        let sum = |name| self.families().into_iter().map(|family| family_property(&self.db, family, name)).sum();
+        let sum = |name| self.families().into_iter().map(|family| family_property(&self.db, family, name)).sum::<u64>();
+        let count = |tickers: &[Ticker]| tickers.iter().map(|ticker| self.options.get_ticker_count(*ticker)).sum();
+        let blobs = BlobFiles::of(&self.db);
         StateStatistics {
             flushed_bytes: self.options.get_ticker_count(Ticker::FlushWriteBytes),
             compacted_bytes: self.options.get_ticker_count(Ticker::CompactWriteBytes),
-            flushes: FLUSHES.into_iter().map(|reason| self.options.get_ticker_count(reason)).sum(),
+            flushes: count(&FLUSHES),
             unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
             pending_compaction_bytes: sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             stall_micros: self.options.get_ticker_count(Ticker::StallMicros) + self.pace.waited_micros(),
             cache_bytes: property(&self.db, properties::BLOCK_CACHE_USAGE),
-            cache_hits: self.options.get_ticker_count(Ticker::BlockCacheHit),
-            cache_misses: self.options.get_ticker_count(Ticker::BlockCacheMiss),
-            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
+            cache_hits: count(&[Ticker::BlockCacheHit, Ticker::BlobDbCacheHit]),
+            cache_misses: count(&[Ticker::BlockCacheMiss, Ticker::BlobDbCacheMiss]),
+            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE) + blobs::disk_bytes(&self.db),
+            blob_bytes: blobs.bytes,
+            blob_garbage_bytes: blobs.garbage_bytes,
+            format_version: self.format,
         }
     }
 }

@@ -12,7 +12,7 @@ use rocksdb::{
 use slog::Logger;
 use types::ColumnFamily;
 
-use super::pace;
+use super::{blobs, pace};
 use crate::config::StateEngineConfig;
 use crate::options::{self, FileSystem};
 
@@ -88,9 +88,16 @@ fn cache(bytes: u64) -> Cache {
 }
 
 /// The four column families, each with options of its own; they share one block cache.
-pub(crate) fn families(keys: Keys, config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
+pub(crate) fn families(keys: Keys, format: u8, config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
     let cache = cache(config.block_cache_bytes);
-    Family::ALL.map(|of| ColumnFamilyDescriptor::new(of.name(), family(base(keys, of), config, &cache))).into()
+    let descriptor = |of: Family| {
+        let mut options = family(base(keys, of), config, &cache);
+        if of == blobs::FAMILY {
+            blobs::set_options(&mut options, format, config, &cache);
+        }
+        ColumnFamilyDescriptor::new(of.name(), options)
+    };
+    Family::ALL.map(descriptor).into()
 }
 
 /// The options in which the column families differ.

@@ -8,13 +8,14 @@ use engine::Family;
 use rocksdb::DB;
 use slog::{Logger, warn};
 
+use super::blobs::{self, BlobFiles};
 use super::family;
 use crate::config::StateEngineConfig;
 use crate::gauges::level_bytes;
 use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
 
 /// A family holds much data from so many small memtables below level 0, and until it has less than half as many. So the first
-/// compaction of new keys decides. Level 0 does not count: its files may all hold the same keys.
+/// compaction of new keys decides. Level 0 does not count: its files may all hold the same keys. Blobs count.
 const LARGE_FROM_MEMTABLES: u64 = 2;
 
 /// Files of level 0 that a large family compacts together. More would save writes, but a scan seeks in each of them.
@@ -74,12 +75,15 @@ impl Shapes {
         }
         let is_much = |bytes, was_much| bytes >= (LARGE_FROM_MEMTABLES * config.memtable_bytes) >> u8::from(was_much);
         let tables = Family::ALL.map(|of| level_bytes(db, family(db, of), 1..));
+        let blobs = Family::ALL.map(|of| if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 });
         let are_memtables_large = matches!(self.families[0], Shape::LargeMemtables | Shape::Large);
-        if !tables.iter().any(|bytes| is_much(*bytes, are_memtables_large)) {
+        if !tables.iter().zip(blobs).any(|(tables, blobs)| is_much(tables + blobs, are_memtables_large)) {
             return [Shape::Small; _];
         }
         std::array::from_fn(|at| {
-            let is_large = is_much(tables[at], self.families[at] == Shape::Large);
+            let was_large = self.families[at] == Shape::Large;
+            // A flush of blobs makes a small table, and a large first level would be rewritten for a few pointers.
+            let is_large = is_much(tables[at], was_large) && tables[at] >= blobs[at] >> u8::from(was_large);
             if is_large { Shape::Large } else { Shape::LargeMemtables }
         })
     }
@@ -203,6 +207,17 @@ mod tests {
         engine.compact(&KeyRange::all());
         engine.adapt();
         assert_eq!(shapes(), [Small; 4]);
+    }
+
+    #[test]
+    fn blobs_get_large_memtables_above_small_levels() {
+        let directory = tempfile::tempdir().unwrap();
+        let sizes =
+            StateEngineConfig { memtable_bytes: MEMTABLE, max_memtable_bytes: 4 * MEMTABLE, ..Default::default() };
+        let config = StateEngineConfig { format_version: 2, ..sizes };
+        let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+        fill(&engine, 8);
+        assert_eq!(engine.shapes.lock().families, [LargeMemtables; 4]);
     }
 
     #[test]

@@ -25,6 +25,16 @@ pub fn small_state_config() -> StateEngineConfig {
     StateEngineConfig { memtable_bytes: 1 << 20, block_cache_bytes: 1 << 20, ..StateEngineConfig::default() }
 }
 
+/// The same in the format with blob files.
+pub fn blob_state_config() -> StateEngineConfig {
+    StateEngineConfig { format_version: 2, ..small_state_config() }
+}
+
+pub fn blob_files(directory: &Path) -> Vec<std::path::PathBuf> {
+    let files = directory.read_dir().unwrap().map(|file| file.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "blob")).collect()
+}
+
 pub fn logger() -> Logger {
     Logger::root(Discard, o!())
 }

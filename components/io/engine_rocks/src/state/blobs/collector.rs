@@ -1,0 +1,132 @@
+//! Decides when RocksDB collects the garbage in blob files, and in how many files (D20).
+//!
+//! While it collects, RocksDB moves the live blobs of the oldest files into new files, also when the oldest files have no garbage. So
+//! the collection runs only while there is much garbage, and inserts alone never start it. Scattered keys free no old file before all
+//! tables are rewritten. Until then the moved blobs take their space twice.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use rocksdb::{DB, properties};
+use slog::{Logger, info, warn};
+
+use super::super::family;
+use super::{BlobFiles, FAMILY, file_bytes};
+use crate::config::StateEngineConfig;
+use crate::gauges::family_property;
+
+/// The collection begins when one in so many bytes of the family's files is garbage, and ends below the second share.
+const GARBAGE_SHARES: (u64, u64) = (4, 5);
+
+/// The same while the disk is low on space.
+const HURRIED_GARBAGE_SHARES: (u64, u64) = (32, 64);
+
+/// One in so many files is collected at a time. Fewer would rewrite the tables more often.
+const FILE_SHARE: u64 = 8;
+
+/// These files may take one in so many of the disk's free bytes.
+const FREE_SHARE: u64 = 4;
+
+/// What a decision rests on.
+#[derive(Clone, Copy, Debug)]
+struct Situation {
+    blobs: BlobFiles,
+    table_bytes: u64,
+    /// How many full blob files the disk has space for.
+    free_files: u64,
+    is_low_on_space: bool,
+    is_collecting: bool,
+}
+
+impl Situation {
+    /// How many of the oldest files to collect.
+    fn files_to_collect(self) -> u64 {
+        let (begin, end) = if self.is_low_on_space { HURRIED_GARBAGE_SHARES } else { GARBAGE_SHARES };
+        let share = if self.is_collecting { end } else { begin };
+        if self.blobs.garbage_bytes <= (self.blobs.bytes + self.table_bytes) / share {
+            return 0;
+        }
+        (self.blobs.count / FILE_SHARE).min(self.free_files / FREE_SHARE).max(1)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(in crate::state) struct Collector {
+    /// The share of the files that RocksDB collects, from the oldest on. Zero while it collects none.
+    cutoff: Mutex<f64>,
+    /// Beside the lock, because a check of the disk must not wait for a change of options.
+    backlog_bytes: AtomicU64,
+}
+
+impl Collector {
+    /// What the collection may write before it deletes anything (D18).
+    pub(in crate::state) fn backlog_bytes(&self) -> u64 {
+        self.backlog_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Begins or ends the collection, or fits it to the files and to the disk.
+    pub(in crate::state) fn adapt(&self, db: &DB, is_low_on_space: bool, config: &StateEngineConfig, logger: &Logger) {
+        let mut in_use = self.cutoff.lock();
+        let blobs = BlobFiles::of(db);
+        let is_collecting = *in_use > 0.0;
+        if blobs.count == 0 && !is_collecting {
+            return;
+        }
+        let free_bytes = rustix::fs::statvfs(db.path()).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let free_files = free_bytes / file_bytes(config);
+        let table_bytes = family_property(db, family(db, FAMILY), properties::LIVE_SST_FILES_SIZE);
+        let wanted = Situation { blobs, table_bytes, free_files, is_low_on_space, is_collecting }.files_to_collect();
+        self.backlog_bytes.store((wanted * file_bytes(config)).min(blobs.live_bytes()), Ordering::Relaxed);
+        let present = (*in_use * blobs.count as f64) as u64;
+        // Each change of options writes a file, so up to half fewer files than wanted will do.
+        if is_collecting == (wanted > 0) && (wanted.div_ceil(2)..=wanted).contains(&present) {
+            return;
+        }
+        // RocksDB rounds the number of files down.
+        let cutoff = if wanted == 0 { 0.0 } else { ((wanted as f64 + 0.5) / blobs.count as f64).min(1.0) };
+        let options = [
+            ("enable_blob_garbage_collection", &*(wanted > 0).to_string()),
+            ("blob_garbage_collection_age_cutoff", &cutoff.to_string()),
+            // The garbage may lie in younger files, which come only behind the oldest.
+            ("blob_garbage_collection_force_threshold", "0"),
+        ];
+        let changed = db.set_options_cf(family(db, FAMILY), &options);
+        if let Err(error) = changed {
+            return warn!(logger, "the collection of blob files goes on as before"; "cause" => %error);
+        }
+        *in_use = cutoff;
+        if is_collecting != (wanted > 0) {
+            let event = if is_collecting { "ends" } else { "begins" };
+            info!(logger, "the collection of blob files {event}"; "bytes" => blobs.bytes, "garbage_bytes" => blobs.garbage_bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CALM: Situation = Situation {
+        blobs: BlobFiles { count: 80, bytes: 900, garbage_bytes: 0 },
+        table_bytes: 100,
+        free_files: 1000,
+        is_low_on_space: false,
+        is_collecting: false,
+    };
+
+    fn files(garbage_bytes: u64, situation: Situation) -> u64 {
+        Situation { blobs: BlobFiles { garbage_bytes, ..situation.blobs }, ..situation }.files_to_collect()
+    }
+
+    #[test]
+    fn only_much_garbage_is_collected() {
+        assert_eq!([0, 250, 251].map(|garbage| files(garbage, CALM)), [0, 0, 10]);
+        assert_eq!([200, 201].map(|garbage| files(garbage, Situation { is_collecting: true, ..CALM })), [0, 10]);
+        assert_eq!([31, 32].map(|garbage| files(garbage, Situation { is_low_on_space: true, ..CALM })), [0, 10]);
+    }
+
+    #[test]
+    fn the_collected_files_fit_the_free_space() {
+        assert_eq!([40, 12, 0].map(|free_files| files(900, Situation { free_files, ..CALM })), [10, 3, 1]);
+    }
+}
