@@ -53,7 +53,7 @@ pub struct StateEngineConfig {
     pub block_cache_bytes: u64,
     /// Size of a block before compression, in bytes. Smaller ones read less for a point lookup and compress worse.
     pub block_bytes: u64,
-    /// Compression of the levels between the first two, which stay uncompressed, and the last. Also of blobs.
+    /// Compression of the levels between the first two, which stay uncompressed, and the last. Also of blobs, and of locks.
     pub compression: Compression,
     /// Compression of the last level, which holds most of the data.
     pub bottommost_compression: Compression,

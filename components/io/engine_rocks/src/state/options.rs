@@ -95,6 +95,10 @@ pub(crate) fn families(keys: Keys, format: u8, config: &StateEngineConfig) -> Ve
         if of == blobs::FAMILY {
             blobs::set_options(&mut options, format, config, &cache);
         }
+        if (keys, of) == (Keys::Rows, Family::User(ColumnFamily::Lock)) {
+            // A flush writes a deletion for each lock that has ended. Bare keys compress well, and are seldom read.
+            options.set_compression_per_level(&[options::compression_type(config.compression)]);
+        }
         ColumnFamilyDescriptor::new(of.name(), options)
     };
     Family::ALL.map(descriptor).into()
@@ -282,6 +286,22 @@ mod tests {
             let histograms = [Histogram::DbGet, Histogram::BytesPerRead];
             assert_eq!(histograms.map(|of| engine.options.get_histogram_data(of).count()), [0, 0], "reads only count");
         }
+    }
+
+    #[test]
+    fn a_flush_compresses_the_deletions_of_locks() {
+        let [plain, compressed] = [Keys::Raw, Keys::Rows].map(|keys| {
+            let directory = tempfile::tempdir().unwrap();
+            let config = StateEngineConfig::default();
+            let engine =
+                RocksStateEngine::open_for(keys, directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+            let mut batch = StateBatch::default();
+            (0..5000).for_each(|number| batch.delete(ColumnFamily::Lock, [noise(number, 8), vec![0; 19]].concat()));
+            engine.write(&batch).unwrap();
+            engine.flush().unwrap();
+            engine.statistics().flushed_bytes
+        });
+        assert!(3 * compressed < 2 * plain, "{compressed} and {plain} bytes");
     }
 
     #[test]
