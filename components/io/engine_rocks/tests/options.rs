@@ -74,6 +74,10 @@ fn the_state_engine_runs_with_its_options_in_every_column_family() {
         &options["DBOptions"],
         &[("atomic_flush", "true"), ("unordered_write", "false"), ("paranoid_checks", "true")],
     );
+    assert_options(
+        &options["CFOptions \"default\""],
+        &[("memtable_whole_key_filtering", "true"), ("memtable_prefix_bloom_size_ratio", "0.020000")],
+    );
     for family in Family::ALL {
         assert_options(
             &options[&format!("CFOptions \"{}\"", family.name())],

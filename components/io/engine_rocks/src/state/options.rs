@@ -113,8 +113,8 @@ fn base(keys: Keys, of: Family) -> Options {
             options.set_prefix_extractor(row);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
         }
-        // Each read of a transaction looks for a lock, and nearly always finds none.
-        (Keys::Rows, Family::User(ColumnFamily::Lock)) => {
+        // Most values lie in files. A transaction that looks for a lock nearly always finds none.
+        (_, Family::User(ColumnFamily::Default)) | (Keys::Rows, Family::User(ColumnFamily::Lock)) => {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
         }

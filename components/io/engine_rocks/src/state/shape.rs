@@ -125,6 +125,15 @@ mod tests {
         RocksStateEngine::open(path, &config, Logger::root(Discard, o!())).unwrap()
     }
 
+    /// An engine with much data, after one flush: a memtable with a filter keeps the size with which it began.
+    fn open_large(path: &Path, max_memtable_bytes: u64) -> RocksStateEngine {
+        fill(&open(path, 0), 16);
+        let engine = open(path, max_memtable_bytes);
+        batch(&engine, |batch| batch.put(ColumnFamily::Default, "first", ""));
+        engine.flush().unwrap();
+        engine
+    }
+
     /// Writes so many small memtables of scattered keys. Compactions keep up.
     fn fill(engine: &RocksStateEngine, memtables: u64) {
         fill_from(engine, 0, memtables);
@@ -157,8 +166,7 @@ mod tests {
     fn locks_do_not_end_the_flush_period_of_a_large_family() {
         const VALUES: u64 = 3_000;
         let directory = tempfile::tempdir().unwrap();
-        fill(&open(directory.path(), 0), 8);
-        let engine = open(directory.path(), 8 * MEMTABLE);
+        let engine = open_large(directory.path(), 8 * MEMTABLE);
         for seed in 0..VALUES {
             batch(&engine, |batch| batch.put(ColumnFamily::Lock, noise(seed, 27), noise(seed, 270)));
             batch(&engine, |batch| {
@@ -166,20 +174,19 @@ mod tests {
                 batch.delete(ColumnFamily::Lock, noise(seed, 27));
             });
         }
-        assert_eq!(engine.statistics().flushes, 0);
+        assert_eq!(engine.statistics().flushes, 1, "only the flush before the locks");
     }
 
     #[test]
     fn the_memtables_of_all_families_have_one_bound() {
         let directory = tempfile::tempdir().unwrap();
-        fill(&open(directory.path(), 0), 8);
-        let engine = open(directory.path(), 8 * MEMTABLE);
+        let engine = open_large(directory.path(), 8 * MEMTABLE);
         let flushes_after = |seeds: std::ops::Range<u64>| {
             for seed in seeds {
                 let value = noise(seed, MEMTABLE as usize / 4);
                 batch(&engine, |batch| Family::ALL.into_iter().for_each(|of| batch.put(of, "key", value.clone())));
             }
-            engine.statistics().flushes
+            engine.statistics().flushes - 1
         };
         assert_eq!(flushes_after(0..14), 0);
         assert_eq!(flushes_after(14..20), 1, "no memtable is full, but together they exceed two large ones");
@@ -188,8 +195,7 @@ mod tests {
     #[test]
     fn the_shape_follows_the_data_and_the_disk() {
         let directory = tempfile::tempdir().unwrap();
-        fill(&open(directory.path(), 0), 16);
-        let engine = open(directory.path(), 64 * MEMTABLE);
+        let engine = open_large(directory.path(), 64 * MEMTABLE);
         let shapes = || engine.shapes.lock().families;
         assert_eq!(shapes(), [Large, LargeMemtables, LargeMemtables, LargeMemtables]);
 
