@@ -49,12 +49,13 @@ async fn round(cuts: usize, value_bytes: usize) {
         process.data_dir = directory.join(&process.name);
         process
     };
-    // Small memtables that grow, so that cuts meet the flushes of both engines.
+    // Small memtables that grow, so that cuts meet the flushes of both engines. The larger values go into blob files.
     let shape = ClusterShape::default()
         .setting("LOG_ENGINE__MEMTABLE_BYTES", 1 << 20)
         .setting("LOG_ENGINE__MAX_MEMTABLE_BYTES", 8 << 20)
         .setting("STATE_ENGINE__MEMTABLE_BYTES", 1 << 20)
-        .setting("STATE_ENGINE__MAX_MEMTABLE_BYTES", 2 << 20);
+        .setting("STATE_ENGINE__MAX_MEMTABLE_BYTES", 2 << 20)
+        .setting("STATE_ENGINE__FORMAT_VERSION", 2);
     let mut cluster = Cluster::start_placed(shape, on_disk).await;
     let load = Load::start(&cluster.raw_client().await, value_bytes);
     let mut rng = Rng::new(value_bytes as u64);
