@@ -250,7 +250,8 @@ pub enum LogOp {
         peer: PeerId,
         /// The entries; may be empty, then only the hard state is written.
         entries: Vec<Entry>,
-        /// The newest hard state, not that of some ready (D1).
+        /// The newest term and vote, not those of some ready. The commit index may be older (D1). An unchanged hard state costs
+        /// no record.
         hard_state: HardState,
     },
     /// Deletes the entries below an index (D5). Has no effect if the log belongs to another peer by now, because

@@ -22,6 +22,9 @@ pub struct Capacities {
     /// Writes of a region that wait for the log engine. The region gathers what happens meanwhile into its next write. A store with
     /// threads for the log lowers this bound to one (D19).
     pub unwritten_readies: usize,
+    /// Entries by which the commit index moves until a write of entries records it again (D1). After a crash, a peer needs a leader
+    /// to apply them.
+    pub unrecorded_commits: u64,
     /// Messages of a region that wait for the log engine. Further ones are dropped, and raft sends them again.
     pub held_messages: usize,
     /// Entries that a member may lack when a merge is ordered: the log must be level within a moment.
@@ -70,6 +73,7 @@ impl Capacities {
         contacts: 16,
         read_questions: 8,
         unwritten_readies: 256,
+        unrecorded_commits: 32,
         held_messages: 4096,
         merge_lag: 64,
         transfer_lag: 256,

@@ -53,7 +53,8 @@ fn a_sleeping_region_keeps_its_lease_while_it_waits_for_a_dead_target() {
 fn a_store_that_replays_the_log_of_another_region_gets_no_leadership() {
     let (mut cluster, region) = asleep();
     cluster.nodes[1].stepper.as_mut().unwrap().flush();
-    for _ in 0..3 {
+    // So many that the log engine knows of their commit (D1).
+    for _ in 0..types::Capacities::DEFAULT.unrecorded_commits + 3 {
         cluster.put(0, "key9999", "value");
         cluster.settle();
     }

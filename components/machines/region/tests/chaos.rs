@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft::eraftpb::MessageType;
 use region::{Input, RangeInput, Region, RegionConfig, RegionStatus, Role, StoreInput};
 use types::seed::{Rng, Seed};
-use types::{MemberChange, PeerId, PeerRole, RegionDescriptor, RegionId, RequestError, StoreId};
+use types::{Capacities, MemberChange, PeerId, PeerRole, RegionDescriptor, RegionId, RequestError, StoreId};
 
 use crate::support::cluster::{Answer, Cluster};
 use crate::support::describe;
@@ -64,6 +64,7 @@ impl Chaos {
             newcomer_ticks: 60,
             stale_ticks: 30,
             joint_ticks: if seed.is_multiple_of(2) { 0 } else { 20 },
+            capacities: Capacities { unrecorded_commits: 1 + seed % 3 * 8, ..Capacities::DEFAULT },
             seed: Seed(seed),
             ..RegionConfig::default()
         };

@@ -182,6 +182,28 @@ fn the_commit_of_a_membership_entry_is_written() {
     assert!(cluster.member(2).writing.is_empty(), "an ordinary entry's commit was written");
 }
 
+/// D1: most writes of entries repeat the hard state. D8: a start continues from what is applied, and a leader tells the rest.
+#[test]
+fn the_recorded_commit_may_lag_behind_what_was_applied() {
+    for loses_state in [false, true] {
+        let mut cluster = three();
+        let mut recorded = Vec::new();
+        for number in 0..40 {
+            let write = cluster.proposal(cluster.header(), &format!("key {number}"));
+            cluster.round(1, vec![write]);
+            cluster.deliver_until_quiet();
+            recorded.push(cluster.member(2).hard_state().commit.0);
+        }
+        recorded.dedup();
+        assert_eq!((recorded, status(&cluster, 2).apply_state.applied.0), (vec![5, 37], 45));
+        cluster.crash(2, 0);
+        cluster.start(2, loses_state);
+        assert_eq!(status(&cluster, 2).apply_state.applied.0, if loses_state { 37 } else { 45 });
+        cluster.pass(1, 2);
+        assert_eq!(status(&cluster, 2).apply_state.applied.0, 46);
+    }
+}
+
 #[test]
 fn what_was_proposed_before_a_transfer_in_the_same_round_is_kept() {
     let mut cluster = three();

@@ -75,7 +75,9 @@ fn key(word: &str) -> String {
 
 impl Script {
     fn new() -> Self {
-        let config = RegionConfig { election_ticks: 10, heartbeat_ticks: 2, ..RegionConfig::default() };
+        let mut config = RegionConfig { election_ticks: 10, heartbeat_ticks: 2, ..RegionConfig::default() };
+        // A script has few entries. Each of its writes shows the commit index.
+        config.capacities.unrecorded_commits = 1;
         Self { config, voters: Vec::new(), learners: Vec::new(), cluster: None, kept: Vec::new() }
     }
 

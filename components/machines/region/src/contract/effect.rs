@@ -103,7 +103,7 @@ pub struct Persist {
     pub ready: ReadyNumber,
     /// The entries to append. They replace the log from the index of the first one on. May be empty.
     pub entries: Vec<Entry>,
-    /// The newest hard state.
+    /// The newest term and vote. The commit index may be that of an earlier write (D1).
     pub hard_state: HardState,
 }
 

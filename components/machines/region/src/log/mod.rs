@@ -64,7 +64,7 @@ impl Log {
     /// The restored log. Reads the uncommitted entries, to find those whose commit must be written (D1).
     pub(crate) fn new(core: &Core, restored: &Restored) -> Result<Self, RegionError> {
         let &Restored { apply_state, hard_state, last_index, log_bytes, .. } = restored;
-        let mut persists = Persists::new(hard_state.term, hard_state.vote, &core.config().capacities);
+        let mut persists = Persists::new(hard_state, &core.config().capacities);
         let mut low = hard_state.commit.next();
         while low <= last_index {
             let entries = core.storage().read(low, last_index.next(), PIECE_BYTES)?;
@@ -146,6 +146,12 @@ impl Log {
         // written (D1).
         let mut hard_state = from_raft_hard_state(&core.raft().hard_state());
         let mut demand = self.persists.demand(hard_state.term, hard_state.vote, hard_state.commit, has_entries);
+        if demand.write {
+            // A recovery takes only the applied records of the system region, and not the rest of its log (U7).
+            let is_exact = demand.barrier || core.descriptor().is_system();
+            let least_step = if is_exact { 1 } else { core.config().capacities.unrecorded_commits };
+            hard_state.commit = self.persists.record_commit(hard_state.commit, least_step);
+        }
         if planted!("ready-hard-state") && has_entries {
             hard_state = ready.hs().map(from_raft_hard_state).unwrap_or_default();
         }

@@ -2,12 +2,15 @@
 
 use std::collections::VecDeque;
 
-use engine::Entry;
+use engine::{Entry, HardState};
 use raft::eraftpb::Message;
 use types::{Capacities, LogIndex, PeerId, ReadyNumber, Term};
 
-use crate::contract::is_snapshot;
+use crate::contract::{entries_bytes, is_snapshot};
 use crate::core::must_record_commit;
+
+/// After so many bytes of entries a write records the commit index, however few the entries are (D1).
+const UNRECORDED_BYTES: u64 = 256 << 10;
 
 /// What a ready must do before its messages may leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,9 @@ pub(super) struct Persists {
     held: VecDeque<Held>,
     term: Term,
     vote: PeerId,
+    /// The commit index of the newest write, and the bytes of the entries that have come since it changed.
+    commit: LogIndex,
+    unrecorded_bytes: u64,
     /// Entries above the commit index for which [`must_record_commit`] holds, ascending.
     to_record: VecDeque<LogIndex>,
     dropped: u64,
@@ -42,7 +48,7 @@ pub(super) struct Persists {
 
 impl Persists {
     /// Nothing on its way; this is what the log engine holds.
-    pub(super) fn new(term: Term, vote: PeerId, capacities: &Capacities) -> Self {
+    pub(super) fn new(HardState { term, vote, commit }: HardState, capacities: &Capacities) -> Self {
         Self {
             most_outstanding: capacities.unwritten_readies,
             most_held: capacities.held_messages,
@@ -52,6 +58,8 @@ impl Persists {
             held: VecDeque::new(),
             term,
             vote,
+            commit,
+            unrecorded_bytes: 0,
             to_record: VecDeque::new(),
             dropped: 0,
         }
@@ -64,6 +72,7 @@ impl Persists {
             self.to_record.pop_back();
         }
         self.to_record.extend(entries.iter().filter(|e| must_record_commit(e)).map(|e| LogIndex(e.index)));
+        self.unrecorded_bytes += entries_bytes(entries);
     }
 
     /// Whether this hard state must be durable before any message leaves.
@@ -80,6 +89,16 @@ impl Persists {
             self.to_record.pop_front();
         }
         Demand { write: barrier || has_entries, barrier }
+    }
+
+    /// The commit index for a write: raft's own if that is at least `least_step` entries ahead, and otherwise the one of the last
+    /// write. The log engine then needs no record for the hard state (D1).
+    pub(super) fn record_commit(&mut self, commit: LogIndex, least_step: u64) -> LogIndex {
+        if commit.0 >= self.commit.0 + least_step || commit > self.commit && self.unrecorded_bytes >= UNRECORDED_BYTES {
+            self.commit = commit;
+            self.unrecorded_bytes = 0;
+        }
+        self.commit
     }
 
     /// Takes a ready in. Returns whether it is complete at once: nothing of it must be written, and nothing before it is
@@ -208,7 +227,7 @@ mod tests {
     const NOTHING: Demand = Demand { write: false, barrier: false };
 
     fn persists() -> Persists {
-        Persists::new(Term(5), PeerId(1), &Capacities::DEFAULT)
+        Persists::new(HardState { term: Term(5), vote: PeerId(1), commit: LogIndex(5) }, &Capacities::DEFAULT)
     }
 
     fn message(to: u64) -> Message {
@@ -248,6 +267,18 @@ mod tests {
         assert_eq!(persists.demand(Term(5), PeerId(1), LogIndex(9), false), NOTHING);
         persists.note_entries(&[split]);
         assert_eq!(persists.demand(Term(5), PeerId(1), LogIndex(10), false), BARRIER);
+    }
+
+    #[test]
+    fn a_commit_is_recorded_after_many_entries_or_bytes() {
+        let mut persists = persists();
+        assert_eq!([6, 8, 9, 12, 13].map(|commit| persists.record_commit(LogIndex(commit), 4).0), [5, 5, 9, 9, 13]);
+        persists.note_entries(&[Entry {
+            index: 14,
+            data: vec![0; UNRECORDED_BYTES as usize].into(),
+            ..Entry::default()
+        }]);
+        assert_eq!([13, 14, 15].map(|commit| persists.record_commit(LogIndex(commit), 4).0), [13, 14, 14]);
     }
 
     #[test]

@@ -22,6 +22,7 @@ impl Shape {
             contacts: draw(4, 6, usual.contacts),
             read_questions: draw(1, 3, usual.read_questions),
             unwritten_readies: draw(1, 4, usual.unwritten_readies),
+            unrecorded_commits: draw(1, 4, usual.unrecorded_commits as usize) as u64,
             held_messages: draw(4, 16, usual.held_messages),
             merge_lag: draw(1, 8, usual.merge_lag as usize) as u64,
             transfer_lag: draw(4, 16, usual.transfer_lag as usize) as u64,
