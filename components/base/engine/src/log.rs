@@ -429,6 +429,11 @@ pub trait LogEngine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// How many bytes of entries the engine can keep in memory. Entries that live longer are written a second time.
+    fn memtable_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Frees the space of deleted entries, if they are a large part of the engine. Blocks until that is done. An engine with
     /// many writes frees the space by itself.
     fn reclaim(&self) -> Result<()> {

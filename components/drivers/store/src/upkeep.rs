@@ -48,6 +48,7 @@ impl Upkeep {
         let now = self.env.clock.now();
         self.count_queues();
         self.disk.begin_pass();
+        self.disk.share_log();
         let is_short = self.disk.status().is_full;
         self.env.engines.log.set_low_on_space(is_short);
         self.env.engines.state.set_low_on_space(is_short);

@@ -1,4 +1,4 @@
-//! A region compacts its log before it falls asleep, and costs nothing afterwards.
+//! A region compacts its log before it falls asleep, and costs nothing afterwards. Busy regions share the space for logs.
 
 use store::{Stepper, StoreConfig};
 
@@ -46,6 +46,27 @@ fn an_idle_region_compacts_its_log_on_every_store_and_sleeps() {
         rest(&mut cluster);
         assert_eq!((cluster.trace.digest(), cluster.nodes[leader].disk.peek_log()), (trace, log));
     }
+}
+
+#[test]
+fn many_busy_regions_keep_shorter_logs_than_one() {
+    let kept_beside = |busy: usize| {
+        let config = StoreConfig { max_unflushed_log_bytes: 8 * 25 * VALUE_BYTES as u64, ..StoreConfig::default() };
+        let mut cluster = Cluster::with_config(1, 8, config);
+        cluster.elect_all();
+        rest(&mut cluster);
+        let others: Vec<_> = cluster.regions[1..busy].iter().map(|region| region.range.start.clone()).collect();
+        for _ in 0..20 {
+            cluster.put(0, "key0000", &"v".repeat(VALUE_BYTES));
+            others.iter().for_each(|key| _ = cluster.put(0, str::from_utf8(key).unwrap(), "small"));
+            cluster.tick();
+            cluster.nodes[0].stepper.as_mut().unwrap().run_upkeep();
+        }
+        cluster.nodes[0].stepper.as_mut().unwrap().flush();
+        logged(&cluster, 0)
+    };
+    assert_eq!(kept_beside(1), 20);
+    assert!(kept_beside(8) <= 5);
 }
 
 #[test]

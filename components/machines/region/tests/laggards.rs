@@ -106,6 +106,20 @@ fn no_more_log_is_kept_for_a_member_than_its_region_is_worth() {
 }
 
 #[test]
+fn a_busy_region_keeps_its_share_of_log_but_more_for_an_absent_member() {
+    let mut cluster = cluster(RegionConfig::default(), &[1, 2, 3]);
+    cluster.round(1, vec![Input::Store(StoreInput::LogShare { bytes: 20_000 })]);
+    let longest = longest_log(&mut cluster, 30_000);
+    assert!((20_000..22_000).contains(&longest), "its share: {longest}");
+    cluster.round(1, vec![Input::Store(StoreInput::LogShare { bytes: 0 })]);
+    longest_log(&mut cluster, 1_000);
+    let longest = longest_log(&mut cluster, 10_000);
+    assert!((32 * 200..32 * 350).contains(&longest), "32 entries: {longest}");
+    cut(&mut cluster, 3);
+    assert!(longest_log(&mut cluster, 30_000) > 30_000);
+}
+
+#[test]
 fn logs_of_absent_members_leave_room_on_the_disk() {
     let mut cluster = one_away();
     cluster.round(1, vec![Input::Store(StoreInput::FreeDisk { bytes: 128 * 5_000 })]);

@@ -197,7 +197,10 @@ fn the_recorded_commit_may_lag_behind_what_was_applied() {
         recorded.dedup();
         assert_eq!((recorded, status(&cluster, 2).apply_state.applied.0), (vec![5, 37], 45));
         cluster.crash(2, 0);
-        cluster.start(2, loses_state);
+        if loses_state {
+            cluster.member(2).lose_state();
+        }
+        cluster.start(2, true);
         assert_eq!(status(&cluster, 2).apply_state.applied.0, if loses_state { 37 } else { 45 });
         cluster.pass(1, 2);
         assert_eq!(status(&cluster, 2).apply_state.applied.0, 46);

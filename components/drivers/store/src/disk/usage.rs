@@ -21,6 +21,10 @@ const BYTES_PER_BYTE_LOGGED: u64 = 2;
 /// state engine gets its copies later.
 const SHARE_OF_ENTRY_SPACE: u64 = 4 * BYTES_PER_BYTE_LOGGED;
 
+/// After their compactions, the logs of all busy regions take at most one in so many bytes of the log engine's memtable. A flush
+/// writes these entries a second time (D5).
+const SHARE_OF_MEMTABLE: u64 = 8;
+
 /// A store's disk at the last check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskStatus {
@@ -53,6 +57,8 @@ pub(crate) struct DiskWatch {
     free: AtomicU64,
     /// Bytes of entries that may still come from leaders before this space is renewed.
     for_entries: AtomicU64,
+    /// Bytes of log for each busy region.
+    log_share: AtomicU64,
     last: Mutex<Last>,
 }
 
@@ -79,9 +85,10 @@ impl DiskWatch {
         let allowance = AtomicU64::new(0);
         let free = AtomicU64::new(u64::MAX);
         let for_entries = AtomicU64::new(0);
+        let log_share = AtomicU64::new(u64::MAX);
         let env = Arc::clone(env);
         let liveness = Arc::clone(liveness);
-        Self { env, liveness, found, allowance, free, for_entries, last: Mutex::default() }
+        Self { env, liveness, found, allowance, free, for_entries, log_share, last: Mutex::default() }
     }
 
     fn found(&self) -> DiskUsage {
@@ -96,6 +103,19 @@ impl DiskWatch {
     /// About how much the disk still takes in data: a power of two, so that regions hear of a change when it matters.
     pub(crate) fn free(&self) -> u64 {
         self.free.load(Ordering::Acquire)
+    }
+
+    /// The length from which a busy region compacts its log.
+    pub(crate) fn log_share(&self) -> u64 {
+        self.log_share.load(Ordering::Relaxed)
+    }
+
+    /// Divides the space for logs among the regions that are awake. Followers count too: their leaders' stores are about as busy.
+    pub(crate) fn share_log(&self) {
+        let Env { engines, config, metrics, .. } = &*self.env;
+        let all = engines.log.memtable_bytes().min(config.max_unflushed_log_bytes) / SHARE_OF_MEMTABLE;
+        let regions = metrics.awake_regions.get().max(1).unsigned_abs();
+        self.log_share.store(all / regions, Ordering::Relaxed);
     }
 
     /// The disk at the last check.

@@ -113,6 +113,10 @@ impl RaftPoller {
         if actor.running().is_some_and(|region| region.free_disk() != bytes) {
             self.take(actor, Input::Store(StoreInput::FreeDisk { bytes }))?;
         }
+        let bytes = self.disk.log_share();
+        if actor.running().is_some_and(|region| region.log_share() != bytes) {
+            self.take(actor, Input::Store(StoreInput::LogShare { bytes }))?;
+        }
         let count = if self.halves_inboxes { inbox.len().div_ceil(2) } else { inbox.len() };
         for message in inbox.drain(..count) {
             self.receive(actor, message)?;

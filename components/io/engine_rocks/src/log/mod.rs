@@ -321,6 +321,10 @@ impl LogEngine for RocksLogEngine {
         if flushes::is_due(&self.config, sizes) { self.flush() } else { Ok(()) }
     }
 
+    fn memtable_bytes(&self) -> u64 {
+        self.config.memtable_bytes.max(self.config.max_memtable_bytes)
+    }
+
     fn reclaim(&self) -> Result<()> {
         let dead = self.dead_bytes.load(Ordering::Relaxed);
         if dead < LEAST_DEAD_BYTES || dead < self.statistics().disk_bytes / DEAD_SHARE {

@@ -74,6 +74,12 @@ pub enum StoreInput {
         /// `None` if all of them fit.
         bytes: Option<u64>,
     },
+    /// The log that each busy region may keep for its members, so that all logs fit into the log engine's memory. A machine
+    /// begins without a limit.
+    LogShare {
+        /// A leader compacts a longer log, as far as all members have it.
+        bytes: u64,
+    },
     /// The approximate size of the region's data.
     Measured {
         /// The size on disk.

@@ -9,6 +9,8 @@
 //! snapshot. [`max_log_bytes`](crate::RegionConfig::max_log_bytes) limits every log. While a disk is full, this limit
 //! is lower: see `health/disks.rs`.
 //!
+//! The more regions of a store are busy, the sooner each of them compacts: the store tells them their share of the log engine's memory.
+//!
 //! A leader also compacts a short log before it falls asleep. Otherwise many idle regions would keep their last writes for ever.
 //!
 //! A leader decides by the length of its own log. Other members may have a longer log than a leader that began from a
@@ -43,6 +45,9 @@ const FULL_DISK_DIVISOR: u64 = 16;
 /// An idle region keeps one in so many of [`compact_bytes`](crate::RegionConfig::compact_bytes). A shorter log is not worth an
 /// entry after each pause of the clients.
 const IDLE_SHARE: u64 = 64;
+
+/// A busy region keeps so many small entries, however small its share is. Each compaction costs as much as a write.
+const LEAST_ENTRIES: u64 = 32;
 
 /// A member that got a snapshot, and has not caught up with the entries after it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,18 +126,19 @@ impl Retention<'_> {
     fn compactable(&self) -> LogIndex {
         let members = self.core.descriptor().peers.iter().map(|member| member.id);
         let members = members.filter(|member| !self.is_left_behind(*member));
-        let (helped, others): (Vec<PeerId>, Vec<PeerId>) = members.partition(|member| self.follows_snapshot(*member));
-        self.kept_for(&others, self.worthwhile_log_bytes()).min(self.kept_for(&helped, self.most_log_bytes()))
+        let helped = members.clone().filter(|member| self.follows_snapshot(*member));
+        let others = members.filter(|member| !self.follows_snapshot(*member));
+        self.kept_for(others, self.worthwhile_log_bytes()).min(self.kept_for(helped, self.most_log_bytes()))
     }
 
     /// The newest index that may leave the log when it is kept for these members, within so many bytes.
-    fn kept_for(&self, members: &[PeerId], limit: u64) -> LogIndex {
+    fn kept_for(&self, members: impl Iterator<Item = PeerId>, limit: u64) -> LogIndex {
         let state = self.core.apply_state();
-        let needed = members.iter().map(|member| self.needed_from(*member)).min();
+        let needed = members.map(|member| self.needed_from(member)).min();
         let kept = needed.map_or(state.applied, |needed| needed.min(state.applied));
         // A member that advances more slowly than the log grows is no better than one that does not move.
-        let suffices = self.is_worth_compacting(kept) && self.log.bytes - self.bytes_up_to(kept) < limit;
-        if self.log.bytes < limit || suffices {
+        let suffices = || self.is_worth_compacting(kept) && self.log.bytes - self.bytes_up_to(kept) < limit;
+        if self.log.bytes < limit || suffices() {
             return kept;
         }
         // Deletes only half of the log. Otherwise members that are a little behind would need a snapshot because of
@@ -193,8 +199,12 @@ impl Retention<'_> {
         if target <= truncated.next() {
             return false;
         }
-        target.0 - truncated.0 >= config.compact_entries / self.divisor()
-            || self.bytes_up_to(target) >= config.compact_bytes / self.divisor()
+        let entries = target.0 - truncated.0;
+        let bytes = self.bytes_up_to(target);
+        let is_worth_an_entry = entries >= LEAST_ENTRIES || bytes >= config.compact_bytes / IDLE_SHARE;
+        entries >= config.compact_entries / self.divisor()
+            || bytes >= config.compact_bytes / self.divisor()
+            || bytes >= self.log.share_bytes && is_worth_an_entry
             || self.log.bytes >= self.most_log_bytes()
     }
 

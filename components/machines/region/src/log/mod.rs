@@ -36,6 +36,8 @@ pub(crate) struct Log {
     /// store has told them.
     data_bytes: u64,
     free_bytes: u64,
+    /// The region's share of the log engine's memory.
+    share_bytes: u64,
     /// The index of the snapshot with which the log begins, until this peer has compacted as leader. Other members may
     /// have much longer logs.
     began_at: Option<LogIndex>,
@@ -78,6 +80,7 @@ impl Log {
             bytes: log_bytes,
             data_bytes: u64::MAX,
             free_bytes: u64::MAX,
+            share_bytes: u64::MAX,
             began_at: began_from_snapshot.then_some(last_index),
         };
         log.stop_if_removed(core);
@@ -313,6 +316,14 @@ impl Log {
 
     pub(crate) fn note_free_bytes(&mut self, bytes: u64) {
         self.free_bytes = bytes;
+    }
+
+    pub(crate) fn share_bytes(&self) -> u64 {
+        self.share_bytes
+    }
+
+    pub(crate) fn note_share_bytes(&mut self, bytes: u64) {
+        self.share_bytes = bytes;
     }
 
     pub(crate) fn note_data_bytes(&mut self, bytes: u64) {

@@ -97,6 +97,11 @@ impl Region {
         self.log.free_bytes()
     }
 
+    /// The region's share of the log engine's memory, as the store told it last.
+    pub fn log_share(&self) -> u64 {
+        self.log.share_bytes()
+    }
+
     /// The region's status.
     pub fn status(&self) -> RegionStatus {
         let core = &self.core;

@@ -138,6 +138,7 @@ impl Region {
             StoreInput::DiskUsage(usage) => self.core.set_disk_usage(usage),
             StoreInput::FreeDisk { bytes } => self.log.note_free_bytes(bytes),
             StoreInput::EntrySpace { bytes } => self.entry_space.set_bytes(bytes),
+            StoreInput::LogShare { bytes } => self.log.note_share_bytes(bytes),
             StoreInput::Measured { bytes } => self.log.note_data_bytes(bytes),
             StoreInput::Unreachable { peer } => {
                 self.core.node_mut().report_unreachable(peer.0);
