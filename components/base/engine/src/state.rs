@@ -112,6 +112,14 @@ impl StateBatch {
         self.bytes = to.bytes;
     }
 
+    /// The changes behind a place, and the bytes of their keys and values.
+    ///
+    /// # Panics
+    /// As [`roll_back`](Self::roll_back).
+    pub fn since(&self, place: SavePoint) -> (&[StateOp], usize) {
+        (&self.ops[place.ops..], self.bytes - place.bytes)
+    }
+
     /// The changes, in order.
     pub fn ops(&self) -> &[StateOp] {
         &self.ops

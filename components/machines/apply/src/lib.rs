@@ -63,7 +63,7 @@
 //! releases may have different limits.
 //!
 //! Reading order: [`build`], [`command`], [`applier`], [`round`], [`arbiter`]; inside, `entry`, `execute`, `admin`,
-//! `overlay`, `pending`.
+//! `overlay`, `pending`, `plain`.
 
 mod admin;
 pub mod applier;
@@ -75,6 +75,7 @@ mod execute;
 pub mod hash;
 mod overlay;
 mod pending;
+mod plain;
 pub mod round;
 mod tail;
 #[cfg(test)]

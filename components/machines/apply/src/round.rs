@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::meta::apply_state_key;
-use engine::{ApplyState, Change, Entry, Family, StateEngine, StateOp, WriterId};
+use engine::{ApplyState, Change, Entry, Family, SavePoint, StateEngine, StateOp, WriterId};
 use proto::log::Command;
 use types::{
-    Capacities, ColumnFamily, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError, Round,
-    WriteResponder, WriteResult, planted,
+    Capacities, ColumnFamily, CommandOutput, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError,
+    Round, WriteResponder, WriteResult, planted,
 };
 
 use crate::applier::{ApplyError, RegionApplier, check_apply_state};
@@ -16,6 +16,7 @@ use crate::arbiter::{Arbiter, SplitsAlone};
 use crate::entry::{self, Content};
 use crate::execute::execute;
 use crate::pending::PendingBatch;
+use crate::plain;
 
 /// Entries of one region to apply.
 #[derive(Debug)]
@@ -252,8 +253,20 @@ impl ApplyRound {
         entry: Entry,
         responders: Option<Vec<WriteResponder>>,
     ) -> Result<(ApplyState, Option<Change>), ApplyError> {
-        let region = Arc::clone(&applier.descriptor);
         let mut state = applier.follow(&entry)?;
+        let before = self.pending.batch.save_point();
+        let plain =
+            applier.freeze.is_none().then(|| plain::execute(&mut self.pending.batch, &applier.descriptor, &entry));
+        if let Some(commands) = plain.flatten() {
+            assert_number(applier.descriptor.id, &state, &responders, commands);
+            self.outcome.commands += commands as u64;
+            let answers =
+                responders.unwrap_or_default().into_iter().map(|responder| (responder, Ok(CommandOutput::Written)));
+            self.outcome.answers.extend(answers);
+            self.count_written(&applier.descriptor, before);
+            return Ok((state, None));
+        }
+        let region = Arc::clone(&applier.descriptor);
         let change = match entry::read(region.id, entry)? {
             Content::Nothing => {
                 assert_number(region.id, &state, &responders, 0);
@@ -264,6 +277,7 @@ impl ApplyRound {
                 let responders = responders.unwrap_or_default();
                 if region_version == region.epoch.version && applier.freeze.is_none() {
                     self.execute_all(&region, commands, responders)?;
+                    self.count_written(&region, before);
                 } else {
                     self.refuse_all(&region, responders);
                 }
@@ -285,8 +299,6 @@ impl ApplyRound {
         responders: Vec<WriteResponder>,
     ) -> Result<(), ApplyError> {
         let mut responders = responders.into_iter();
-        let changes = self.pending.batch.ops().len();
-        let bytes = self.pending.batch.bytes();
         for command in commands {
             let result = execute(&mut self.pending, &*self.engine, region, command)?;
             self.outcome.commands += u64::from(result.is_ok());
@@ -294,19 +306,23 @@ impl ApplyRound {
                 self.outcome.answers.push((responder, result));
             }
         }
+        Ok(())
+    }
+
+    /// Counts the changes of an entry as the region's load.
+    fn count_written(&mut self, region: &RegionDescriptor, before: SavePoint) {
         // Records are no load, and take no space in a range (C1).
         if region.is_system() {
-            return Ok(());
+            return;
         }
         // Nothing is written inside of an entry, so the batch has only grown.
         let written = self.outcome.written.entry(region.id).or_default();
-        let changes = &self.pending.batch.ops()[changes..];
+        let (changes, bytes) = self.pending.batch.since(before);
         written.keys += changes.len() as u64;
         written.deleted_keys += changes.iter().map(deleted_keys).sum::<u64>();
         let is_value = |change: &&StateOp| matches!(change, StateOp::Delete(Family::User(ColumnFamily::Default), _));
         written.deleted_values += changes.iter().filter(is_value).count() as u64;
-        written.bytes += (self.pending.batch.bytes() - bytes) as u64;
-        Ok(())
+        written.bytes += bytes as u64;
     }
 
     /// The range changed between proposing and applying.
