@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
+use types::prefetch;
 
 use crate::system::{Actor, SendError};
 
@@ -94,6 +95,7 @@ impl<A: Actor> Mailbox<A> {
     /// Gives the actor to the poller that found the mailbox on the run queue; nothing when it was closed meanwhile.
     pub(crate) fn take(&self) -> Option<Box<A>> {
         let mut inner = self.inner.lock();
+        prefetch::ends(&inner.messages);
         match std::mem::replace(&mut inner.state, State::Held) {
             State::Notified(actor) => Some(actor),
             other => {

@@ -9,12 +9,16 @@ use std::task::{Wake, Waker};
 use observe::SystemMetrics;
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use rustc_hash::FxHashMap;
+use types::prefetch::{self, Depth};
 
 use crate::mailbox::{Mailbox, Notify};
 use crate::wakes;
 
 /// Most passes over the actors of one round. The round's first message waits for all of them.
 const MOST_PASSES: usize = 4;
+
+/// A poller that takes a mailbox off the run queue asks the processor for the one that is so many places behind it.
+const MAILBOXES_AHEAD: usize = 4;
 
 /// Something that handles messages, one poller at a time.
 pub trait Actor: Send + 'static {
@@ -31,6 +35,9 @@ pub trait Actor: Send + 'static {
     fn is_patient(&self) -> bool {
         false
     }
+
+    /// The actor's turn comes soon: see [`prefetch::upcoming`].
+    fn prefetch(&self, _: Depth) {}
 }
 
 /// Why a message was not accepted; gives it back.
@@ -391,6 +398,7 @@ impl<'a, A: Actor> Round<'a, A> {
         while self.actors.len() < self.system.config.actors_per_round && !run_queue.waiting.is_empty() {
             let Some(place) = pick(run_queue.waiting.len()) else { break };
             let mailbox = run_queue.waiting.remove(place).expect("pick names a place that is there");
+            run_queue.waiting.get(MAILBOXES_AHEAD).into_iter().for_each(|later| prefetch::value(&**later));
             match mailbox.take() {
                 Some(actor) => {
                     self.mailboxes.push((mailbox, self.system.config.messages_per_round));
@@ -413,13 +421,14 @@ impl<'a, A: Actor> Round<'a, A> {
     fn pass(&mut self, handler: &mut impl Handler<A>, inbox: &mut Vec<A::Message>, known: usize) -> bool {
         let mut has_worked = false;
         wakes::together(|| {
-            for (place, ((mailbox, budget), actor)) in self.mailboxes.iter_mut().zip(&mut self.actors).enumerate() {
+            for (place, (mailbox, budget)) in self.mailboxes.iter_mut().enumerate() {
                 if place < known && (*budget == 0 || !mailbox.is_urgent()) {
                     continue;
                 }
+                prefetch::upcoming(&self.actors[known.max(place + 1)..], |actor, depth| actor.prefetch(depth));
                 mailbox.fill(inbox, *budget);
                 *budget -= inbox.len();
-                handler.handle(actor, inbox);
+                handler.handle(&mut self.actors[place], inbox);
                 *budget += inbox.len();
                 mailbox.put_back(inbox);
                 has_worked = true;

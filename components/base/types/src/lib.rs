@@ -26,6 +26,7 @@ pub mod limits;
 pub mod membership;
 pub mod merge;
 pub mod planted;
+pub mod prefetch;
 pub mod range;
 pub mod range_changes;
 pub mod recovery_fence;

@@ -8,7 +8,7 @@ use engine::{ApplyState, Change, Entry, Family, SavePoint, StateEngine, StateOp,
 use proto::log::Command;
 use types::{
     Capacities, ColumnFamily, CommandOutput, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError,
-    Round, WriteResponder, WriteResult, planted,
+    Round, WriteResponder, WriteResult, planted, prefetch,
 };
 
 use crate::applier::{ApplyError, RegionApplier, check_apply_state};
@@ -199,6 +199,8 @@ impl ApplyRound {
     }
 
     fn apply_entries(&mut self, applier: &mut RegionApplier, task: ApplyTask) -> Result<(), ApplyError> {
+        // A follower's entries have waited for long, and have left the processor's caches.
+        task.entries.iter().take(self.capacities.deferred_entries).for_each(|entry| prefetch::value(&*entry.data));
         let mut waiting = task.waiting.into_iter().peekable();
         for entry in task.entries {
             if applier.is_removed() {

@@ -3,7 +3,8 @@
 use apply::{ApplyTask, RegionApplier, Truncation};
 use region::{Apply, Effect, Finding, Input, MembersEffect, Pace, Region, RegionError, Role, RoleChange};
 use runtime::system::Actor;
-use types::{Generation, Instant, RegionId, Responder};
+use types::prefetch::{self, Depth};
+use types::{Generation, Instant, RegionDescriptor, RegionId, Responder};
 
 use super::deferred::Deferred;
 use super::order::Order;
@@ -267,6 +268,15 @@ impl Actor for RaftActor {
     fn is_patient(&self) -> bool {
         self.running().is_some_and(Region::can_defer_applied)
     }
+
+    fn prefetch(&self, depth: Depth) {
+        match depth {
+            Depth::Zero => prefetch::value(self),
+            Depth::One => self.running().into_iter().for_each(prefetch::value),
+            Depth::Two => self.running().into_iter().for_each(Region::prefetch_parts),
+            Depth::Three => self.running().into_iter().for_each(Region::prefetch_members),
+        }
+    }
 }
 
 /// A region's apply state, in its mailbox.
@@ -288,5 +298,19 @@ impl Actor for ApplyActor {
     /// Apply does not know when its region falls asleep.
     fn is_asleep(&self) -> bool {
         true
+    }
+
+    fn prefetch(&self, depth: Depth) {
+        match depth {
+            Depth::Zero => prefetch::value(self),
+            Depth::One => prefetch::value(&*self.applier.descriptor),
+            Depth::Two => {
+                let RegionDescriptor { range, peers, .. } = &*self.applier.descriptor;
+                prefetch::value(&**peers);
+                prefetch::value(&*range.start);
+                prefetch::value(&*range.end);
+            }
+            Depth::Three => {}
+        }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use engine::polling::mark_poller;
 use region::{Answer, Completion, Effect, Finding, Input, RangeInput, Region, Request, StoreInput};
-use runtime::system::Handler;
-use types::{Instant, RegionId, RequestError};
+use runtime::system::{Actor, Handler};
+use types::{Instant, RegionId, RequestError, prefetch};
 
 use super::log_writer::{LogWriter, Written};
 use super::round_queue::RaftRound;
@@ -290,15 +290,21 @@ impl RaftPoller {
         while !self.round.is_empty() {
             let written = self.writer.write_synced(std::mem::take(&mut self.round))?;
             runtime::wakes::together(|| -> Result<(), StoreError> {
-                for Written { region, generation, ready } in written {
-                    // Every write comes from an actor of this round.
-                    let at = positions[&(region, generation)];
+                // Every write comes from an actor of this round.
+                let places: Vec<usize> =
+                    written.iter().map(|write| positions[&(write.region, write.generation)]).collect();
+                for (turn, Written { region, generation, ready }) in written.into_iter().enumerate() {
+                    // Other threads have used the processor's caches during the sync.
+                    prefetch::upcoming(&places[turn + 1..], |at, depth| actors[*at].prefetch(depth));
+                    let at = places[turn];
                     let actor = &mut actors[at];
                     self.current = region;
                     self.take(actor, Input::Completed(generation, Completion::Persisted { ready }))?;
                     self.finish(actor)?;
                     // A resting peer may have started a new `RawNode`, which may already have asked for a write.
-                    positions.entry(key(actor)).or_insert(at);
+                    if actor.generation() != generation {
+                        positions.entry(key(actor)).or_insert(at);
+                    }
                 }
                 Ok(())
             })?;
@@ -351,7 +357,9 @@ impl Handler<RaftActor> for RaftPoller {
             actors.iter_mut().for_each(|actor| actor.shed_cache());
         }
         // After the write: its completions may change what a region waits for (Q1).
-        for actor in actors {
+        for at in 0..actors.len() {
+            prefetch::upcoming(&actors[at + 1..], |actor, depth| actor.prefetch(depth));
+            let actor = &mut actors[at];
             if let Some((old, new)) = actor.take_changed_share(self.started) {
                 self.regions.totals().change(actor.id(), old, new, &self.env.metrics);
             }

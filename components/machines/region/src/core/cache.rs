@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use engine::Entry;
-use types::{LogIndex, Term};
+use types::{LogIndex, Term, prefetch};
 
 use crate::contract::entry_bytes;
 
@@ -22,6 +22,11 @@ impl EntryCache {
     /// The first cached index.
     pub(super) fn first(&self) -> Option<LogIndex> {
         self.entries.front().map(|entry| LogIndex(entry.index))
+    }
+
+    pub(super) fn prefetch(&self) {
+        prefetch::ends(&self.entries);
+        self.entries.back().into_iter().for_each(prefetch::value);
     }
 
     /// Bytes held.

@@ -149,6 +149,10 @@ impl LogStore {
         self.sending.set(0);
     }
 
+    pub(crate) fn prefetch(&self) {
+        self.cache.prefetch();
+    }
+
     /// The entry cache's size in bytes.
     pub(crate) fn cached_bytes(&self) -> u64 {
         self.cache.bytes()

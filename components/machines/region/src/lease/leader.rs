@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ::lease::{PromiseNumber, Support};
-use types::{Instant, Peer, PeerId, planted};
+use types::{Instant, Peer, PeerId, planted, prefetch};
 
 use crate::contract::{Effect, LeaseEffect, ReadGrant, ReadLease, is_quorum};
 use crate::core::Core;
@@ -64,6 +64,11 @@ impl LeaderLease {
         if has_changed {
             self.end_read_lease();
         }
+    }
+
+    pub(crate) fn prefetch(&self) {
+        prefetch::value(&*self.fortifiers);
+        self.read_lease.as_deref().into_iter().for_each(prefetch::value);
     }
 
     fn support_of(&self, member: PeerId) -> Option<&Arc<Support>> {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use engine::Entry;
-use types::LogIndex;
+use types::{LogIndex, prefetch};
 
 use crate::contract::entry_bytes;
 
@@ -59,6 +59,10 @@ impl Applies {
     /// The store is to be asked for what the entry waits for. False when it was, since the last tick.
     pub(super) fn may_ask(&mut self) -> bool {
         !std::mem::replace(&mut self.has_asked, true)
+    }
+
+    pub(super) fn prefetch(&self) {
+        prefetch::ends(&self.outstanding);
     }
 
     /// Frees the unused memory of the queue.

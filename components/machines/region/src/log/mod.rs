@@ -92,6 +92,11 @@ impl Log {
         assert!(indexes.is_sorted(), "applied, handed out, committed and last index are not in order: {indexes:?}");
     }
 
+    pub(crate) fn prefetch(&self) {
+        self.persists.prefetch();
+        self.applies.prefetch();
+    }
+
     /// Whether another write may be outstanding.
     pub(crate) fn can_persist(&self) -> bool {
         self.persists.has_capacity()

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use engine::{Entry, HardState};
 use raft::eraftpb::Message;
-use types::{Capacities, LogIndex, PeerId, ReadyNumber, Term};
+use types::{Capacities, LogIndex, PeerId, ReadyNumber, Term, prefetch};
 
 use crate::contract::{entries_bytes, is_snapshot};
 use crate::core::must_record_commit;
@@ -191,6 +191,11 @@ impl Persists {
     /// Whether nothing is on its way.
     pub(super) fn is_idle(&self) -> bool {
         self.outstanding.is_empty()
+    }
+
+    pub(super) fn prefetch(&self) {
+        prefetch::ends(&self.outstanding);
+        self.held.front().into_iter().for_each(prefetch::value);
     }
 
     /// Frees the unused memory of the queues.

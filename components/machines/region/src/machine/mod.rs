@@ -11,6 +11,7 @@ mod members;
 mod merges;
 mod messages;
 mod pre_transfer;
+mod prefetch;
 mod ready;
 mod recovery;
 mod removal;

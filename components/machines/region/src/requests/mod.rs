@@ -68,6 +68,10 @@ impl Requests {
         Err(RequestError::ServerIsBusy { reason: "too many requests of this region wait for an answer" })
     }
 
+    pub(crate) fn prefetch(&self) {
+        self.waiting.prefetch();
+    }
+
     /// Whether a client waits for an entry.
     pub(crate) fn has_writes(&self) -> bool {
         self.waiting.count() > 0

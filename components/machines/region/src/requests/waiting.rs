@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use types::{LogIndex, Term, WriteResponder};
+use types::{LogIndex, Term, WriteResponder, prefetch};
 
 #[derive(Debug)]
 struct Entry {
@@ -42,6 +42,10 @@ impl Waiting {
     /// How many responders wait.
     pub(super) fn count(&self) -> usize {
         self.count
+    }
+
+    pub(super) fn prefetch(&self) {
+        prefetch::ends(&self.entries);
     }
 
     /// Adds the responders of the entry that was just proposed.
