@@ -112,6 +112,7 @@ impl RegionDescriptor {
     }
 
     /// The member with an id, if there is one.
+    #[inline]
     pub fn peer(&self, id: PeerId) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.id == id)
     }

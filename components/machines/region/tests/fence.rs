@@ -201,7 +201,8 @@ fn its_leader_sends_no_snapshot_that_is_older_than_what_it_lost() {
     old.index = LogIndex(order.at_least.0 - 1);
     assert!(old.index >= status(&cluster, 1).apply_state.truncated, "the log would do");
     cluster.member(1).building.clear();
-    let built = Input::Completed(order.generation, Completion::SnapshotBuilt { to: PeerId(3), built: Some(old) });
+    let built =
+        Input::Completed(order.generation, Completion::SnapshotBuilt { to: PeerId(3), built: Some(Box::new(old)) });
     cluster.round(1, vec![built]);
     assert!(cluster.network.iter().all(|message| message.raft.get_msg_type() != Kind::MsgSnapshot));
     cluster.pass(1, 2);

@@ -263,7 +263,7 @@ fn a_peer_with_full_contacts_asks_a_named_member_once_in_an_interval() {
     let answer = |region: &mut Region, members: &[u64]| -> Vec<u64> {
         let members = members.iter().copied().map(voter).collect();
         let asked = |effect| match effect {
-            Effect::Send(RegionMessage { to, note: Some(Note::WhoAreMembers), .. }) => Some(to.id.0),
+            Effect::Send(message) if message.note == Some(Note::WhoAreMembers) => Some(message.to.id.0),
             _ => None,
         };
         step(region, vec![Input::Members { epoch, members }]).into_iter().filter_map(asked).collect()

@@ -52,6 +52,13 @@ fn conf_change(index: u64, term: u64) -> Entry {
     entry
 }
 
+/// Each write moves a dozen inputs and effects several times, and mailboxes keep inputs by value. So large contents are boxed.
+#[test]
+fn inputs_and_effects_are_small() {
+    assert!(size_of::<Input>() <= 96, "{}", size_of::<Input>());
+    assert!(size_of::<Effect>() <= 144, "{}", size_of::<Effect>());
+}
+
 #[test]
 fn a_region_may_move_between_threads() {
     fn assert_send<T: Send>() {}
@@ -294,7 +301,7 @@ fn request_for_an_ended_target() -> Input {
     let source = types::RegionDescriptor { id: 8.into(), ..Default::default() };
     let target_epoch = types::RegionEpoch::INITIAL;
     let freeze = types::Freeze { index: LogIndex(7), last_term: Term(6), target: 9.into(), target_epoch };
-    Input::Range(RangeInput::Absorb(region::AbsorbRequest { source, freeze, is_overdue: false }))
+    Input::Range(RangeInput::Absorb(Box::new(region::AbsorbRequest { source, freeze, is_overdue: false })))
 }
 
 #[test]

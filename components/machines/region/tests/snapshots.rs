@@ -73,7 +73,7 @@ fn the_end_of_a_leadership_gives_them_up() {
     let old = order(&cluster, 1).unwrap();
     cluster.elect(2);
     assert!(order(&cluster, 1).is_none());
-    let built = Some(cluster.member(1).snapshot().built);
+    let built = Some(Box::new(cluster.member(1).snapshot().built));
     cluster.round(1, vec![Input::Completed(old.generation, Completion::SnapshotBuilt { to: PeerId(3), built })]);
     assert!(!has_sent_snapshot(&cluster), "a follower sent a snapshot");
     finish(&mut cluster, 2);
@@ -197,7 +197,10 @@ fn one_that_the_log_has_passed_is_not_sent() {
     let mut old = cluster.member(1).snapshot().built;
     old.index = LogIndex(status(&cluster, 1).apply_state.truncated.0 - 1);
     cluster.member(1).building.clear();
-    cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(3), built: Some(old) })]);
+    cluster.round(
+        1,
+        vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(3), built: Some(Box::new(old)) })],
+    );
     assert!(cancelled(&mut cluster) && !has_sent_snapshot(&cluster));
     cluster.pass(1, 2);
     finish(&mut cluster, 1);

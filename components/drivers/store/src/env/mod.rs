@@ -85,9 +85,9 @@ impl Env {
     }
 
     /// Queues a message for another store, and counts the message.
-    pub(crate) fn send(&self, message: RegionMessage) {
+    pub(crate) fn send(&self, message: Box<RegionMessage>) {
         let kind = metrics::message_type(&message);
-        if self.outbox.send(message) {
+        if self.outbox.send(*message) {
             self.metrics.messages_sent[kind].inc();
         } else {
             self.metrics.messages_dropped[kind].inc();

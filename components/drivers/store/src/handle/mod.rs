@@ -182,7 +182,7 @@ impl StoreHandle {
         let responder = self.timed(ProposalKind::Write, responder);
         self.request(
             header.region_id,
-            Request::Write(Proposal {
+            Request::Write(Box::new(Proposal {
                 header,
                 command,
                 keys,
@@ -190,7 +190,7 @@ impl StoreHandle {
                 tenure: None,
                 growth: Growth::Grows,
                 responder,
-            }),
+            })),
         );
     }
 
@@ -229,7 +229,7 @@ impl StoreHandle {
             return responder.respond(Err(error));
         }
         let responder = self.timed(ProposalKind::Split, responder);
-        self.request(region, Request::Split(SplitRequest { epoch, plan, responder }));
+        self.request(region, Request::Split(Box::new(SplitRequest { epoch, plan, responder })));
     }
 
     /// Has a region end in its neighbour, which gets its keys. Only on the store of the region's leader, under the epoch for
@@ -257,7 +257,7 @@ impl StoreHandle {
         }
         let responder = self.timed(ProposalKind::Merge, responder);
         let target = (*target.descriptor).clone();
-        self.request(region, Request::Merge(MergeRequest { epoch, target, responder }));
+        self.request(region, Request::Merge(Box::new(MergeRequest { epoch, target, responder })));
     }
 
     /// Lets a region serve again that is frozen by this entry of its log. For people, where no store can prove the neighbour's

@@ -15,7 +15,9 @@ impl StoreHandle {
     /// Takes a message that came from another store; dropped when its mailbox is full, too many bytes wait, or its region is
     /// not here.
     pub fn receive(&self, message: RegionMessage) {
-        let (metrics, kind) = (&self.parts.env.metrics, metrics::message_type(&message));
+        let message = Box::new(message);
+        let metrics = &self.parts.env.metrics;
+        let kind = metrics::message_type(&message);
         metrics.messages_received[kind].inc();
         let here = message.to.store_id == self.parts.env.ident.store;
         // A snapshot's message comes with its data, and is judged before that: see `offer_snapshot`.
@@ -33,13 +35,13 @@ impl StoreHandle {
     }
 
     /// Puts a message into its region's mailbox, or has the peer made that it is for. False when it is dropped.
-    fn deliver(&self, message: RegionMessage) -> bool {
+    fn deliver(&self, message: Box<RegionMessage>) -> bool {
         if let Some(Note::AskIndex { number }) = message.note {
             // The lease must be valid after the question has arrived (V6).
             let asked = LeaseInput::IndexAsked { from: message.from, number, at: self.parts.env.clock.uptime() };
             return self.parts.router.send(message.region, Input::Lease(asked));
         }
-        match self.parts.router.deliver(Box::new(message)) {
+        match self.parts.router.deliver(message) {
             Ok(()) => true,
             Err(Undelivered::NoPeer(message)) => self.parts.lifecycle.receive(message),
             Err(Undelivered::Dropped) => false,

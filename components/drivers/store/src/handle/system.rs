@@ -62,7 +62,7 @@ impl StoreHandle {
         let keys = KeyRange::system();
         let growth = Growth::Grows;
         let proposal = Proposal { header, command, keys, deadline: None, tenure: None, growth, responder };
-        self.request(header.region_id, Request::Write(proposal));
+        self.request(header.region_id, Request::Write(Box::new(proposal)));
     }
 
     /// Reads all records of the system region, ordered by key, if this store leads the region. The answer also has the term of the

@@ -318,7 +318,7 @@ impl Holding {
             }
         });
         let proposal = Proposal { header, command, keys, deadline, tenure, growth, responder };
-        layers.router.ask(header.region_id, Input::Request(Request::Write(proposal)));
+        layers.router.ask(header.region_id, Input::Request(Request::Write(Box::new(proposal))));
     }
 
     /// Takes the outcome of a batch.

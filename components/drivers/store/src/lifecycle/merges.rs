@@ -17,7 +17,7 @@ use super::{Lifecycle, PeerState, Task};
 impl Lifecycle {
     /// Gives a frozen peer's request to the neighbour's peer on this store. If the neighbour has itself ended in another
     /// region, that region's peer gets the request.
-    pub(super) fn ask_to_absorb(&self, request: AbsorbRequest) {
+    pub(super) fn ask_to_absorb(&self, request: Box<AbsorbRequest>) {
         let target = request.freeze.target;
         // A peer applies all committed entries that it knows of before it goes (D9).
         if self.claims.has_left(target) {

@@ -152,7 +152,6 @@ impl Router {
     }
 
     /// Counts the bytes that an input brings for the log. Gives the input back when too many bytes wait already.
-    #[expect(clippy::result_large_err, reason = "the message is as large as the input")]
     fn admit(&self, input: Input) -> Result<RaftMessage, Input> {
         let Some(bytes) = input.log_bytes() else { return Ok(input.into()) };
         // Users' writes must not keep the coordinator's few records out (C1).

@@ -74,7 +74,7 @@ impl Snapshots {
     pub(crate) fn carry_out(self: &Arc<Self>, effect: SnapshotEffect) -> Option<Box<ApplySnapshot>> {
         match effect {
             SnapshotEffect::Build(build) => self.request_build(build),
-            SnapshotEffect::Send(send) => self.send(send),
+            SnapshotEffect::Send(send) => self.send(*send),
             SnapshotEffect::Cancel(cancel) => self.cancel(cancel),
             SnapshotEffect::Decline(DeclineSnapshot { region, from, index }) => self.decline(region, from.id, index),
             SnapshotEffect::Apply(apply) => return Some(apply),

@@ -157,7 +157,7 @@ impl SnapshotWorker {
     }
 
     fn tell(&self, request: &BuildSnapshot, built: Option<BuiltSnapshot>) {
-        let built = Completion::SnapshotBuilt { to: request.to.id, built };
+        let built = Completion::SnapshotBuilt { to: request.to.id, built: built.map(Box::new) };
         self.snapshots.router.complete(request.region, request.generation, built);
     }
 

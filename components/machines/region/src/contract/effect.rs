@@ -30,7 +30,7 @@ pub enum SnapshotEffect {
     /// A member needs a snapshot.
     Build(BuildSnapshot),
     /// Send a snapshot.
-    Send(SendSnapshot),
+    Send(Box<SendSnapshot>),
     /// A snapshot for a member is no longer needed.
     Cancel(CancelSnapshot),
     /// Install a received snapshot. The machine has ended.
@@ -46,7 +46,7 @@ pub enum RangeEffect {
     Split(Split),
     /// The region is frozen. Give the request as [`RangeInput::Absorb`](crate::RangeInput::Absorb) to the neighbour's peer
     /// on this store, or to the peer of the region in which the neighbour has ended.
-    AskToAbsorb(AbsorbRequest),
+    AskToAbsorb(Box<AbsorbRequest>),
     /// Tell a frozen neighbour that the merge will not happen.
     Decline(Decline),
     /// The region serves again, under a new epoch. Update the table.

@@ -41,7 +41,7 @@ pub enum Completion {
         /// The member that needs the snapshot.
         to: PeerId,
         /// The snapshot; `None` if it could not be built.
-        built: Option<BuiltSnapshot>,
+        built: Option<Box<BuiltSnapshot>>,
     },
     /// The result of a [`SendSnapshot`](crate::SendSnapshot).
     SnapshotSent {
@@ -119,7 +119,7 @@ pub enum RangeInput {
     /// after the region has had a vote or a leader.
     Campaign,
     /// A frozen neighbour's request to end in this region.
-    Absorb(AbsorbRequest),
+    Absorb(Box<AbsorbRequest>),
     /// The neighbour has not absorbed this region on this store. With a proof the region may serve again.
     Decline {
         /// The index of the freeze.

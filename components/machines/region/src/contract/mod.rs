@@ -65,7 +65,7 @@ pub enum Effect {
     /// Write to the log engine, after the region's earlier writes. Report the write after the sync (D1).
     Persist(Persist),
     /// Send at once, also before an earlier `Persist` is durable. The machine holds a message that must wait (D1).
-    Send(RegionMessage),
+    Send(Box<RegionMessage>),
     /// Execute after the entries of the last `Apply`. Report after the state engine shows the entries.
     Apply(Apply),
     /// Read on a worker, at any later time (V5).

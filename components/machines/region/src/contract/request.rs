@@ -13,7 +13,7 @@ use super::status::RegionStatus;
 #[derive(Debug)]
 pub enum Request {
     /// A write.
-    Write(Proposal),
+    Write(Box<Proposal>),
     /// A read at the leader.
     Read(Read),
     /// A read that any member may serve (V6).
@@ -33,9 +33,9 @@ pub enum Request {
         responder: TransferResponder,
     },
     /// Split the region.
-    Split(SplitRequest),
+    Split(Box<SplitRequest>),
     /// Merge the region into its neighbour.
-    Merge(MergeRequest),
+    Merge(Box<MergeRequest>),
     /// Change the members.
     ChangeMembers(MembersRequest),
 }

@@ -10,8 +10,8 @@ use crate::contract::{DropReason, Dropped, Effect, Note, RegionMessage};
 
 impl Core {
     /// A message from this peer.
-    pub(crate) fn message_to(&self, to: Peer, raft: Message, note: Option<Note>) -> RegionMessage {
-        RegionMessage {
+    pub(crate) fn message_to(&self, to: Peer, raft: Message, note: Option<Note>) -> Box<RegionMessage> {
+        Box::new(RegionMessage {
             region: self.descriptor.id,
             from: self.peer,
             to,
@@ -23,7 +23,7 @@ impl Core {
             is_disk_full: self.is_disk_full(),
             is_disk_spent: self.disk_usage() == engine::DiskUsage::Spent,
             fortification: None,
-        }
+        })
     }
 
     /// Sends a note at once.

@@ -24,7 +24,7 @@ use types::{Generation, LogIndex, Peer, PeerId, RegionDescriptor, RegionId, Stor
 
 pub(crate) use self::entries::{absorbed_by, is_split, must_record_commit};
 use self::library_log::library_logger;
-use self::soft_state::SoftState;
+pub(crate) use self::soft_state::SoftState;
 use self::storage::LogStore;
 pub(crate) use self::storage::{CommittedReads, PIECE_BYTES, conf_state, from_raft_hard_state};
 use crate::contract::{Dropped, RegionConfig, RegionError, Restored, Role, is_quorum};
@@ -38,6 +38,8 @@ pub(crate) struct Core {
     logger: Logger,
     descriptor: Arc<RegionDescriptor>,
     peer: Peer,
+    /// Whether the descriptor has this peer. Each step asks, and the members lie two pointers away.
+    has_own_peer: bool,
     generation: Generation,
     node: RawNode<LogStore>,
     soft_state: SoftState,
@@ -73,6 +75,7 @@ impl Core {
             logger,
             descriptor: Arc::new(descriptor.clone()),
             peer,
+            has_own_peer: descriptor.peer(peer.id).is_some(),
             generation,
             node,
             soft_state: SoftState { role: Role::Follower, term: hard_state.term, leader: None },
@@ -120,10 +123,15 @@ impl Core {
         self.descriptor.peer(id).is_some()
     }
 
+    /// Whether this peer is a member.
+    pub(crate) fn has_own_peer(&self) -> bool {
+        self.has_own_peer
+    }
+
     /// Whether the log has removed this peer. Until it is destroyed it still votes and acknowledges, because the other
     /// members may not know yet that they can do without it (D9).
     pub(crate) fn is_removed(&self) -> bool {
-        self.is_initialized() && !self.is_member(self.peer.id)
+        !self.has_own_peer && self.is_initialized()
     }
 
     /// Takes the descriptor of an applied entry.
@@ -133,6 +141,7 @@ impl Core {
         assert_eq!(descriptor.id, self.descriptor.id, "apply reported a change of another region");
         assert!(new.version >= old.version && new.conf_ver >= old.conf_ver, "the epoch fell from {old:?} to {new:?}");
         self.peer = descriptor.peer(self.peer.id).copied().unwrap_or(self.peer);
+        self.has_own_peer = descriptor.peer(self.peer.id).is_some();
         self.descriptor = descriptor;
     }
 

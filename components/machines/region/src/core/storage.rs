@@ -101,9 +101,10 @@ impl LogStore {
         self.offered.remove(&to);
     }
 
-    /// The members for which raft asked in vain since the last call, and the index that it asked for.
-    pub(crate) fn take_wanted_snapshots(&self) -> BTreeMap<PeerId, LogIndex> {
-        self.wanted.take()
+    /// The members for which raft asked in vain since the last call, and the index that it asked for. `None` without any.
+    pub(crate) fn take_wanted_snapshots(&self) -> Option<BTreeMap<PeerId, LogIndex>> {
+        let is_wanted = !self.wanted.borrow().is_empty();
+        is_wanted.then(|| self.wanted.take())
     }
 
     /// How far the log is applied and compacted.

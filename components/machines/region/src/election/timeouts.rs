@@ -72,6 +72,7 @@ impl ElectionTimeouts {
         2 + before * ((self.election_ticks - 1) / self.voters).max(1) as usize
     }
 
+    #[cold]
     fn draw(&self, term: Term) -> usize {
         let span = self.election_ticks - 1;
         let width = (span / self.voters).max(1);

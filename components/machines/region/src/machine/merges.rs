@@ -26,7 +26,7 @@ impl Region {
         }
         self.begin_handover(effects);
         if self.awaits_handover() {
-            self.postpone(Request::Merge(request), effects);
+            self.postpone(Request::Merge(Box::new(request)), effects);
             return Ok(());
         }
         // Before the merge begins: these writes were accepted earlier, and would wait from now on.

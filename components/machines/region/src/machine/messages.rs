@@ -11,7 +11,7 @@ use crate::log::install;
 impl Region {
     pub(super) fn on_message(
         &mut self,
-        mut message: RegionMessage,
+        mut message: Box<RegionMessage>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
         if let Some(note) = message.note.take() {
@@ -45,7 +45,7 @@ impl Region {
         }
         // An unapplied entry may change the members, and raft does not campaign under an old configuration.
         if message.raft.get_msg_type() == MessageType::MsgTimeoutNow && self.is_behind_its_log() {
-            self.election.defer_transfer(&self.core, message);
+            self.election.defer_transfer(&self.core, *message);
             return Ok(());
         }
         if !self.entry_space.admit(&self.core, &mut message.raft) {
@@ -57,7 +57,7 @@ impl Region {
         let answers_pre_transfer = self.answers_pre_transfer(&message);
         let answers_roll_call =
             self.leader.as_mut().is_some_and(|leader| leader.members.note_roll_call_answer(&self.core, &message));
-        let RegionMessage { from, raft, range_changes, .. } = message;
+        let RegionMessage { from, raft, range_changes, .. } = *message;
         let answers_append = raft.get_msg_type() == MessageType::MsgAppendResponse;
         let is_refusal = raft.reject;
         let term = raft.term;

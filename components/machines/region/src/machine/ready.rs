@@ -183,7 +183,7 @@ impl Region {
     /// Asks the driver for the snapshots that raft has not found.
     pub(super) fn build_snapshots(&mut self, effects: &mut Vec<Effect>) {
         // Taken in any case: raft asks again while it needs a snapshot.
-        let wanted = self.core.storage().take_wanted_snapshots();
+        let Some(wanted) = self.core.storage().take_wanted_snapshots() else { return };
         // A frozen region's data may belong to its neighbour by the time they arrive (D13).
         if let Some(leader) = &mut self.leader
             && !self.range.is_frozen()
@@ -238,8 +238,8 @@ impl Region {
         if !is_snapshot(&message.raft) {
             return effects.push(Effect::Send(message));
         }
-        match self.leader.as_mut().and_then(|leader| leader.log.send_snapshot(&mut self.core, message)) {
-            Some(snapshot) => effects.push(Effect::Snapshot(SnapshotEffect::Send(snapshot))),
+        match self.leader.as_mut().and_then(|leader| leader.log.send_snapshot(&mut self.core, *message)) {
+            Some(snapshot) => effects.push(Effect::Snapshot(SnapshotEffect::Send(Box::new(snapshot)))),
             // Raft sends the member nothing until it knows the snapshot's result.
             None => self.core.node_mut().report_snapshot(to.id.0, SnapshotStatus::Failure),
         }

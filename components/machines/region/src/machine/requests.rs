@@ -9,7 +9,7 @@ use crate::requests::{check_header, check_write};
 
 impl Region {
     /// Gathers a client's write, or refuses it.
-    pub(super) fn on_propose(&mut self, proposal: Proposal, effects: &mut Vec<Effect>) {
+    pub(super) fn on_propose(&mut self, proposal: Box<Proposal>, effects: &mut Vec<Effect>) {
         self.note_demand(effects);
         match (self.check_proposal(&proposal), &mut self.leader) {
             (Ok(bytes), Some(leader)) => leader.requests.gather(proposal, bytes),

@@ -6,6 +6,7 @@ use types::{Peer, PeerId, RequestError};
 
 use super::{Leader, Region};
 use crate::contract::{Answer, Effect, RegionError, Request, Role, TransferResponder};
+use crate::core::SoftState;
 use crate::election::AfterTransfer;
 
 impl Region {
@@ -19,9 +20,17 @@ impl Region {
     }
 
     /// Follows raft into a new role, term or leader.
+    #[inline]
     pub(super) fn follow_raft(&mut self, effects: &mut Vec<Effect>) {
-        // First, so that the answers below name the new leader.
-        let Some((before, now)) = self.core.adopt_soft_state() else { return };
+        // First, so that the answers of the change name the new leader.
+        let change = self.core.adopt_soft_state();
+        if let Some((before, now)) = change {
+            self.change_role(before, now, effects);
+        }
+    }
+
+    #[cold]
+    fn change_role(&mut self, before: SoftState, now: SoftState, effects: &mut Vec<Effect>) {
         if !before.is_same_leadership(now) {
             if before.role == Role::Leader {
                 // Before the leader's state ends: what raft confirmed before it stepped down stays confirmed.

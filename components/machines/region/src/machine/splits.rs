@@ -39,7 +39,7 @@ impl Region {
         }
         self.begin_handover(effects);
         if self.awaits_handover() {
-            self.postpone(Request::Split(request), effects);
+            self.postpone(Request::Split(Box::new(request)), effects);
             return Ok(());
         }
         let SplitRequest { plan, responder, .. } = request;

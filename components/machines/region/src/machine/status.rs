@@ -154,7 +154,7 @@ impl Region {
         let state = core.apply_state();
         let has_writes = state.applied < core.last_index()
             || self.leader.as_ref().is_some_and(|leader| leader.requests.has_writes());
-        let votes = core.descriptor().peer(core.peer().id).is_some_and(|peer| peer.role != PeerRole::Learner);
+        let votes = core.has_own_peer() && core.peer().role != PeerRole::Learner;
         // An idle follower defers apply on purpose (Q6).
         let is_waiting = leads && has_writes || votes && (self.is_fenced() || has_writes && self.pace() > Pace::Idle);
         Waits {

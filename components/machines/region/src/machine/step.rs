@@ -22,7 +22,7 @@ impl Region {
         // First: a sleeping peer has not seen its promise end, and the input may be a request for its vote (P5).
         self.review_fortification(effects);
         match input {
-            Input::Message(message) => self.on_message(*message, effects)?,
+            Input::Message(message) => self.on_message(message, effects)?,
             Input::Request(request) => self.on_request(request, effects)?,
             Input::Completed(generation, completion) => self.on_completion(generation, completion, effects)?,
             Input::Tick => self.on_tick(effects)?,
@@ -93,8 +93,8 @@ impl Region {
             Request::ReplicaRead(read) => self.on_replica_read(read, effects),
             Request::TransferLeader { to, responder } => self.on_transfer_leader(to, responder, effects)?,
             Request::TransferWhenCaughtUp { to, responder } => self.on_transfer_when_caught_up(to, responder, effects),
-            Request::Split(request) => self.on_split(request, effects)?,
-            Request::Merge(request) => self.on_merge(request, effects)?,
+            Request::Split(request) => self.on_split(*request, effects)?,
+            Request::Merge(request) => self.on_merge(*request, effects)?,
             Request::ChangeMembers(request) => self.on_change_members(request, effects)?,
         }
         Ok(())
@@ -120,7 +120,7 @@ impl Region {
                     if built.is_none() {
                         leader.health.note_failed_build(&self.core);
                     }
-                    leader.log.on_snapshot_built(&mut self.core, to, built, effects);
+                    leader.log.on_snapshot_built(&mut self.core, to, built.map(|built| *built), effects);
                 }
             }
             Completion::SnapshotSent { to, delivered } => {
@@ -161,7 +161,7 @@ impl Region {
     fn on_range_input(&mut self, input: RangeInput, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         match input {
             RangeInput::Campaign => self.on_campaign(),
-            RangeInput::Absorb(request) => self.on_absorb(request, effects)?,
+            RangeInput::Absorb(request) => self.on_absorb(*request, effects)?,
             RangeInput::Decline { freeze, evidence } => {
                 self.on_decline(self.core.peer().id, freeze, evidence, effects)?
             }

@@ -171,7 +171,7 @@ impl Region {
 
     /// Whether the peer is a member that has its state.
     pub(super) fn is_sound_member(&self) -> bool {
-        self.core.is_member(self.core.peer().id) && !self.election.is_fenced()
+        self.core.has_own_peer() && !self.election.is_fenced()
     }
 
     /// Whether a peer that does not lead needs a message from its leader, or needs to answer one.

@@ -75,8 +75,9 @@ impl LeaderMembers {
                     continue;
                 }
                 if !core.is_member(peer.id) {
-                    let order = core.message_to(peer, Message::default(), Some(Note::Gc));
-                    effects.push(Effect::Send(RegionMessage { range_changes: changes.clone(), ..order }));
+                    let mut order = core.message_to(peer, Message::default(), Some(Note::Gc));
+                    order.range_changes = changes.clone();
+                    effects.push(Effect::Send(order));
                 }
             }
         } else if core.last_index() < self.settled_at && !core.has_transferee() {
@@ -207,7 +208,7 @@ impl Members {
         let timeout = core.election_timeouts(LEADERLESS_TIMEOUTS);
         // A peer with spare ticks counts slowly, but its store does not.
         let is_cut_off = || core.leader_id().is_none() && core.lacks_stores(timeout);
-        core.is_member(core.peer().id) && !core.leads() && (self.leaderless_ticks >= timeout || is_cut_off())
+        core.has_own_peer() && !core.leads() && (self.leaderless_ticks >= timeout || is_cut_off())
     }
 
     /// Ticks without a leader after which a peer asks, and asks again. Two kinds of peers ask sooner: a removed peer,

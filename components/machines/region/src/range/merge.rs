@@ -109,7 +109,11 @@ impl LeaderRange {
             let index = core.last_index().next();
             let last_term = Term(core.raft().raft_log.last_term());
             let freeze = Freeze { index, last_term, target: target.id, target_epoch: target.epoch };
-            effects.push(Effect::Range(RangeEffect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue: false })));
+            effects.push(Effect::Range(RangeEffect::AskToAbsorb(Box::new(AbsorbRequest {
+                source,
+                freeze,
+                is_overdue: false,
+            }))));
         }
         self.propose(core, admin::Kind::Freeze(freeze), InFlightCommand::Freeze(responder), effects)
     }
@@ -212,7 +216,11 @@ impl Range {
         if let Some(Frozen { freeze, ticks, .. }) = self.frozen {
             let source = (**core.descriptor()).clone();
             let is_overdue = ticks >= core.election_timeouts(OVERDUE_TIMEOUTS);
-            effects.push(Effect::Range(RangeEffect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue })));
+            effects.push(Effect::Range(RangeEffect::AskToAbsorb(Box::new(AbsorbRequest {
+                source,
+                freeze,
+                is_overdue,
+            }))));
         }
     }
 

@@ -22,9 +22,7 @@ const UNDECIDED_TIMEOUTS: u32 = 30;
 
 #[derive(Debug)]
 struct GatheredCommand {
-    command: Command,
-    responder: WriteResponder,
-    tenure: Option<Tenure>,
+    proposal: Box<Proposal>,
     bytes: u64,
 }
 
@@ -43,21 +41,22 @@ impl Gathered {
 
     /// Their responders, in order.
     fn into_responders(self) -> impl Iterator<Item = WriteResponder> {
-        self.commands.into_iter().map(|gathered| gathered.responder)
+        self.commands.into_iter().map(|gathered| gathered.proposal.responder)
     }
 
-    fn push(&mut self, command: Command, responder: WriteResponder, tenure: Option<Tenure>, bytes: u64) {
+    fn push(&mut self, proposal: Box<Proposal>, bytes: u64) {
         self.bytes += bytes;
-        self.commands.push(GatheredCommand { command, responder, tenure, bytes });
+        self.commands.push(GatheredCommand { proposal, bytes });
     }
 
     /// Refuses the writes whose tenure has ended while they waited, for example behind a split that apply has refused (T2).
     fn refuse_unbound(&mut self, core: &Core, effects: &mut Vec<Effect>) {
-        let is_unbound = |gathered: &mut GatheredCommand| gathered.tenure.as_ref().is_some_and(Tenure::has_ended);
-        for GatheredCommand { responder, bytes, .. } in self.commands.extract_if(.., is_unbound) {
+        let is_unbound =
+            |gathered: &mut GatheredCommand| gathered.proposal.tenure.as_ref().is_some_and(Tenure::has_ended);
+        for GatheredCommand { proposal, bytes } in self.commands.extract_if(.., is_unbound) {
             self.bytes -= bytes;
-            effects
-                .push(Effect::Answer(Answer::Write(responder, RequestError::StaleCommand { region: core.region() })));
+            let error = RequestError::StaleCommand { region: core.region() };
+            effects.push(Effect::Answer(Answer::Write(proposal.responder, error)));
         }
     }
 
@@ -65,15 +64,18 @@ impl Gathered {
     fn into_groups(self, max_entry_bytes: u64) -> Vec<(Vec<Command>, Vec<WriteResponder>)> {
         let mut groups: Vec<(Vec<Command>, Vec<WriteResponder>)> = Vec::new();
         let mut bytes = 0;
+        let count = self.commands.len();
         for gathered in self.commands {
             bytes += gathered.bytes;
             if groups.is_empty() || bytes + BATCH_OVERHEAD_BYTES > max_entry_bytes {
                 bytes = gathered.bytes;
-                groups.push((Vec::new(), Vec::new()));
+                // Nearly always all commands fit into the first entry.
+                let capacity = if groups.is_empty() { count } else { 0 };
+                groups.push((Vec::with_capacity(capacity), Vec::with_capacity(capacity)));
             }
             if let Some((commands, responders)) = groups.last_mut() {
-                commands.push(gathered.command);
-                responders.push(gathered.responder);
+                commands.push(gathered.proposal.command);
+                responders.push(gathered.proposal.responder);
             }
         }
         groups
@@ -125,8 +127,8 @@ impl LeaderRequests {
     }
 
     /// Adds a write that was checked to the next entry.
-    pub(crate) fn gather(&mut self, proposal: Proposal, bytes: u64) {
-        self.gathered.push(proposal.command, proposal.responder, proposal.tenure, bytes);
+    pub(crate) fn gather(&mut self, proposal: Box<Proposal>, bytes: u64) {
+        self.gathered.push(proposal, bytes);
     }
 
     /// Whether writes wait for an entry.
@@ -196,14 +198,23 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
-    use types::Responder;
+    use types::{KeyRange, RequestHeader, Responder};
 
     use super::*;
 
     fn sizes(bytes: &[u64], max_entry_bytes: u64) -> Vec<usize> {
         let mut gathered = Gathered::default();
         for bytes in bytes {
-            gathered.push(Command::default(), Responder::new(|_| ()), None, *bytes);
+            let proposal = Proposal {
+                header: RequestHeader::default(),
+                command: Command::default(),
+                keys: KeyRange::all(),
+                deadline: None,
+                tenure: None,
+                growth: Growth::Grows,
+                responder: Responder::new(|_| ()),
+            };
+            gathered.push(Box::new(proposal), *bytes);
         }
         gathered.into_groups(max_entry_bytes).iter().map(|(commands, _)| commands.len()).collect()
     }

@@ -190,6 +190,7 @@ impl Cluster {
                 self.member(id).writing.push_back(persist);
             }
             Effect::Send(message) => {
+                let message = *message;
                 let lost = self.cut.contains(&(id, message.to.id.0));
                 self.say(|| {
                     let note = if lost { " (lost)" } else { "" };
@@ -352,7 +353,7 @@ impl Cluster {
         let member = self.member(id);
         let Some(order) = member.building.pop_front() else { return };
         let snapshot = member.snapshot();
-        let built = Some(snapshot.built.clone());
+        let built = Some(Box::new(snapshot.built.clone()));
         self.snapshots.insert((order.region, order.to.id.0), snapshot);
         self.run_round(
             id,

@@ -68,7 +68,7 @@ impl Cluster {
             let answer = result.map_or_else(Answer::Error, |_| Answer::Written);
             answers.lock().unwrap().push((name, answer));
         });
-        Input::Request(Request::Write(Proposal {
+        Input::Request(Request::Write(Box::new(Proposal {
             header,
             command,
             keys,
@@ -76,7 +76,7 @@ impl Cluster {
             tenure: None,
             growth: Default::default(),
             responder,
-        }))
+        })))
     }
 
     /// A client's read, with a name. It sees what the member that grants it holds at that moment.
@@ -118,7 +118,7 @@ impl Cluster {
         let responder = self.note(name, |regions: Vec<RegionDescriptor>| {
             Answer::Split(regions.iter().map(|region| region.id.0).collect())
         });
-        Input::Request(Request::Split(SplitRequest { epoch: region.epoch, plan, responder }))
+        Input::Request(Request::Split(Box::new(SplitRequest { epoch: region.epoch, plan, responder })))
     }
 
     /// An order to end a region in its neighbour on the right: region 9, with the members 91, 92 and so on of the same stores.
@@ -127,7 +127,7 @@ impl Cluster {
         let (range, epoch) = (KeyRange { start: region.range.end.clone(), end: "".into() }, RegionEpoch::INITIAL);
         let target = RegionDescriptor { id: NEIGHBOUR, range, epoch, peers };
         let responder = self.note(name, |_: Freeze| Answer::Done);
-        Input::Request(Request::Merge(MergeRequest { epoch: region.epoch, target, responder }))
+        Input::Request(Request::Merge(Box::new(MergeRequest { epoch: region.epoch, target, responder })))
     }
 
     /// The region has ended in its neighbour.
@@ -150,7 +150,7 @@ impl Cluster {
         let mut records = StateBatch::default();
         meta::put_region(&mut records, &meta::RegionState { descriptor: source.clone(), apply_state });
         self.members.values().for_each(|member| member.state.write(&records).unwrap());
-        Input::Range(RangeInput::Absorb(AbsorbRequest { source, freeze, is_overdue: false }))
+        Input::Range(RangeInput::Absorb(Box::new(AbsorbRequest { source, freeze, is_overdue: false })))
     }
 
     /// An operator's change of members, as this member knows the region.
