@@ -59,7 +59,7 @@ pub fn descriptor_key(region: RegionId) -> Bytes {
 
 /// The key of a region's apply state: `01 | region: u64 | 02`.
 pub fn apply_state_key(region: RegionId) -> Bytes {
-    Writer::default().u8(REGION_TAG).u64(region.0).u8(APPLY_STATE_SUFFIX).into_bytes().into()
+    Writer::with_capacity(10).u8(REGION_TAG).u64(region.0).u8(APPLY_STATE_SUFFIX).into_bytes().into()
 }
 
 /// The key of a region's last changes of range: `01 | region: u64 | 03`.
@@ -241,7 +241,8 @@ impl ApplyState {
 
     /// The record's bytes: version, applied, its term, truncated, its term, checksum.
     pub fn encode(&self) -> Bytes {
-        Writer::record(META_FORMAT_VERSION)
+        Writer::with_capacity(37)
+            .u8(META_FORMAT_VERSION)
             .u64(self.applied.0)
             .u64(self.applied_term.0)
             .u64(self.truncated.0)

@@ -65,12 +65,19 @@ pub struct Writer(Vec<u8>);
 impl Writer {
     /// A record that begins with its version.
     pub fn record(version: u8) -> Self {
-        // Space for the records that each write has: a hard state, or an apply state.
-        Self(Vec::with_capacity(48)).u8(version)
+        // Space for most records.
+        Self::with_capacity(48).u8(version)
+    }
+
+    /// An empty writer for so many bytes. With the exact number, the result becomes a [`Bytes`] without a second allocation.
+    #[inline]
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self(Vec::with_capacity(bytes))
     }
 
     /// Appends one byte.
     #[must_use]
+    #[inline]
     pub fn u8(mut self, value: u8) -> Self {
         self.0.push(value);
         self
@@ -78,6 +85,7 @@ impl Writer {
 
     /// Appends four bytes, big-endian.
     #[must_use]
+    #[inline]
     pub fn u32(mut self, value: u32) -> Self {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
@@ -85,6 +93,7 @@ impl Writer {
 
     /// Appends eight bytes, big-endian.
     #[must_use]
+    #[inline]
     pub fn u64(mut self, value: u64) -> Self {
         self.0.extend_from_slice(&value.to_be_bytes());
         self

@@ -1,6 +1,5 @@
 //! A batch of the trait as a batch of RocksDB.
 
-use bytes::Bytes;
 use engine::{Family, Result, StateBatch, StateOp};
 use rocksdb::{DB, WriteBatch};
 use types::KeyRange;
@@ -17,25 +16,22 @@ const OVERHEAD_BYTES: usize = 16;
 pub(super) fn write_batch(db: &DB, batch: &StateBatch) -> Result<WriteBatch> {
     let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + batch.ops().len() * OVERHEAD_BYTES);
     let ops = batch.ops();
-    let mut run: Vec<&StateOp> = Vec::with_capacity(ops.len());
+    let mut start = 0;
     for (place, op) in ops.iter().enumerate() {
-        match op {
-            StateOp::DeleteRange(of, range) => {
-                put_run(&mut out, db, &mut run);
-                delete_range(&mut out, db, *of, range, &ops[..place])?;
-            }
-            StateOp::Put(..) | StateOp::Delete(..) => run.push(op),
+        if let StateOp::DeleteRange(of, range) = op {
+            put_run(&mut out, db, &ops[start..place]);
+            delete_range(&mut out, db, *of, range, &ops[..place])?;
+            start = place + 1;
         }
     }
-    put_run(&mut out, db, &mut run);
+    put_run(&mut out, db, &ops[start..]);
     Ok(out)
 }
 
-fn put_run(out: &mut WriteBatch, db: &DB, run: &mut Vec<&StateOp>) {
-    run.sort_by_key(|op| place_of(op));
+fn put_run(out: &mut WriteBatch, db: &DB, run: &[StateOp]) {
     let families = Family::ALL.map(|of| (of, family(db, of)));
     let handle = |wanted: Family| families.iter().find(|(of, _)| *of == wanted).expect("all families are listed").1;
-    for op in run.drain(..) {
+    for op in sorted(run) {
         match op {
             StateOp::Put(of, key, value) => out.put_cf(handle(*of), key, value),
             StateOp::Delete(of, key) => out.delete_cf(handle(*of), key),
@@ -44,7 +40,26 @@ fn put_run(out: &mut WriteBatch, db: &DB, run: &mut Vec<&StateOp>) {
     }
 }
 
-fn place_of(op: &StateOp) -> (Family, &Bytes) {
+/// The operations by family and key; those of one key keep their order. Most comparisons need only two numbers, and no key.
+fn sorted(run: &[StateOp]) -> impl Iterator<Item = &StateOp> {
+    let mut order: Vec<(u128, usize)> = run.iter().map(rank_of).zip(0..).collect();
+    order.sort_unstable_by(|&(left_rank, left), &(right_rank, right)| {
+        left_rank.cmp(&right_rank).then_with(|| place_of(&run[left]).cmp(&place_of(&run[right]))).then(left.cmp(&right))
+    });
+    order.into_iter().map(|(_, place)| &run[place])
+}
+
+/// The family and the first bytes of the key, as one number.
+fn rank_of(op: &StateOp) -> u128 {
+    let (of, key) = place_of(op);
+    let mut rank = [0; 16];
+    rank[0] = Family::ALL.iter().position(|family| *family == of).expect("all families are listed") as u8;
+    let head = key.len().min(rank.len() - 1);
+    rank[1..=head].copy_from_slice(&key[..head]);
+    u128::from_be_bytes(rank)
+}
+
+fn place_of(op: &StateOp) -> (Family, &[u8]) {
     match op {
         StateOp::Put(of, key, _) | StateOp::Delete(of, key) => (*of, key),
         StateOp::DeleteRange(of, range) => (*of, &range.start),
@@ -81,4 +96,21 @@ fn last_key(db: &DB, of: Family, start: &[u8]) -> Result<Option<Vec<u8>>> {
     iter.seek_to_last();
     iter.status().map_err(read_error)?;
     Ok(iter.key().map(<[u8]>::to_vec))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operations_are_sorted_and_those_of_one_key_keep_their_order() {
+        let keys = ["b", "", "a\0", "a", "fifteen bytes..", "fifteen bytes..b", "fifteen bytes..a"];
+        let mut batch = StateBatch::default();
+        for number in 0..300 {
+            batch.put(Family::ALL[number % 4], keys[number % keys.len()], number.to_string());
+        }
+        let mut expected: Vec<_> = batch.ops().iter().collect();
+        expected.sort_by_key(|op| place_of(op));
+        assert!(sorted(batch.ops()).eq(expected));
+    }
 }
