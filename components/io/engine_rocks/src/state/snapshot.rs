@@ -16,8 +16,22 @@ use super::{family, read_error, user_read};
 use crate::database::Database;
 
 thread_local! {
-    /// The snapshot that this thread has got last, of any engine. Weak, so an idle thread keeps no snapshot.
-    static LAST: RefCell<Weak<RocksSnapshot>> = const { RefCell::new(Weak::new()) };
+    static LAST: RefCell<Option<Last>> = const { RefCell::new(None) };
+}
+
+/// The snapshot that a thread has got last, of any engine.
+struct Last {
+    /// Only compared. No other database gets this address while the snapshot lives.
+    db: *const Database,
+    /// Weak, so an idle thread keeps no snapshot.
+    snapshot: Weak<RocksSnapshot>,
+}
+
+impl Last {
+    /// Compares first: even a short hold on another engine's snapshot could keep that engine open beyond its close.
+    fn snapshot_of(&self, db: &Arc<Database>) -> Option<Arc<RocksSnapshot>> {
+        if self.db == Arc::as_ptr(db) { self.snapshot.upgrade() } else { None }
+    }
 }
 
 /// The newest snapshot of an engine, until the next write. So it keeps no old value from a compaction.
@@ -27,8 +41,8 @@ pub(super) struct SharedSnapshot(Mutex<Option<Arc<RocksSnapshot>>>);
 impl SharedSnapshot {
     /// A snapshot with all writes that are visible now. A thread takes the lock only for its first call after a write.
     pub(super) fn get(&self, db: &Arc<Database>) -> Arc<RocksSnapshot> {
-        let last = LAST.try_with(|last| last.borrow().upgrade()).ok().flatten();
-        if let Some(snapshot) = last.filter(|snapshot| Arc::ptr_eq(&snapshot.db, db) && snapshot.is_current()) {
+        let last = LAST.try_with(|last| last.borrow().as_ref()?.snapshot_of(db)).ok().flatten();
+        if let Some(snapshot) = last.filter(|snapshot| snapshot.is_current()) {
             return snapshot;
         }
         let mut newest = self.0.lock();
@@ -38,7 +52,8 @@ impl SharedSnapshot {
         drop(newest);
         drop(outdated);
         // The destructors of a thread that ends remember nothing.
-        let _ = LAST.try_with(|last| last.replace(Arc::downgrade(&snapshot)));
+        let _ =
+            LAST.try_with(|last| last.replace(Some(Last { db: Arc::as_ptr(db), snapshot: Arc::downgrade(&snapshot) })));
         snapshot
     }
 
