@@ -197,6 +197,13 @@ fn a_task_that_reads_under_a_lease_lets_other_tasks_run() {
         assert!(has_run.get());
     };
     futures::executor::block_on(futures::future::join(reading, async { has_run.set(true) }));
+
+    has_run.set(false);
+    let scanning = async {
+        assert_eq!(store.scan(KeyRange::new("k", "l"), ScanOptions::default()).await.unwrap().len(), 1);
+        assert!(has_run.get(), "one piece of a scan is enough");
+    };
+    futures::executor::block_on(futures::future::join(scanning, async { has_run.set(true) }));
 }
 
 #[test]

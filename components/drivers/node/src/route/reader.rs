@@ -144,6 +144,7 @@ impl Reader {
                 let (region, response) =
                     routing.request(Seek::At(first), deadline, OnUnknown::RetryRead, build).await?;
                 let RegionResponse::Pairs { pairs, .. } = response else { return Err(unexpected(&response)) };
+                share_thread().await;
                 found.extend(pairs);
                 left = &left[inside(&region)..];
             }
@@ -173,6 +174,8 @@ async fn next_piece(
     };
     let (region, response) = routing.request(seek, deadline, OnUnknown::RetryRead, build).await?;
     let RegionResponse::Pairs { pairs, exhausted } = response else { return Err(unexpected(&response)) };
+    // This thread may have read the piece (V8), and a scan has any number of pieces.
+    yield_thread().await;
     walk.advance(&region.range, pairs.last().filter(|_| !exhausted).map(|(key, _)| key));
     Ok(pairs)
 }
@@ -181,7 +184,15 @@ async fn next_piece(
 /// has written would keep that task from running.
 async fn share_thread() {
     thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
-    let mut is_due = READS.replace(READS.get().wrapping_add(1)) == u8::MAX;
+    let reads = READS.replace(READS.get().wrapping_add(1));
+    if reads == u8::MAX {
+        yield_thread().await;
+    }
+}
+
+/// Lets the thread's other tasks run once.
+async fn yield_thread() {
+    let mut is_due = true;
     std::future::poll_fn(|context| {
         if !is_due {
             return Poll::Ready(());
