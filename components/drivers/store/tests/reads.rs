@@ -273,6 +273,17 @@ fn a_forward_scan_of_one_range_begins_on_the_calling_thread() {
 }
 
 #[test]
+fn a_request_finds_its_region_only_in_its_own_version() {
+    let mut cluster = leased();
+    let range = |cluster: &Cluster, header| Some(cluster.handle(0).addressed_region(&header)?.range.clone());
+    let before = cluster.header("key0150");
+    assert_eq!(range(&cluster, before), Some(cluster.region_of("key0150").range.clone()));
+    split(&mut cluster, "key0150", &[("key0100", 50)]);
+    let after = cluster.header("key0150");
+    assert_eq!([before, after].map(|header| range(&cluster, header)), [None, Some(KeyRange::new("key0100", ""))]);
+}
+
+#[test]
 fn scans_go_to_the_workers_until_a_deleted_range_is_flushed() {
     let mut cluster = leased();
     let delete = apply::build::delete_range(ColumnFamily::Default, KeyRange::new("", "key5"));

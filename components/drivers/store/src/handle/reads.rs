@@ -1,9 +1,10 @@
 //! The functions of a store's handle for reads.
 
 use std::borrow::Borrow;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{ColumnFamily, Instant, RegionId, RequestError, RequestHeader, Responder, Term};
+use types::{ColumnFamily, Instant, RegionDescriptor, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use super::StoreHandle;
 use crate::reads::query::{AnswerResponder, Query, ReadAnswer, ReadRequest, ReadResponder};
@@ -37,6 +38,11 @@ impl StoreHandle {
     /// The term in which this store holds the lease of a region at this moment.
     pub fn lease(&self, region: RegionId) -> Option<Term> {
         self.parts.reads.lease(region)
+    }
+
+    /// The region of a request, if the store has it in the request's version. Under a read lease this takes no lock (V3).
+    pub fn addressed_region(&self, header: &RequestHeader) -> Option<Arc<RegionDescriptor>> {
+        self.parts.reads.addressed_region(header)
     }
 
     /// Reads a key on this thread, if this store holds the lease of the key's region. After `None` the caller must use

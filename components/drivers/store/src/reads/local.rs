@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::polling::is_poller;
 use region::RangeGuard;
-use types::{RegionId, RequestHeader, Term};
+use types::{RegionDescriptor, RegionId, RequestHeader, Term};
 
 use super::query::{Query, Scan};
 use super::scanner::Slice;
@@ -28,6 +28,15 @@ impl Reads {
     pub(crate) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
         read_leases::of_region(&self.regions, header.region_id)
             .filter(|leased| leased.read_lease.admits(header) && self.holds(leased))
+    }
+
+    /// See [`StoreHandle::addressed_region`](crate::StoreHandle::addressed_region).
+    pub(crate) fn addressed_region(&self, header: &RequestHeader) -> Option<Arc<RegionDescriptor>> {
+        let region = match read_leases::of_region(&self.regions, header.region_id) {
+            Some(leased) => Arc::clone(&leased.read_lease.range_guard.descriptor),
+            None => self.regions.table().get(header.region_id)?.descriptor,
+        };
+        (region.epoch.version == header.epoch.version).then_some(region)
     }
 
     /// Whether a query is short enough for the calling thread.

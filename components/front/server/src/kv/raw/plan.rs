@@ -70,9 +70,7 @@ pub(crate) struct Target<'a> {
 impl Target<'_> {
     /// The region's range, if the store knows the region as the request does.
     pub(crate) fn range(&self) -> Option<KeyRange> {
-        let view = self.store.region(self.header.region_id)?;
-        let same = view.descriptor.epoch.version == self.header.epoch.version;
-        same.then(|| view.descriptor.range.clone())
+        self.store.addressed_region(self.header).map(|region| region.range.clone())
     }
 }
 

@@ -135,9 +135,8 @@ impl Evaluator {
 
     /// A region's range changes only with its version. So the range of now is that of the read, or the read must be repeated.
     fn check_entry(&self, header: &RequestHeader, key: EntryKey) -> Result<(), RequestError> {
-        let view = self.store().region(header.region_id);
-        let view = view.filter(|view| view.descriptor.epoch.version == header.epoch.version);
-        key.check(&view.ok_or(RequestError::StaleCommand { region: header.region_id })?.descriptor)
+        let region = self.store().addressed_region(header);
+        key.check(region.as_deref().ok_or(RequestError::StaleCommand { region: header.region_id })?)
     }
 }
 
