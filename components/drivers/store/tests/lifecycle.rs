@@ -207,6 +207,25 @@ fn a_peer_that_goes_behind_a_split_of_which_it_never_heard_leaves_its_child_alon
     }
 }
 
+/// No child makes the removal wait for the split's round. A floor behind the removal would pass to the region's next peer (D7).
+#[test]
+fn a_split_without_a_child_here_writes_nothing_behind_the_removal_of_its_parent() {
+    let mut cluster = Cluster::with_config(1, 2, config().with_cores(8));
+    cluster.elect_all();
+    let region = cluster.regions[0].clone();
+    // The store refuses the child, because it has another peer under that id.
+    let _split = ask_split(&cluster, 0, &region, &[("key0500", cluster.regions[1].id.0)]);
+    let stepper = cluster.nodes[0].stepper.as_mut().unwrap();
+    while stepper.step_raft(0, |_| Some(0)) || stepper.step_log_writer() {}
+    stepper.handle().receive(gc(&region));
+    while stepper.step_raft(0, |_| Some(0)) || stepper.step_apply(0, |_| Some(0)) || stepper.step_lifecycle() {}
+    let log = stepper.handle().engines().log.clone();
+    let removed = log.region(region.id).unwrap().unwrap();
+    assert!(removed.state.is_none() && stepper.has_log_work(), "the removal comes before the split's round");
+    stepper.run_until_idle();
+    assert_eq!(log.region(region.id).unwrap(), Some(removed));
+}
+
 #[test]
 fn a_peer_that_is_told_to_go_hears_what_comes_in_the_same_round() {
     let mut cluster = Cluster::with_config(1, 1, config());

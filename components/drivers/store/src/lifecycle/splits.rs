@@ -45,6 +45,10 @@ impl PendingSplit {
 
     /// The records that must be durable in L before any child starts (D7).
     pub(crate) fn log_ops(&self, lifecycle: &Lifecycle) -> Vec<LogOp> {
+        // Only a child that has not started keeps a removal or a snapshot from writing the parent's records meanwhile (D11).
+        if !self.children.iter().any(|child| child.created) {
+            return Vec::new();
+        }
         // In the same batch as the children's records. If S loses the split in a crash, the restart knows by the floor
         // that the split is committed, and the parent's replay creates the children again (D8).
         let mut ops = vec![LogOp::RaiseCommitFloor { region: self.parent, floor: self.index }];
