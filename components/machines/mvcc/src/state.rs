@@ -8,6 +8,7 @@ use observe::TxnMetrics;
 use parking_lot::{Mutex, MutexGuard};
 use types::{SafePoints, Timestamp};
 
+use crate::gaps::GapRoom;
 use crate::lock_map::{Budget, LockBounds};
 use crate::lock_table::LockTable;
 use crate::range_deletes::RangeDeletes;
@@ -24,6 +25,7 @@ struct LayerState {
     gc_safe_point: AtomicU64,
     txn_safe_point: AtomicU64,
     oldest_used: AtomicU64,
+    gap_room: Mutex<GapRoom>,
     queue: Mutex<mpsc::Sender<LayerTask>>,
     range_deletes: Mutex<RangeDeletes>,
     index_budget: Budget,
@@ -45,6 +47,7 @@ impl Mvcc {
             gc_safe_point,
             txn_safe_point,
             oldest_used: u64::MAX.into(),
+            gap_room: Mutex::default(),
             queue: Mutex::new(sender),
             range_deletes: Mutex::default(),
             index_budget: Budget::new(bounds.region_index_bytes, bounds.store_index_bytes),
@@ -87,6 +90,10 @@ impl Mvcc {
         if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) {
             self.0.oldest_used.fetch_min(timestamp.0, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn gap_room(&self) -> MutexGuard<'_, GapRoom> {
+        self.0.gap_room.lock()
     }
 
     pub(crate) fn range_deletes(&self) -> MutexGuard<'_, RangeDeletes> {

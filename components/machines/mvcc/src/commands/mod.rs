@@ -57,7 +57,7 @@ impl Layer for Mvcc {
         }
         let access =
             if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) };
-        progress.gaps = scan::GapRole::of(memory, request, &access);
+        progress.gaps = scan::GapRole::of(self, memory, request, &access);
         access
     }
 

@@ -14,6 +14,7 @@ use super::walk::{Direction, Query, Row, Walk};
 use crate::context::{Context, Evaluated, Stop};
 use crate::gaps::RunningWrite;
 use crate::message::Request;
+use crate::state::Mvcc;
 use crate::tenure::Memory;
 use crate::versions::plain;
 use crate::{errors, key};
@@ -31,12 +32,12 @@ pub(super) enum GapRole {
 
 impl GapRole {
     /// Must be called before the request's snapshot (G3).
-    pub(super) fn of(memory: &Memory, request: &Request, access: &Access) -> Self {
+    pub(super) fn of(mvcc: &Mvcc, memory: &Memory, request: &Request, access: &Access) -> Self {
         match (request, access) {
             (Request::Scan(_) | Request::Validate(_), _) => Self::Reader(Walk::new(memory.gaps.watch())),
             // GC leaves a dead row dead. So does a range delete, which names no rows.
             (Request::Gc(_), _) => Self::None,
-            (_, Access::Write { rows, .. }) => Self::Writer { _write: memory.gaps.write(rows.clone()) },
+            (_, Access::Write { rows, .. }) => Self::Writer { _write: memory.gaps.write(rows.clone(), mvcc) },
             _ => Self::None,
         }
     }

@@ -6,6 +6,9 @@ use types::{KeyRange, Timestamp};
 use super::GapBounds;
 use crate::key;
 
+/// About the memory of a key beside its bytes: the count of its owners, and the allocator's share.
+const KEY_OVERHEAD_BYTES: usize = 48;
+
 /// A range of dead rows (G2). Its borders lie between rows.
 #[derive(Clone, Debug)]
 pub(crate) struct Gap {
@@ -45,9 +48,14 @@ impl GapList {
         self.0.is_empty()
     }
 
-    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// The memory of the list.
+    pub(super) fn bytes(&self) -> usize {
+        let keys = self.0.iter().flat_map(|gap| [&gap.range.start, &gap.range.end, &gap.anchor]);
+        self.0.capacity() * size_of::<Gap>() + keys.map(|key| KEY_OVERHEAD_BYTES + key.len()).sum::<usize>()
     }
 
     /// The place of the gap that has a row.

@@ -4,23 +4,28 @@
 //! scans run it keeps a journal of the writes that have ended. Together they name each row in which two snapshots may differ.
 
 mod list;
+mod room;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use observe::TxnMetrics;
 use observe::metrics::txn::GapEvent;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use types::{KeyRange, Timestamp, planted};
 
 pub(crate) use self::list::Gap;
 use self::list::GapList;
+pub(crate) use self::room::GapRoom;
+use self::room::Share;
 use crate::limits::MAX_KEY_BYTES;
+use crate::state::Mvcc;
 
 /// The most bytes of both borders of a gap. The borders of a scan may be longer than any key.
 const MAX_BORDER_BYTES: usize = 3 * MAX_KEY_BYTES;
+/// A tenure's share of the store's memory grows in such steps, so most changes of gaps take no lock of the store.
+const SHARE_STEP_BYTES: usize = 1024;
 
 /// The bounds of a tenure's gaps (G4). Only tests need other bounds than the default.
 #[derive(Clone, Copy, Debug)]
@@ -31,11 +36,13 @@ pub struct GapBounds {
     pub max_gaps: usize,
     /// The most bytes in the journal of writes. A scan that has outlasted the journal finds no further gap.
     pub max_journal_bytes: usize,
+    /// The most bytes in the gaps of all tenures of the store.
+    pub max_store_bytes: usize,
 }
 
 impl Default for GapBounds {
     fn default() -> Self {
-        Self { min_rows: 256, max_gaps: 64, max_journal_bytes: 1 << 20 }
+        Self { min_rows: 256, max_gaps: 64, max_journal_bytes: 1 << 20, max_store_bytes: 64 << 20 }
     }
 }
 
@@ -50,6 +57,8 @@ pub(crate) struct Gaps {
 struct State {
     /// No gap has a row of a running write. Scans share the list, so a change may copy it.
     list: Arc<GapList>,
+    /// Covers the most bytes that the list has had.
+    share: Option<Share>,
     /// The rows of the running writes.
     writes: BTreeMap<u64, Vec<Bytes>>,
     next_write: u64,
@@ -111,15 +120,43 @@ impl Gaps {
     }
 
     /// Takes rows out of all gaps, and keeps them out while the result lives. It must live until the write is applied (G3).
-    pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>) -> RunningWrite {
+    pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, mvcc: &Mvcc) -> RunningWrite {
         let mut state = self.state.lock();
-        if !state.list.is_empty() {
+        let cuts = rows.iter().any(|row| state.list.find(row).is_some());
+        if cuts {
             rows.iter().for_each(|row| cut(&mut state.list, row));
         }
         let number = state.next_write;
         state.next_write += 1;
         state.writes.insert(number, rows);
+        if cuts {
+            // A row may be longer than the border that it replaces.
+            self.take_room(state, mvcc);
+        }
         RunningWrite { gaps: Arc::clone(self), number }
+    }
+
+    /// Lets the share follow a list that has grown. In a full store the tenures with the oldest shares lose all their gaps (G4).
+    fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, mvcc: &Mvcc) {
+        let bytes = (size_of::<Self>() + state.list.bytes()).next_multiple_of(SHARE_STEP_BYTES);
+        if state.share.is_some_and(|share| share.bytes >= bytes) {
+            return;
+        }
+        let mut room = mvcc.gap_room();
+        state.share = Some(room.replace(state.share, Arc::downgrade(self), bytes));
+        let taken = room.trim(self.bounds.max_store_bytes);
+        // No thread waits for a tenure's lock while it holds the store's, or another tenure's.
+        drop((room, state));
+        for (number, owner) in taken {
+            let Some(owner) = owner.upgrade() else { continue };
+            let mut state = owner.state.lock();
+            // The owner may have got a new share meanwhile.
+            if state.share.is_some_and(|share| share.number == number) {
+                mvcc.metrics().gaps[GapEvent::Lost].inc_by(state.list.len() as u64);
+                state.list = Arc::default();
+                state.share = None;
+            }
+        }
     }
 
     /// Begins to follow the writes for a scan. The scan's snapshot must come later (G3).
@@ -190,11 +227,12 @@ impl Watch {
     }
 
     /// Takes gaps of the snapshot. The tenure keeps those that have many rows, or that add to a chain.
-    pub(crate) fn learn(&mut self, found: Vec<Gap>, metrics: &TxnMetrics) {
+    pub(crate) fn learn(&mut self, found: Vec<Gap>, mvcc: &Mvcc) {
         if found.is_empty() {
             return;
         }
         let bounds = self.gaps.bounds;
+        let metrics = mvcc.metrics();
         let mut state = self.gaps.state.lock();
         let mut useful = GapList::default();
         let fits = |gap: &Gap| !gap.range.is_empty() && gap.range.start.len() + gap.range.end.len() <= MAX_BORDER_BYTES;
@@ -215,6 +253,7 @@ impl Watch {
             let is_lost = list.shorten(bounds);
             metrics.gaps[GapEvent::Lost].inc_by(is_lost.into());
         }
+        self.gaps.take_room(state, mvcc);
     }
 }
 

@@ -4,6 +4,7 @@ use engine::{EngineError, Family, StateIterator};
 use proto::txn::RegionGcRequest;
 
 use super::*;
+use crate::gaps::Gaps;
 
 const DEAD: u64 = 1000;
 
@@ -55,6 +56,32 @@ fn a_few_dead_rows_are_no_gap() {
     tenure.commit(Op::Del, 0..GapBounds::default().min_rows - 1);
     tenure.scan_now(1, false);
     assert_eq!(tenure.memory.gaps.counts(), [0, 0, 0]);
+}
+
+#[test]
+fn the_gaps_of_all_tenures_share_one_bound() {
+    // Each tenure finds one gap, which takes 1 KiB.
+    let bounds = GapBounds { min_rows: 1, max_store_bytes: 4 << 10, ..GapBounds::default() };
+    let mut tenure = Tenure::new(bounds);
+    tenure.commit(Op::Del, 1..=3);
+    let mut all = Vec::new();
+    for _ in 0..6 {
+        tenure.memory.gaps = Arc::new(Gaps::new(bounds));
+        tenure.scan_now(1, false);
+        all.push(Arc::clone(&tenure.memory.gaps));
+    }
+    let counts = || all.iter().map(|gaps| gaps.counts()[0]).collect::<Vec<_>>();
+    assert_eq!(counts(), [0, 0, 1, 1, 1, 1]);
+    assert_eq!(tenure.events(GapEvent::Lost), 2);
+
+    // A write makes a border of the last gap longer.
+    drop(all[5].write(vec![crate::key::encode(&[b'z'; 1024])], tenure.mvcc()));
+    assert_eq!(counts(), [0, 0, 0, 1, 1, 1]);
+
+    // A tenure finds its lost gap again.
+    tenure.memory.gaps = Arc::clone(&all[0]);
+    tenure.scan_now(1, false);
+    assert_eq!(counts(), [1, 0, 0, 0, 1, 1]);
 }
 
 #[test]

@@ -182,7 +182,12 @@ fn gaps_change_no_answer() {
     for seed in 0..24 {
         let mut rng = Rng::new(seed);
         let max_journal_bytes = [100, 10_000][rng.below(2) as usize];
-        let bounds = GapBounds { min_rows: 1 + rng.below(3), max_gaps: 1 + rng.below(8) as usize, max_journal_bytes };
+        let bounds = GapBounds {
+            min_rows: 1 + rng.below(3),
+            max_gaps: 1 + rng.below(8) as usize,
+            max_journal_bytes,
+            ..GapBounds::default()
+        };
         let most_tasks = 2 + rng.below(5) as usize;
         let tenure = Tenure::new(bounds);
         let mut world = World {

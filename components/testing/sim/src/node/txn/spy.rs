@@ -18,7 +18,7 @@ use crate::observation::Event;
 const FIRST_SLICE: u64 = 1024;
 
 /// Simulated data have few dead rows. So one is a gap, and a few gaps or writes reach the bounds (G4).
-const GAP_BOUNDS: GapBounds = GapBounds { min_rows: 1, max_gaps: 3, max_journal_bytes: 256 };
+const GAP_BOUNDS: GapBounds = GapBounds { min_rows: 1, max_gaps: 3, max_journal_bytes: 256, max_store_bytes: 8 << 10 };
 
 #[derive(Clone)]
 pub(super) struct Spy {
