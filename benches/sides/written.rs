@@ -58,16 +58,24 @@ impl Written {
 /// # Errors
 /// When they do not end.
 pub fn wait_for_compactions(stores: &[Process]) -> Result<(), String> {
+    wait_for_quiet(stores, QUIET)
+}
+
+/// Waits until RocksDB's threads have written nothing for a time.
+///
+/// # Errors
+/// When that time does not come.
+pub fn wait_for_quiet(stores: &[Process], quiet: Duration) -> Result<(), String> {
     let mut bytes = written_by(stores, "rocksdb:")?;
     let mut changed_at = Instant::now();
     wait::until("the end of the compactions", LONGEST_COMPACTIONS, || {
-        wait::pause(QUIET / 12);
+        wait::pause(quiet / 10);
         let now = written_by(stores, "rocksdb:").unwrap_or_default();
         if now != bytes {
             bytes = now;
             changed_at = Instant::now();
         }
-        changed_at.elapsed() >= QUIET
+        changed_at.elapsed() >= quiet
     })
 }
 

@@ -1,6 +1,7 @@
 //! The requests of a client like client-go, and a turn with one kind of them on a fresh cluster of processes.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -14,7 +15,7 @@ use crate::harness::options::Options;
 use crate::harness::sample::Sample;
 use crate::sides::batched::Batched;
 use crate::sides::service::{Launch, Service};
-use crate::sides::{key, region_and_number};
+use crate::sides::{key, region_and_number, written};
 
 /// The keys of a scan.
 pub const SCAN_KEYS: u32 = 50;
@@ -28,6 +29,8 @@ const UPDATED_KEYS: u64 = 256;
 /// The keys of one request of a fill, and the requests at once.
 const FILL_KEYS: u64 = 64;
 const FILLERS: usize = 16;
+/// Reads begin when the flushes and compactions of their fill have rested for so long.
+const AFTER_FILL: Duration = Duration::from_millis(300);
 /// An odd factor. Its multiples scatter consecutive numbers, and repeat none below a power of two.
 const SCATTER: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -130,6 +133,7 @@ pub fn turn(program: &Path, work: Work, load: Load, options: &Options) -> Result
     let worker = Worker { client: service.batched(&runtime)?, work, regions: load.regions };
     if work.reads() {
         fill(&worker, load, &runtime)?;
+        written::wait_for_quiet(service.stores(), AFTER_FILL)?;
     }
     clients::run(&runtime, &[worker], service.processes(), load, options)
 }

@@ -2,15 +2,12 @@
 //!
 //! A line has a part, its figure, a checksum, and the reason for the figure. Only `--record` writes the checksum, and it raises no
 //! figure without a reason. So an edit by hand fails the check.
+//!
+//! A bench runs no tests, so `tools/tests/instructions.rs` includes this file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use types::seed::Seed;
-
-use crate::harness::options::Figures;
-
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
 const HEAD: &str = "\
 # Instructions for a request in CI's build. `.ci/run record [REASON]` writes this file, and benches/README.md has the rules.
 # part, figure, checksum, reason
@@ -24,8 +21,9 @@ const TOLERANCE_OF_OTHER_BUILDS: f64 = 0.25;
 /// A count within this share is the same count, and leaves its line as it is.
 const NOISE: f64 = 0.01;
 
+/// The file's content.
 #[derive(Default)]
-struct Committed {
+pub struct Committed {
     build: String,
     lines: BTreeMap<String, Line>,
 }
@@ -35,32 +33,9 @@ struct Line {
     reason: String,
 }
 
-/// Does with the counts what the caller has asked for.
-pub fn settle(wish: Figures, counts: &[(&str, u64)]) -> Result<(), String> {
-    if wish == Figures::Ignore {
-        return Ok(());
-    }
-    let build = std::env::var("RAFTYARD_BENCH_BUILD").map_err(|_| "only the counts of `.ci/run` have figures")?;
-    let build = format!("{}, {build}", std::env::consts::ARCH);
-    let mut committed = Committed::parse(&std::fs::read_to_string(FILE).map_err(|error| format!("{FILE}: {error}"))?);
-    if wish == Figures::Record {
-        let reason = std::env::var("RAFTYARD_BENCH_REASON").unwrap_or_default();
-        committed = committed.renewed(&build, counts, &reason.split_whitespace().collect::<Vec<_>>().join(" "));
-    }
-    let faults = committed.faults(&build, counts);
-    faults.iter().for_each(|fault| println!("  {fault}"));
-    if !faults.is_empty() {
-        return Err(format!("{} counts do not fit benches/instructions.txt: see above", faults.len()));
-    }
-    if wish == Figures::Record {
-        std::fs::write(FILE, committed.text()).map_err(|error| format!("{FILE}: {error}"))?;
-    }
-    Ok(())
-}
-
 impl Committed {
     /// A line with a wrong checksum gives no figure.
-    fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let build = text.lines().find_map(|line| line.strip_prefix(BUILD)).unwrap_or_default().to_owned();
         let line = |text: &str| {
             let mut words = text.split_whitespace();
@@ -71,7 +46,8 @@ impl Committed {
         Self { lines: text.lines().filter_map(line).collect(), build }
     }
 
-    fn text(&self) -> String {
+    /// The file's text.
+    pub fn text(&self) -> String {
         let mut text = format!("{HEAD}{BUILD}{}\n", self.build);
         for (part, line) in &self.lines {
             let whole = format!("{part:8} {:>7} {} {}", line.figure, line.checksum(&self.build, part), line.reason);
@@ -81,7 +57,7 @@ impl Committed {
     }
 
     /// Takes the lower counts, and with a reason also the higher and the new ones. The counts of another build are all new.
-    fn renewed(mut self, build: &str, counts: &[(&str, u64)], reason: &str) -> Self {
+    pub fn renewed(mut self, build: &str, counts: &[(&str, u64)], reason: &str) -> Self {
         if self.build != build {
             self = Self { build: build.to_owned(), ..Self::default() };
         }
@@ -98,7 +74,8 @@ impl Committed {
         Self { lines: counts.iter().filter_map(line).collect(), ..self }
     }
 
-    fn faults(&self, build: &str, counts: &[(&str, u64)]) -> Vec<String> {
+    /// A sentence for each count that does not fit its figure.
+    pub fn faults(&self, build: &str, counts: &[(&str, u64)]) -> Vec<String> {
         let mut tolerance = TOLERANCE;
         if !self.lines.is_empty() && self.build != build {
             println!("  the figures are those of: {}\n  this build is: {build}", self.build);
@@ -138,6 +115,6 @@ impl Line {
 
     fn checksum(&self, build: &str, part: &str) -> String {
         let text = format!("{build} {part} {} {}", self.figure, self.reason);
-        format!("{:04x}", Seed::default().hash(&text.bytes().map(u64::from).collect::<Vec<_>>()) as u16)
+        format!("{:04x}", text.bytes().fold(0_u16, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())))
     }
 }

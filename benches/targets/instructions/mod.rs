@@ -15,12 +15,14 @@ mod loads;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use self::figures::Committed;
 use self::loads::{PARTS, Part};
 use crate::harness::machine::cores;
 use crate::harness::options::{Figures, Options};
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
 
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
 /// The C library chooses its `memcpy` by the processor. This asks for the plainest one. Callgrind would count each byte of a `rep movsb`.
 const PLAIN_LIBC: &str =
     "glibc.cpu.hwcaps=-AVX2,-AVX_Fast_Unaligned_Load,-ERMS,-FSRM,-SSSE3:glibc.cpu.x86_rep_movsb_threshold=0x40000000";
@@ -45,7 +47,30 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
             counts.push((part.name, count));
         }
     }
-    figures::settle(options.figures, &counts)
+    settle(options.figures, &counts)
+}
+
+/// Does with the counts what the caller has asked for.
+fn settle(wish: Figures, counts: &[(&str, u64)]) -> Result<(), String> {
+    if wish == Figures::Ignore {
+        return Ok(());
+    }
+    let build = std::env::var("RAFTYARD_BENCH_BUILD").map_err(|_| "only the counts of `.ci/run` have figures")?;
+    let build = format!("{}, {build}", std::env::consts::ARCH);
+    let mut committed = Committed::parse(&std::fs::read_to_string(FILE).map_err(|error| format!("{FILE}: {error}"))?);
+    if wish == Figures::Record {
+        let reason = std::env::var("RAFTYARD_BENCH_REASON").unwrap_or_default();
+        committed = committed.renewed(&build, counts, &reason.split_whitespace().collect::<Vec<_>>().join(" "));
+    }
+    let faults = committed.faults(&build, counts);
+    faults.iter().for_each(|fault| println!("  {fault}"));
+    if !faults.is_empty() {
+        return Err(format!("{} counts do not fit benches/instructions.txt: see above", faults.len()));
+    }
+    if wish == Figures::Record {
+        std::fs::write(FILE, committed.text()).map_err(|error| format!("{FILE}: {error}"))?;
+    }
+    Ok(())
 }
 
 fn id(part: &Part) -> String {

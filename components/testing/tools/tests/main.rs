@@ -5,6 +5,7 @@
 mod circles;
 mod documents;
 mod errors;
+mod instructions;
 mod layers;
 mod package;
 mod programs;
