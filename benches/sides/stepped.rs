@@ -12,6 +12,7 @@ use layer::Call;
 use mvcc::{LayerTask, Mvcc, TaskQueue};
 use observe::{Registry, StoreMetrics, TxnMetrics};
 use parking_lot::Mutex;
+use proto::scan::EncodedPairs;
 use region::RegionMessage;
 use runtime::clock::ManualClock;
 use store::{
@@ -206,7 +207,7 @@ impl Stepped {
 fn has_found(answer: &ReadAnswer) -> bool {
     match &answer.found {
         Found::Value(value) => value.is_some(),
-        Found::Pairs { pairs, .. } => !pairs.is_empty(),
+        Found::Encoded(pairs) => *pairs != EncodedPairs::default(),
         _ => false,
     }
 }

@@ -118,7 +118,7 @@ impl Client {
         let family = ColumnFamily::Default;
         match work {
             Work::RawGet => Request::Read(Query::Get { family, key: key(region, number % READ_KEYS) }),
-            Work::RawScan => Request::Read(Query::Scan(Scan {
+            Work::RawScan => Request::Read(Query::EncodedScan(Scan {
                 family,
                 ranges: vec![KeyRange::new(key(region, number % (READ_KEYS - u64::from(SCAN_KEYS))), "")],
                 limit: SCAN_KEYS as usize,
