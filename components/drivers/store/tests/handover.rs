@@ -110,6 +110,7 @@ impl Layer for Rows {
         written: &mut Self::Progress,
         turn: &Turn<'_>,
     ) -> Result<Step<()>, ReadError> {
+        assert!(!turn.may_keep(), "a handover has outlived its change");
         match self {
             Self::Sound => {}
             Self::FailsHandovers => return Err(RequestError::ServerIsBusy { reason: "a fault of the test" }.into()),
@@ -284,14 +285,17 @@ fn one_request_waits_for_a_handover_and_hears_of_the_end_of_the_leadership() {
 
 #[test]
 fn the_layer_keeps_rows_again_after_a_failed_change() {
-    let mut layered = Layered::new(Rows::Sound);
-    layered.cluster.isolate(1);
-    let moved = layered.ask_transfer();
-    assert!(matches!(layered.wait(&moved), Err(RequestError::ServerIsBusy { .. })));
-    assert_eq!(layered.call(Request::Add("key1001")), Place::Log);
-    layered.pass_timeouts(3);
-    assert_eq!(layered.call(Request::Add("key1002")), Place::Memory);
-    assert_eq!(layered.places(), LEFT_IS_WRITTEN);
+    for (layer, places) in [(Rows::Sound, LEFT_IS_WRITTEN), (Rows::NeverEndsHandovers, [Place::Memory; 3])] {
+        let mut layered = Layered::new(layer);
+        layered.cluster.isolate(1);
+        let moved = layered.ask_transfer();
+        assert!(matches!(layered.wait(&moved), Err(RequestError::ServerIsBusy { .. })));
+        assert_eq!(layered.call(Request::Add("key1001")), Place::Log);
+        layered.pass_timeouts(3);
+        assert_eq!(layered.call(Request::Add("key1002")), Place::Memory);
+        layered.pass_timeouts(3);
+        assert_eq!(layered.places(), places);
+    }
 }
 
 #[test]

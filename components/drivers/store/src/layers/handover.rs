@@ -41,6 +41,10 @@ impl<L: Layer> Work for Handover<L> {
     fn prepare(&mut self, _: &Memory) {}
 
     fn evaluate(&mut self, memory: &Memory, turn: &Turn<'_>) -> Result<Step<()>, ReadError> {
+        // The change has failed long ago. Under load the layer would find new changes after each batch, and never end.
+        if turn.may_keep() {
+            return Ok(Step::Answer(()));
+        }
         self.layer.hand_over(typed::<L>(memory), &mut self.progress, turn)
     }
 

@@ -4,6 +4,7 @@ mod access;
 mod commit;
 mod delete_range;
 mod gc;
+mod handover;
 mod locks;
 mod pessimistic;
 mod prewrite;
@@ -96,19 +97,28 @@ impl Layer for Mvcc {
             memory.locks.settle(announced);
         }
     }
+
+    fn hand_over(
+        &self,
+        memory: &Memory,
+        progress: &mut CommandProgress,
+        turn: &Turn<'_>,
+    ) -> Result<Step<()>, ReadError> {
+        self.run(memory, progress, turn, false, |context, _| handover::hand_over(context))
+    }
 }
 
 impl Mvcc {
     /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `may_add` says whether new
     /// pessimistic locks may stay in memory (T31).
-    fn run<R>(
+    fn run<R, E>(
         &self,
         memory: &Memory,
         progress: &mut CommandProgress,
         turn: &Turn<'_>,
         may_add: bool,
-        command: impl FnOnce(Context<'_>, &mut CommandProgress) -> Evaluated<R>,
-    ) -> Evaluated<R> {
+        command: impl FnOnce(Context<'_>, &mut CommandProgress) -> Result<Step<R>, E>,
+    ) -> Result<Step<R>, E> {
         let view = std::mem::take(&mut progress.view);
         let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
         if let Ok(Step::Write(batch, answer)) = &mut evaluated {
