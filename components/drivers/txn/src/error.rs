@@ -6,7 +6,7 @@ use proto::kvrpcpb::{KeyError, LockInfo};
 use types::range::HexKey;
 use types::{ErrorCode, RequestError, Timestamp};
 
-/// The protocol's words for a pessimistic lock that has expired.
+/// The protocol's words for a pessimistic lock that has expired, or was lost with its leader.
 const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
 
 /// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the transaction
@@ -14,6 +14,7 @@ const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledB
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Another transaction has written or locked a key that this one needs, or has rolled this one back after its locks expired.
+    /// That includes a key of `get_for_update` whose lock was lost with its region's leader.
     #[error("another transaction came first at key {}: run the transaction again", HexKey(.key))]
     Conflict {
         /// The key.
@@ -104,12 +105,15 @@ impl Error {
         }
     }
 
-    /// The store aborts a transaction whose pessimistic lock another one has removed, and only the text says so. For the caller that
-    /// is a conflict: a new run may succeed.
-    pub(crate) fn or_lost_lock(self, key: &Bytes) -> Self {
+    /// The store aborts a transaction that has lost a pessimistic lock, and only the text says so. For the caller that is a conflict:
+    /// a new run may succeed. `keys` are those of the request, which has at least one.
+    pub(crate) fn or_lost_lock(self, keys: &[Bytes]) -> Self {
         let is_lost = |reason: &str| LOST_LOCK.iter().any(|word| reason.contains(word));
         match self {
-            Self::Aborted { reason } if is_lost(&reason) => Self::Conflict { key: key.clone() },
+            Self::Aborted { reason } if is_lost(&reason) => {
+                let named = keys.iter().find(|key| reason.ends_with(&format!(" {}", HexKey(key))));
+                Self::Conflict { key: named.unwrap_or(&keys[0]).clone() }
+            }
             other => other,
         }
     }

@@ -4,6 +4,7 @@ mod collection;
 mod commits;
 mod locks;
 mod long_reads;
+mod lost_locks;
 mod moments;
 mod reads;
 mod timestamps;

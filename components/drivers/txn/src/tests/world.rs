@@ -215,6 +215,16 @@ impl WorldState {
         regions.insert(at + 1, right);
     }
 
+    /// Gives the region of a plain key its next tenure without a handover, as an election does.
+    pub fn elect(&self, plain: &str) {
+        let row = key::encode(plain.as_bytes());
+        let mut regions = self.regions.lock();
+        let old = regions.iter_mut().find(|region| region.region().range.contains(&row)).unwrap();
+        let next = Sandbox::on(old.layer().clone(), old.region().clone(), Arc::clone(old.state()));
+        next.pass(self.now().since(Instant::ORIGIN));
+        *old = Arc::new(next);
+    }
+
     fn region(&self, seek: Seek<'_>) -> Arc<Sandbox<Mvcc>> {
         self.regions.lock().iter().find(|region| seek.fits(&region.region().range)).cloned().unwrap()
     }

@@ -75,6 +75,9 @@ impl Transaction {
     /// If the value is newer than the snapshot, a serializable transaction moves its snapshot forward, so that all its reads show one
     /// moment. With [`Isolation::Snapshot`] the other reads stay at the start timestamp.
     ///
+    /// A leader that keeps locks in memory loses them in a crash or an election. The commit then fails with `Conflict` if another
+    /// transaction has written or locked the key since the start. So only a commit proves that the value has held, also without a write.
+    ///
     /// # Errors
     /// `Conflict` if an earlier read does not hold at the new moment; `Deadlock`; `Locked` after the timeout; and those of a read.
     /// Each of them ends the transaction, and so does a dropped future.

@@ -59,7 +59,7 @@ impl Owner {
                     advise_lock_ttl: self.ttl_ms(),
                     ..Default::default()
                 };
-                // The lock may not exist yet. If it is lost, the commit fails.
+                // The lock may not exist yet. If it is lost, the prewrite takes it again, or fails.
                 let result = self.cluster.with_timeout(self.ttl / 3).call(&self.primary, request).await;
                 // A closed store refuses at once, and its sleeps end at once: this loop would never yield.
                 if let Err(Error::Request(RequestError::Invalid { .. })) = result {
@@ -113,7 +113,7 @@ impl Owner {
                     for_update_ts = self.cluster.timestamp().await?;
                     conflict
                 }
-                Err(error) => return Err(error.or_lost_lock(key)),
+                Err(error) => return Err(error.or_lost_lock(std::slice::from_ref(key))),
             };
             if retry.left().is_zero() {
                 return Err(failure);

@@ -75,7 +75,9 @@ impl Prewrite<'_> {
                 cluster.call_first::<PrewriteRequest>(&self.keys[batch.clone()], self.undetermined, &request).await?;
             let Some(response) = response else { return Ok(Prewritten::Divided) };
             if !response.errors.is_empty() {
-                self.wait_for_locks(response.errors, &mut resolver).await?;
+                self.wait_for_locks(response.errors, &mut resolver)
+                    .await
+                    .map_err(|error| error.or_lost_lock(&self.keys[start..start + count]))?;
                 continue;
             }
             result = result.and(match response.one_pc_commit_ts.max(response.min_commit_ts) {
@@ -118,8 +120,7 @@ impl Prewrite<'_> {
     /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no cycle. It is only
     /// for an older transaction that is in its own prewrite, and that transaction waits only for still older ones.
     async fn wait_for_locks(&self, errors: Vec<KeyError>, resolver: &mut LockResolver<'_>) -> Result<(), Error> {
-        let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>();
-        let locks = locks.map_err(|error| error.or_lost_lock(&self.owner.primary))?;
+        let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>()?;
         let may_wait = |lock: &LockInfo| lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock);
         resolver.resolve_or_conflict(locks, may_wait).await
     }
