@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use sim::{Failure, Report};
+use sim::{Failure, LockCounts, Report};
 
 use crate::failure::Severity;
 use crate::groups::Groups;
@@ -32,6 +32,7 @@ pub(crate) struct Summary {
     successors: u64,
     /// Operators of schedulers that finished during the faults.
     scheduled: u64,
+    locks: LockCounts,
     /// How long it took.
     pub(crate) real: Duration,
     /// The trace of the newest run, for comparing two.
@@ -50,6 +51,7 @@ impl Summary {
         self.merges += report.merges;
         self.successors += report.successors;
         self.scheduled += report.scheduled.iter().sum::<u64>();
+        self.locks.add(&report.locks);
         self.last_hash = report.hash;
     }
 
@@ -102,6 +104,9 @@ impl fmt::Display for Summary {
             self.operations as f64 / real,
             self.steps as f64 / real,
         )?;
+        if self.locks.kept > 0 {
+            write!(f, "; {}", self.locks)?;
+        }
         if self.reported.count() > 0 {
             write!(f, "; {} REPORTED by new checkers", self.reported.count())?;
         }

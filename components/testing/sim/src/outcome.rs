@@ -6,10 +6,11 @@ use std::time::Duration;
 use placement::Scheduler;
 use types::Instant;
 
+use crate::node::txn::kept::LockCounts;
 use crate::setup::Settings;
 use crate::simulation::Simulation;
 use crate::world::Wrong;
-use crate::world::transactions::Transactions;
+use crate::world::transactions::{Transactions, with_state};
 
 /// What a run was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub struct Report {
     pub operations: u64,
     /// How many transactions with writes were acknowledged.
     pub transactions: u64,
+    /// What became of the pessimistic locks in the leaders' memory.
+    pub locks: LockCounts,
     /// How many attempts of clients were refused because disks were full.
     pub full_disks: u64,
     /// How many registers have no verdict, because the search for an order met its bound.
@@ -75,6 +78,7 @@ pub(crate) fn caught(
                 successors: ledger.regions().filter(|(_, region)| region.is_successor).count() as u64,
                 operations: simulation.clients.workload.as_ref().map_or(0, |workload| workload.tally().served()),
                 transactions: simulation.world.transactions.as_ref().map_or(0, Transactions::commits),
+                locks: with_state(&simulation.world, |state| state.lock_counts()).unwrap_or_default(),
                 full_disks: simulation.clients.workload.as_ref().map_or(0, |workload| workload.tally().full_disks),
                 undecided_registers: simulation.clients.judged.map_or(0, |judged| judged.tally.undecided_registers),
             });

@@ -152,6 +152,19 @@ scenes! {
     // A validation compares the safe point with the commit timestamp, and not with the start (T24).
     a_read_key_is_deleted_and_swept: 1;
 
+    // A transfer, a split or a merge loses the locks in memory (T27).
+    locks_are_handed_over: 1;
+    // A prewrite takes a lost lock again although its key has changed (T31).
+    a_crash_loses_a_lock: 1;
+    // A lock in memory outlives its tenure (T1).
+    an_election_loses_a_lock: 1;
+    // A change of the region waits for a handover that has failed (T27).
+    a_failed_handover_loses_a_lock: 1;
+    // A change of the region waits for a handover without a bound (T27).
+    a_late_handover_loses_a_lock: 1;
+    // A client does not prewrite the keys that it has only locked (T31).
+    transactions_without_writes_lose_locks: 1;
+
     // A hosted coordinator gives timestamps without a lease or a quorum (C5).
     // A hosted coordinator confirms its leadership only for timestamps (C5).
     a_deposed_coordinator_is_asked: 1;

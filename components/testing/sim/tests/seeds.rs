@@ -1,7 +1,7 @@
 //! A few seeds of every profile, with each way in.
 
 use placement::Scheduler;
-use sim::{Api, Profile, Report, Settings, Topic, WayIn, run};
+use sim::{Api, LockLoss, Profile, Report, Settings, Topic, WayIn, run};
 
 /// Most seeds that are tried until something has happened.
 const MOST_SEEDS: u64 = 60;
@@ -160,6 +160,24 @@ fn transactions_in_every_profile() {
         let commits: u64 = (0..3).map(|seed| passes_with(Api::Txn, seed, profile).transactions).sum();
         assert!(commits > 70, "in {profile} only {commits} transactions were committed");
     }
+}
+
+/// The scenes of `kept_locks` reach each way of a loss for certain. Random runs must reach the usual ones, and both bounds.
+#[test]
+fn locks_in_memory_are_handed_over_and_lost() {
+    let mut missing = vec!["a handover", "a crash", "an election", "a full memory", "a full index"];
+    let names = missing.clone();
+    // Few runs have an election under a lock.
+    for seed in 0..4 * MOST_SEEDS {
+        let locks = passes_with(Api::Txn, seed, Profile::Everything).locks;
+        let [crash, election] = [LockLoss::Crash, LockLoss::Election].map(|loss| locks.lost[loss as usize]);
+        let counts = [locks.handed_over, crash, election, locks.full_memories, locks.full_indexes];
+        missing.retain(|name| names.iter().zip(counts).all(|(counted, count)| counted != name || count == 0));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no lock in memory has met {missing:?}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use proto::kvrpcpb::{
     Assertion, AssertionFailed, AssertionLevel, KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse,
 };
 use types::range::HexKey;
-use types::{Growth, Timestamp};
+use types::{Growth, Timestamp, planted};
 
 use super::progress::CommandProgress;
 use crate::changes::Changes;
@@ -167,6 +167,7 @@ impl Prewrite<'_> {
         let conflict =
             |write, reason| errors::conflict(key, &self.request.primary_lock, start_ts, write, reason).into();
         let newer = history.newest.as_ref().filter(|newest| newest.commit_ts > start_ts);
+        planted!("lost-lock-unchecked", newer = newer.filter(|_| !must_hold));
         Ok(match (history.own, other_lock, newer) {
             (Some(Outcome::Committed(commit_ts)), ..) => Found::Committed(commit_ts),
             // A lost pessimistic lock is taken again only if the key has not changed since the start (T31).

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use engine::IterRange;
 use layer::{Access, Mutation, ReadError, Turn, WriteBatch};
 use mvcc::{Answer, Request};
-use types::{ColumnFamily, KeyRange, RegionId, RequestError, SafePoints, Timestamp};
+use types::{ColumnFamily, KeyRange, RegionId, RequestError, SafePoints, Term, Timestamp};
 
 use super::digest::pair_hash;
 
@@ -24,6 +24,18 @@ pub enum TxnEvent {
         start_ts: Timestamp,
         /// The keys that it wants.
         keys: Vec<Bytes>,
+    },
+    /// A tenure has begun, or its locks that are only in memory have changed.
+    Keeps {
+        /// The tenure.
+        tenure: TenureId,
+        /// All these locks now.
+        locks: KeptLocks,
+    },
+    /// The layer says that it has written its memory (T27).
+    HandedOver {
+        /// The tenure.
+        tenure: TenureId,
     },
     /// A request is handed to a store's layer.
     Called {
@@ -95,6 +107,19 @@ pub enum TxnEvent {
     /// Clients have ended, and resolve-locks and GC passes have had their time.
     Collected,
 }
+
+/// Names a tenure. A later tenure of a region is the greater one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TenureId {
+    pub(crate) region: RegionId,
+    pub(crate) term: Term,
+    pub(crate) version: u64,
+    /// Unique in the run.
+    pub(crate) number: u64,
+}
+
+/// The start timestamp of the pessimistic lock of each key.
+pub(crate) type KeptLocks = BTreeMap<Bytes, Timestamp>;
 
 /// What a transaction is promised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,7 +216,8 @@ pub enum End {
 /// A batch that the layer has asked for, and the latched rows in its snapshot.
 #[derive(Debug)]
 pub struct Evaluation {
-    pub(crate) request: Request,
+    /// `None` for a handover.
+    pub(crate) request: Option<Request>,
     pub(crate) batch: Vec<Mutation>,
     /// Ranges of stored keys.
     pub(crate) latched: Vec<KeyRange>,
@@ -206,7 +232,12 @@ impl Evaluation {
     ///
     /// # Errors
     /// Those of the turn.
-    pub fn of(request: &Request, access: &Access, batch: &WriteBatch, turn: &Turn<'_>) -> Result<Self, ReadError> {
+    pub fn of(
+        request: Option<&Request>,
+        access: &Access,
+        batch: &WriteBatch,
+        turn: &Turn<'_>,
+    ) -> Result<Self, ReadError> {
         let latched = match access {
             Access::Write { rows, .. } | Access::Read { rows, .. } => rows.iter().map(range_of_row).collect(),
             Access::Scan { .. } | Access::Region => vec![turn.region().range.clone()],
@@ -225,7 +256,7 @@ impl Evaluation {
             }
             digests.append(&mut found);
         }
-        Ok(Self { request: request.clone(), batch: batch.mutations.clone(), latched, digests })
+        Ok(Self { request: request.cloned(), batch: batch.mutations.clone(), latched, digests })
     }
 }
 

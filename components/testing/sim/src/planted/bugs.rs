@@ -232,6 +232,9 @@ bugs! {
     a_wait_without_an_edge: "wait-without-edge", "T16", Calm in two_locks_close_a_cycle,
         "A waiting request does not tell the graph of its wait.",
         &[("waits", "a cycle has lasted")];
+    a_lost_lock_that_is_not_checked: "lost-lock-unchecked", "T31", Calm in transactions_without_writes_lose_locks,
+        "A prewrite takes a lost pessimistic lock again although its key has changed.",
+        &[("isolation", "has locked")];
     doubt_that_counts_as_a_failure: "doubt-as-failure", "T23; client-go 1297", Calm in a_resolver_commits_in_doubt,
         "A client reports a failure after a prewrite without an answer.",
         &[("isolation", "is misinformed")];

@@ -169,6 +169,14 @@ impl StagedCluster<'_> {
         Ok(())
     }
 
+    /// Takes a pessimistic lock on a key that has not changed since the transaction's start.
+    pub(super) fn lock(&mut self, watched: &Watched, key: &'static str) -> Played {
+        let transaction = watched.transaction.clone();
+        let value = self.run("a lock", Box::pin(async move { transaction.get_for_update(key).await }))?;
+        self.did(watched, Op::GetForUpdate { key: key.into(), value });
+        Ok(())
+    }
+
     /// Asks for a pessimistic lock, and lets the request get as far as it can.
     pub(super) fn start_lock(&mut self, watched: &Watched, key: &'static str) -> Played<Pending<Result<(), Error>>> {
         let transaction = watched.transaction.clone();

@@ -16,6 +16,7 @@ mod discovery;
 mod faults;
 mod hosted;
 mod hosts;
+mod kept_locks;
 mod lost;
 mod oracle;
 mod reads;
@@ -131,6 +132,12 @@ pub const SCENES: &[Scene] = &[
     scene!(clients::a_commit_is_swept_in_doubt),
     scene!(clients::two_scans_miss_each_other),
     scene!(clients::a_read_key_is_deleted_and_swept),
+    scene!(kept_locks::locks_are_handed_over),
+    scene!(kept_locks::a_crash_loses_a_lock),
+    scene!(kept_locks::an_election_loses_a_lock),
+    scene!(kept_locks::a_failed_handover_loses_a_lock),
+    scene!(kept_locks::a_late_handover_loses_a_lock),
+    scene!(kept_locks::transactions_without_writes_lose_locks),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),

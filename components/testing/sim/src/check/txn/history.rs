@@ -10,6 +10,8 @@ use mvcc::record::{Kind, Lock};
 use types::range::successor;
 use types::{KeyRange, SafePoints, Timestamp};
 
+use crate::observation::txn::TenureId;
+
 /// Counts the events and batches that the history has seen.
 pub(super) type Moment = u64;
 
@@ -46,6 +48,8 @@ pub(super) struct Row {
     pub(super) rollbacks: BTreeSet<Timestamp>,
     /// The stored long values by start timestamp.
     pub(super) long_values: BTreeMap<Timestamp, Bytes>,
+    /// The transactions whose locks are only in the memory of a leader, which may be deposed.
+    pub(super) kept: BTreeMap<TenureId, Timestamp>,
     /// Every transaction that ever had a lock here.
     pub(super) holders: BTreeSet<Timestamp>,
 }
@@ -104,6 +108,13 @@ impl History {
 
     pub(super) fn held(&self, key: &[u8]) -> Option<&Held> {
         self.rows.get(key)?.held.as_ref()
+    }
+
+    /// The transaction that has a key's lock in the log, or else in the memory of the tenure that has begun last.
+    pub(super) fn holder(&self, key: &[u8]) -> Option<Timestamp> {
+        let row = self.rows.get(key)?;
+        let kept = row.kept.iter().max_by_key(|(tenure, _)| tenure.number).map(|(_, start_ts)| *start_ts);
+        row.held.as_ref().map(|held| held.lock.start_ts).or(kept)
     }
 
     /// The commit timestamp of a transaction that is known to be committed.

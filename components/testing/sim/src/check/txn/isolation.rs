@@ -3,7 +3,7 @@
 //! The timestamps claim an order of all transactions, and this checker verifies the claim. That needs no search for cycles.
 //!
 //! - **Snapshot isolation.** Each read equals the history at S, and no other transaction writes a written key between S and C.
-//!   A locked key has its newest value until C.
+//!   A locked key has its newest value until C, also if its lock was lost, and in a transaction without writes.
 //! - **Serializable.** A transaction that writes would have read the same just before C, ranges included (T24). Also without a
 //!   commit, all its reads and locked values show one moment.
 //! - **Real time.** A transaction that begins after a commit was acknowledged has S ≥ C (T10, T11, T17). A commit that is called
@@ -205,7 +205,8 @@ impl Transaction {
                 check_value(history, key, value.as_ref(), at).map_err(|what| format!("has locked {what} at {at}"))?;
             }
         }
-        let Some(commit_ts) = self.commit_ts(history).filter(|_| !self.writes.is_empty()) else { return Ok(()) };
+        let has_keys = !self.writes.is_empty() || !self.locked.is_empty();
+        let Some(commit_ts) = self.commit_ts(history).filter(|_| has_keys) else { return Ok(()) };
         self.check_commit(history, commit_ts).map_err(|what| format!("commits at {commit_ts}, and {what}"))
     }
 

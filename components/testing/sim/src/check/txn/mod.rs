@@ -12,12 +12,13 @@
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
-//! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers`, `isolation` with `purposes`.
+//! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers` and `kept`, `isolation` with `purposes`.
 
 mod answers;
 pub mod garbage;
 mod history;
 mod isolation;
+mod kept;
 mod kinds;
 mod purposes;
 mod tenures;
@@ -47,6 +48,7 @@ struct Transactions {
     kinds: kinds::Kinds,
     tenures: tenures::Tenures,
     answers: answers::Answers,
+    kept: kept::Kept,
     isolation: isolation::Isolation,
     waits: waits::Waits,
 }
@@ -56,7 +58,7 @@ impl Transactions {
     fn written(&mut self, batch: &[Mutation]) -> Result<(), Violation> {
         self.history.tick();
         let Some(evaluation) = self.tenures.written(batch)? else { return Ok(()) };
-        versions::written(&mut self.history, &evaluation.request, batch)
+        versions::written(&mut self.history, evaluation.request.as_ref(), batch)
     }
 
     fn happened(&mut self, at: Instant, event: &TxnEvent) -> Result<(), Violation> {
@@ -64,6 +66,7 @@ impl Transactions {
         if let TxnEvent::Evaluated(evaluation) = event {
             self.tenures.evaluated(evaluation);
         }
+        self.kept.observe(event, &mut self.history)?;
         self.waits.observe(at, event, &self.history)?;
         self.answers.observe(event, &mut self.history)?;
         self.isolation.observe(event, &mut self.history)

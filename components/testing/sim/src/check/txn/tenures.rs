@@ -114,7 +114,7 @@ pub(super) fn first_key(mutation: &Mutation) -> &Bytes {
 }
 
 fn shown(evaluation: &Evaluation) -> String {
-    let request = &evaluation.request;
+    let Some(request) = &evaluation.request else { return "a handover".to_owned() };
     format!("a request with timestamp {}: {request:?}", request.newest_timestamp())
 }
 

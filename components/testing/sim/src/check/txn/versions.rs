@@ -31,16 +31,16 @@ struct Change {
     long_values: Vec<(Timestamp, Option<Bytes>)>,
 }
 
-/// A batch of this request is committed.
-pub(super) fn written(history: &mut History, request: &Request, batch: &[Mutation]) -> Result<(), Violation> {
+/// A batch of this request, or of a handover, is committed.
+pub(super) fn written(history: &mut History, request: Option<&Request>, batch: &[Mutation]) -> Result<(), Violation> {
     let mut changes: BTreeMap<Bytes, Change> = BTreeMap::new();
-    for mutation in batch.iter().filter(|_| !matches!(request, Request::DeleteRange(_))) {
+    for mutation in batch.iter().filter(|_| !matches!(request, Some(Request::DeleteRange(_)))) {
         let Some(key) = plain(first_key(mutation)).filter(|key| history.covers(key)) else { continue };
         let noted = changes.entry(key).or_default().note(mutation);
         noted.ok_or_else(|| Violation::new(NAME, format!("a batch holds what does not read: {mutation:?}")))?;
     }
     changes.into_iter().try_for_each(|(key, change)| {
-        let changed = change_row(history, &key, change, matches!(request, Request::Prewrite(_)));
+        let changed = change_row(history, &key, change, matches!(request, Some(Request::Prewrite(_))));
         changed.map_err(|what| Violation::new(NAME, format!("key {key:?}: {what}")))
     })
 }

@@ -57,8 +57,7 @@ impl Waits {
             TxnEvent::Waits { start_ts, keys } => {
                 self.wanted.extend(keys.iter().map(|key| (*start_ts, key.clone())));
                 // A request waits for one lock at a time.
-                if let Some(key) = keys.iter().find(|key| holder(history, key).is_some_and(|other| other != *start_ts))
-                {
+                if let Some(key) = keys.iter().find(|key| history.holder(key).is_some_and(|other| other != *start_ts)) {
                     return self.renew(now, *start_ts, key, history);
                 }
             }
@@ -100,9 +99,8 @@ impl Waits {
 
     /// A transaction waits for the holder of a key, for the first time or again.
     fn renew(&mut self, now: Instant, waiter: Timestamp, key: &Bytes, history: &History) -> Result<(), Violation> {
-        self.edges
-            .retain(|(_, other), edge| now.since(edge.last) < LAPSE && holder(history, &edge.key) == Some(*other));
-        let Some(other) = holder(history, key).filter(|other| *other != waiter && history.covers(key)) else {
+        self.edges.retain(|(_, other), edge| now.since(edge.last) < LAPSE && history.holder(&edge.key) == Some(*other));
+        let Some(other) = history.holder(key).filter(|other| *other != waiter && history.covers(key)) else {
             return Ok(());
         };
         self.edges.entry((waiter, other)).or_insert_with(|| Edge { key: key.clone(), first: now, last: now }).last =
@@ -143,8 +141,4 @@ impl Waits {
         }
         false
     }
-}
-
-fn holder(history: &History, key: &[u8]) -> Option<Timestamp> {
-    history.held(key).map(|held| held.lock.start_ts)
 }

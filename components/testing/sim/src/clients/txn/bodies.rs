@@ -139,8 +139,15 @@ impl Attempt {
         for index in self.user.choose(self.user.within(1, 3), KEYS) {
             let key = plain_key(Job::Increment, index);
             let value = if self.can_lock() { self.get_for_update(&key).await? } else { self.get(&key).await? };
-            self.put(key, &[amount(value.as_ref()) + 1]);
+            // A key that is only locked must keep its value until the commit too.
+            if !self.user.one_in(5) {
+                self.put(key, &[amount(value.as_ref()) + 1]);
+            }
             self.linger().await;
+        }
+        let is_disturbed = self.user.port.shared.state.lock().is_disturbed;
+        if is_disturbed && self.user.mix().has_slow_holders && self.can_lock() {
+            self.user.rest(std::time::Duration::from_secs(1)).await;
         }
         Ok(())
     }

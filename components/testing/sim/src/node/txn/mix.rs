@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mvcc::LockBounds;
 use txn::GcConfig;
 
 use crate::chance::Dice;
@@ -20,7 +21,7 @@ pub(crate) enum Job {
     SerialAppend,
     /// Inserts a key that another client may insert too.
     Insert,
-    /// Locks counters in any order, and adds one to each.
+    /// Locks counters in any order, and adds one to most of them.
     Increment,
     /// Scans, and puts or deletes a key by the result. Serializable.
     Skew,
@@ -96,6 +97,9 @@ pub(crate) struct Mix {
     pub(super) mishaps: u64,
     pub(super) deaths: u64,
     pub(super) stalls: u64,
+    pub(super) lock_bounds: LockBounds,
+    /// Whether counters are frequent, and stay locked for long. Most other locks are too short to meet the end of a tenure.
+    pub(crate) has_slow_holders: bool,
 }
 
 impl Mix {
@@ -108,6 +112,8 @@ impl Mix {
         }
         // These two profiles have many regions and many minutes, and each resolve-locks pass visits every region.
         let is_large = matches!(profile, Profile::Idle | Profile::Balance);
+        let has_slow_holders = !is_large && dice.one_in(3);
+        jobs.extend([Job::Increment; 30].iter().filter(|_| has_slow_holders));
         let life_time = if is_large { dice.millis(20_000, 40_000) } else { dice.millis(1000, 4000) };
         let has_jumps = profile.mixture().iter().any(|(fault, _)| *fault == FaultKind::Jump);
         Self {
@@ -125,12 +131,36 @@ impl Mix {
             mishaps: *dice.pick(&[0, 10, 40, 120]),
             deaths: *dice.pick(&[0, 3, 10, 30]),
             stalls: if is_large { 0 } else { *dice.pick(&[0, 1, 5]) },
+            lock_bounds: draw_lock_bounds(dice),
+            has_slow_holders,
         }
     }
 
     /// No clients and no mishaps.
     pub(crate) fn none(gc: GcConfig) -> Self {
         let mix = Self::draw(Profile::Calm, &mut Dice::fork(0, "mix", 0));
-        Self { clients: 0, gc, late_writes_one_in: 1, mishaps: 0, deaths: 0, stalls: 0, ..mix }
+        Self {
+            clients: 0,
+            gc,
+            late_writes_one_in: 1,
+            mishaps: 0,
+            deaths: 0,
+            stalls: 0,
+            lock_bounds: LockBounds::default(),
+            ..mix
+        }
+    }
+}
+
+/// In half of the runs one bound has room for at most two locks. A tenure without an index keeps no lock in memory.
+fn draw_lock_bounds(dice: &mut Dice) -> LockBounds {
+    let usual = LockBounds::default();
+    let small = *dice.pick(&[0, 100, 200, 200, 200, 400]);
+    match dice.below(8) {
+        0 => LockBounds { region_index_bytes: small, ..usual },
+        1 => LockBounds { store_index_bytes: small, ..usual },
+        2 => LockBounds { region_unstored_bytes: small, ..usual },
+        3 => LockBounds { store_unstored_bytes: small, ..usual },
+        _ => usual,
     }
 }

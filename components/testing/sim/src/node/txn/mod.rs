@@ -1,8 +1,9 @@
 //! The parts of a process in a transactional cluster.
 //!
-//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server` with `spy` (stores),
+//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server` with `spy` and `kept` (stores),
 //! `oracle`.
 
+pub(crate) mod kept;
 pub(crate) mod message;
 pub(crate) mod mix;
 pub(crate) mod oracle;

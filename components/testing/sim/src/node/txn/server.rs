@@ -35,6 +35,7 @@ pub(crate) struct Unattached {
     queue: TaskQueue,
     shared: Arc<TxnRun>,
     dice: Dice,
+    serving: Arc<()>,
 }
 
 /// Lives and ends with the store's process.
@@ -45,6 +46,8 @@ pub(crate) struct Server {
     waiting: Option<(Mvcc, TaskQueue)>,
     /// The planned run for a timer, by the process's own clock.
     pub(crate) wakes_at: Option<Instant>,
+    /// The layer sees by this that the process stops.
+    _serving: Arc<()>,
 }
 
 struct Entrance {
@@ -60,9 +63,18 @@ struct Entrance {
 
 impl Unattached {
     pub(crate) fn new(shared: &Arc<TxnRun>, life: &Life, mut dice: Dice) -> Self {
-        let (mvcc, queue) = Mvcc::new(TxnMetrics::new(&Registry::new(), life.cell.store));
-        let spy = Spy::new(mvcc, life.clone(), Arc::clone(shared), Dice::fork(dice.number(), "spy", 0));
-        Self { spy, queue, shared: Arc::clone(shared), dice }
+        let metrics = TxnMetrics::new(&Registry::new(), life.cell.store);
+        shared.state.lock().metrics.push(metrics.clone());
+        let (mvcc, queue) = Mvcc::with_bounds(metrics, shared.mix.lock_bounds);
+        let serving = Arc::new(());
+        let spy = Spy::new(
+            mvcc,
+            life.clone(),
+            Arc::downgrade(&serving),
+            Arc::clone(shared),
+            Dice::fork(dice.number(), "spy", 0),
+        );
+        Self { spy, queue, shared: Arc::clone(shared), dice, serving }
     }
 
     /// For a static member's configuration.
@@ -73,14 +85,14 @@ impl Unattached {
 
     /// The store is open. `kinds` is that of its agent; a store without one has the layer already.
     pub(crate) fn serve(self, store: &StoreHandle, life: &Life, kinds: Option<Kinds>) -> Server {
-        let Self { spy, queue, shared, mut dice } = self;
+        let Self { spy, queue, shared, mut dice, serving } = self;
         let runner = Runner::new(life.cell.clock.clone(), Dice::fork(dice.number(), "tasks", 0));
         let port = Port::new(shared, runner.executor.clone(), Some((life.clone(), store.downgrade())), dice);
         let waiting = Some((spy.mvcc.clone(), queue));
         let layer = kinds.is_some().then(|| store.attach_layer(spy));
         let entrance =
             Entrance { life: life.clone(), store: store.downgrade(), port, layer, kinds, tasks: OnceLock::new() };
-        Server { runner, entrance: Arc::new(entrance), waiting, wakes_at: None }
+        Server { runner, entrance: Arc::new(entrance), waiting, wakes_at: None, _serving: serving }
     }
 }
 

@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use futures::channel::oneshot;
+use observe::TxnMetrics;
+use observe::metrics::txn::LockMemory;
 use parking_lot::Mutex;
 use types::{ClusterKind, KeyRange, RegionId, RequestError};
 
+use super::kept::{HandoverFault, LockCounts};
 use super::message::{Envelope, TxnReply};
 use super::mix::{Job, Mix};
 use crate::node::clock::NodeClock;
@@ -47,6 +50,12 @@ pub(crate) struct State {
     pub(crate) other_kind: Option<String>,
     /// Numbers for values and keys, by the jobs that take them.
     pub(crate) numbers: BTreeMap<Job, u64>,
+    /// Without the counts that the metrics have.
+    pub(super) locks: LockCounts,
+    /// The metrics of each process that has had a layer.
+    pub(super) metrics: Vec<TxnMetrics>,
+    /// What a scene does to each handover.
+    pub(crate) handover_fault: Option<HandoverFault>,
     /// The range of each region that has had a tenure, by its id and version.
     pub(super) ranges: BTreeMap<(RegionId, u64), KeyRange>,
 }
@@ -59,6 +68,11 @@ impl TxnRun {
 }
 
 impl State {
+    pub(crate) fn lock_counts(&self) -> LockCounts {
+        let full = |memory| self.metrics.iter().map(|metrics| metrics.lock_memory_full[memory].get()).sum();
+        LockCounts { full_memories: full(LockMemory::Pessimistic), full_indexes: full(LockMemory::Index), ..self.locks }
+    }
+
     /// Takes down a sign of the cluster's kind. All signs must agree (T21).
     pub(super) fn see_kind(&mut self, kind: ClusterKind, sign: impl FnOnce() -> String) {
         let first = *self.decided.get_or_insert(kind);

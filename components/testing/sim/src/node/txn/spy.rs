@@ -1,13 +1,14 @@
 //! The layer of a simulated store: `Mvcc`, whose evaluations the checkers see.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use engine::IterRange;
 use layer::{Access, Layer, ReadError, Step, Turn};
 use mvcc::{Answer, GapBounds, Mvcc, Request};
 use parking_lot::Mutex;
-use types::{ColumnFamily, KeyRange, RegionDescriptor, Term, Timestamp};
+use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Term, Timestamp};
 
+use super::kept::{HandoverFault, LockLoss, WatchedMemory};
 use super::shared::TxnRun;
 use crate::chance::Dice;
 use crate::check::txn::{Evaluation, TxnEvent};
@@ -23,8 +24,10 @@ const GAP_BOUNDS: GapBounds = GapBounds { min_rows: 1, max_gaps: 3, max_journal_
 #[derive(Clone)]
 pub(super) struct Spy {
     pub(super) mvcc: Mvcc,
-    life: Life,
-    shared: Arc<TxnRun>,
+    pub(super) life: Life,
+    /// Lives as long as the process serves.
+    pub(super) server: Weak<()>,
+    pub(super) shared: Arc<TxnRun>,
     dice: Arc<Mutex<Dice>>,
 }
 
@@ -32,11 +35,21 @@ pub(super) struct Spy {
 pub(super) struct SpyProgress {
     inner: <Mvcc as Layer>::Progress,
     declared: Option<Access>,
+    is_handover: bool,
 }
 
 impl Spy {
-    pub(super) fn new(mvcc: Mvcc, life: Life, shared: Arc<TxnRun>, dice: Dice) -> Self {
-        Self { mvcc, life, shared, dice: Arc::new(Mutex::new(dice)) }
+    pub(super) fn new(mvcc: Mvcc, life: Life, server: Weak<()>, shared: Arc<TxnRun>, dice: Dice) -> Self {
+        Self { mvcc, life, server, shared, dice: Arc::new(Mutex::new(dice)) }
+    }
+
+    /// The fault of a scene, or now and then a random one.
+    fn handover_fault(&self) -> Option<HandoverFault> {
+        let state = self.shared.state.lock();
+        let mut dice = self.dice.lock();
+        let faults = [HandoverFault::Fails, HandoverFault::Waits(dice.millis(1, 3000))];
+        let drawn = faults.get(dice.place(6)).copied();
+        state.handover_fault.or(drawn.filter(|_| state.is_disturbed && self.shared.mix.mishaps > 0))
     }
 
     /// Simulated data never fill a slice. So now and then most of the slice is spent before the layer begins.
@@ -54,7 +67,7 @@ impl Layer for Spy {
     const NAME: &'static str = Mvcc::NAME;
     type Request = Request;
     type Answer = Answer;
-    type Memory = <Mvcc as Layer>::Memory;
+    type Memory = WatchedMemory;
     type Progress = SpyProgress;
 
     fn row(stored_key: &[u8]) -> Option<&[u8]> {
@@ -63,19 +76,25 @@ impl Layer for Spy {
 
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Self::Memory {
         self.shared.state.lock().ranges.insert((region.id, region.epoch.version), region.range.clone());
-        self.mvcc.begin(region, term).with_gap_bounds(GAP_BOUNDS)
+        WatchedMemory::new(self.mvcc.begin(region, term).with_gap_bounds(GAP_BOUNDS), region, term, self)
     }
 
     fn declare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) -> Access {
-        progress.declared.insert(self.mvcc.declare(memory, request, &mut progress.inner)).clone()
+        progress.declared.insert(self.mvcc.declare(&memory.inner, request, &mut progress.inner)).clone()
     }
 
     fn prepare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) {
-        self.mvcc.prepare(memory, request, &mut progress.inner);
+        self.mvcc.prepare(&memory.inner, request, &mut progress.inner);
     }
 
     fn settle(&self, memory: &Self::Memory, progress: &mut SpyProgress, is_applied: bool) {
-        self.mvcc.settle(memory, &mut progress.inner, is_applied);
+        self.mvcc.settle(&memory.inner, &mut progress.inner, is_applied);
+        let removed = memory.look();
+        if progress.is_handover && is_applied {
+            self.shared.state.lock().locks.handed_over += removed;
+        } else if progress.is_handover {
+            memory.risk(LockLoss::FailedHandover);
+        }
     }
 
     fn evaluate(
@@ -91,10 +110,11 @@ impl Layer for Spy {
             return Ok(Step::More);
         }
         self.shorten_slice(turn)?;
-        let step = self.mvcc.evaluate(memory, request, &mut progress.inner, turn)?;
+        let step = self.mvcc.evaluate(&memory.inner, request, &mut progress.inner, turn)?;
+        memory.look();
         let event = match (&step, request, &progress.declared) {
             (Step::Write(batch, _), _, Some(access)) if !batch.is_empty() => {
-                TxnEvent::Evaluated(Arc::new(Evaluation::of(request, access, batch, turn)?))
+                TxnEvent::Evaluated(Arc::new(Evaluation::of(Some(request), access, batch, turn)?))
             }
             (Step::Wait(_), Request::PessimisticLock(lock), _) => {
                 let keys = lock.mutations.iter().map(|mutation| mutation.key.clone()).collect();
@@ -103,6 +123,32 @@ impl Layer for Spy {
             _ => return Ok(step),
         };
         self.life.observe(|| Event::Txn(event));
+        Ok(step)
+    }
+
+    fn hand_over(
+        &self,
+        memory: &Self::Memory,
+        progress: &mut SpyProgress,
+        turn: &Turn<'_>,
+    ) -> Result<Step<()>, ReadError> {
+        let has_begun = std::mem::replace(&mut progress.is_handover, true);
+        memory.risk(LockLoss::LateHandover);
+        match self.handover_fault().filter(|_| !has_begun) {
+            Some(HandoverFault::Fails) => {
+                memory.risk(LockLoss::FailedHandover);
+                return Err(RequestError::ServerIsBusy { reason: "a fault of the simulation" }.into());
+            }
+            Some(HandoverFault::Waits(time)) => return Ok(Step::Wait(turn.now() + time)),
+            None => {}
+        }
+        let step = self.mvcc.hand_over(&memory.inner, &mut progress.inner, turn)?;
+        if let Step::Write(batch, _) = &step {
+            let evaluation = Arc::new(Evaluation::of(None, &Access::Region, batch, turn)?);
+            self.life.observe(|| Event::Txn(TxnEvent::Evaluated(evaluation)));
+        } else {
+            memory.note_handed_over();
+        }
         Ok(step)
     }
 }

@@ -2,6 +2,7 @@
 
 mod answers;
 mod isolation;
+mod kept;
 mod others;
 mod versions;
 
@@ -95,7 +96,7 @@ impl Script {
                 add_to_row(&mut digests, key, pair_hash((*family).into(), key, value));
             }
         }
-        let evaluation = Evaluation { request: request.into(), batch: batch.to_vec(), latched, digests };
+        let evaluation = Evaluation { request: Some(request.into()), batch: batch.to_vec(), latched, digests };
         self.tell(TxnEvent::Evaluated(Arc::new(evaluation))).fine();
     }
 

@@ -10,7 +10,7 @@ use crate::check::testing::{LOW, descriptor};
 use crate::check::txn::{garbage, kinds::Kinds, tenures};
 
 impl Script {
-    fn wait(&mut self, start_ts: u64, key: &'static str) -> Checked {
+    pub(super) fn wait(&mut self, start_ts: u64, key: &'static str) -> Checked {
         self.tell(TxnEvent::Waits { start_ts: Timestamp(start_ts), keys: vec![key.into()] })
     }
 
