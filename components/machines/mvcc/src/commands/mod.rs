@@ -73,9 +73,14 @@ impl Layer for Mvcc {
         progress: &mut CommandProgress,
         turn: &Turn<'_>,
     ) -> Result<Step<Answer>, ReadError> {
-        let may_add = matches!(request, Request::PessimisticLock(lock) if pessimistic::survives_loss(lock));
+        let keep = match request {
+            Request::PessimisticLock(lock) if pessimistic::survives_loss(lock) => Keep::All,
+            // Also if an earlier request has left the lock in memory (T31).
+            Request::PessimisticLock(_) => Keep::None,
+            _ => Keep::Changed,
+        };
         let step =
-            match self.run(memory, progress, turn, may_add, |context, progress| evaluate(context, request, progress)) {
+            match self.run(memory, progress, turn, keep, |context, progress| evaluate(context, request, progress)) {
                 Ok(step) => step,
                 Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
                 Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
@@ -104,30 +109,26 @@ impl Layer for Mvcc {
         progress: &mut CommandProgress,
         turn: &Turn<'_>,
     ) -> Result<Step<()>, ReadError> {
-        self.run(memory, progress, turn, false, |context, _| handover::hand_over(context))
+        self.run(memory, progress, turn, Keep::None, |context, _| handover::hand_over(context))
     }
 }
 
 impl Mvcc {
-    /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `may_add` says whether new
-    /// pessimistic locks may stay in memory (T31).
+    /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `keep` says which
+    /// locks of the last batch may stay in memory (T31).
     fn run<R, E>(
         &self,
         memory: &Memory,
         progress: &mut CommandProgress,
         turn: &Turn<'_>,
-        may_add: bool,
+        keep: Keep,
         command: impl FnOnce(Context<'_>, &mut CommandProgress) -> Result<Step<R>, E>,
     ) -> Result<Step<R>, E> {
         let view = std::mem::take(&mut progress.view);
         let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
         if let Ok(Step::Write(batch, answer)) = &mut evaluated {
             // A request may still fail after an earlier batch, and the store must then know that the batch had an effect (T1).
-            let keep = match (answer, may_add) {
-                (None, _) => Keep::None,
-                (Some(_), false) => Keep::Changed,
-                (Some(_), true) => Keep::All,
-            };
+            let keep = if answer.is_some() { keep } else { Keep::None };
             progress.announced = memory.locks.announce(batch, keep, |row| view.newest(row), || turn.may_keep());
         }
         progress.view = view;

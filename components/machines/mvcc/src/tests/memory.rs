@@ -225,15 +225,18 @@ fn a_waiter_is_woken_when_an_unstored_lock_goes() {
 fn no_update_is_lost_with_a_lock() {
     let wake_up_mode = PessimisticLockWakeUpMode::WakeUpModeForceLock.into();
     let forced = PessimisticLockRequest { wake_up_mode, ..lock_once(&["a"], 10, 10) };
+    let retried = PessimisticLockRequest { for_update_ts: 11, ..forced.clone() };
     let requests = [
         // A late copy of client-go's request, client-rust's second request, and a late copy of a forced request.
-        (lock_once(&["a"], 10, 10), lock_once(&["a"], 10, 10)),
-        (lock(&["a"], 10, 10), lock(&["a"], 10, 30)),
-        (forced.clone(), forced),
+        (vec![lock_once(&["a"], 10, 10)], lock_once(&["a"], 10, 10)),
+        (vec![lock(&["a"], 10, 10)], lock(&["a"], 10, 30)),
+        (vec![forced.clone()], forced),
+        // The forced request meets the lock of a failed statement, whose rollback is still on its way.
+        (vec![lock_once(&["a"], 10, 10), retried.clone()], retried),
     ];
     for (first, second) in requests {
         let mut region = Region::new();
-        assert_eq!(region.call(first).errors, []);
+        first.into_iter().for_each(|request| assert_eq!(region.call(request).errors, []));
         let mut region = region.next_tenure();
         let is_overwritten = region.call(one_phase(prewrite(vec![put("a", "other")], 20))).errors.is_empty();
         region.call(second);
