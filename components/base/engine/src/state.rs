@@ -341,6 +341,9 @@ pub trait StateEngine: StateRead + 'static {
     /// Lets the engine adapt to the amount of its data. The store calls it regularly.
     fn adapt(&self) {}
 
+    /// Ends the work that only a later [`adapt`](Self::adapt) would end (D20). A store that has failed calls this instead.
+    fn rest(&self) {}
+
     /// About how many bytes the compactions that wait may write before they delete anything (D18).
     fn compaction_bytes(&self) -> u64 {
         0

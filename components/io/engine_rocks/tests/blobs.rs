@@ -104,6 +104,24 @@ fn the_space_of_a_deleted_range_returns() {
 }
 
 #[test]
+fn an_engine_at_rest_ends_its_collection() {
+    let directory = TempDir::new().unwrap();
+    let state = open(directory.path());
+    let is_collecting = || {
+        let files = directory.path().read_dir().unwrap().map(|file| file.unwrap().path());
+        let newest = files.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
+        std::fs::read_to_string(newest).unwrap().contains("enable_blob_garbage_collection=true")
+    };
+    fill(&state, "", 0..100, VALUE_BYTES);
+    batch(&state, |batch| batch.delete_range(DATA, range("", "c")));
+    state.compact(&KeyRange::all());
+    state.adapt();
+    assert!(is_collecting());
+    state.rest();
+    assert!(!is_collecting());
+}
+
+#[test]
 fn each_range_has_the_size_of_its_own_blobs() {
     let directory = TempDir::new().unwrap();
     let config = StateEngineConfig { block_bytes: 1024, ..blob_state_config() };

@@ -103,7 +103,8 @@ impl Store {
         others.push(spawn_periodic(spawner, format!("upkeep-{store}"), config.upkeep_interval, stopped.clone(), {
             let mut upkeep = Upkeep::new(&parts);
             let supervisor = Arc::clone(&parts.supervisor);
-            move || _ = supervisor.guard(|| upkeep.run())
+            let state = Arc::clone(&parts.env.engines.state);
+            move || supervisor.guard(|| upkeep.run()).unwrap_or_else(|| state.rest())
         })?);
         others.push(spawn_periodic(spawner, format!("split-{store}"), config.split.check_interval, stopped, {
             let mut checker = SplitChecker::new(&parts);

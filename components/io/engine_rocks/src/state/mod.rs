@@ -262,6 +262,10 @@ impl StateEngine for RocksStateEngine {
         self.compressions.lock().adapt(&self.db, written.iter().sum(), &self.config, &self.logger);
     }
 
+    fn rest(&self) {
+        self.collector.end(&self.db, &self.logger);
+    }
+
     fn compaction_bytes(&self) -> u64 {
         let backlog = self.families().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes));
         let data = self.families().map(|family| level_bytes(&self.db, family, ..));

@@ -21,6 +21,10 @@ const LARGE_FROM_MEMTABLES: u64 = 2;
 /// Files of level 0 that a large family compacts together. More would save writes, but a scan seeks in each of them.
 const LARGE_TRIGGER: i32 = 8;
 
+/// The least size of a level of pointers while the disk is low on space. RocksDB weighs a deletion by the pointers that it hides, and not
+/// by their blobs. In a level of the usual size it would rest above gigabytes of them.
+const POINTER_LEVEL_BYTES: u64 = 64 << 10;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Shape {
     /// What a family is opened with.
@@ -31,6 +35,8 @@ enum Shape {
     Large,
     /// Small, for a disk that is low on space (D18).
     Hurried,
+    /// The same for tables that point to blobs.
+    HurriedPointers,
 }
 
 /// The shapes of all families.
@@ -56,6 +62,7 @@ impl Shapes {
                 Shape::LargeMemtables => (large, COMPACTION_TRIGGER, small_level),
                 Shape::Large => (large, LARGE_TRIGGER, large * LARGE_TRIGGER as u64),
                 Shape::Hurried => (small, HURRIED_TRIGGER, small_level),
+                Shape::HurriedPointers => (small, HURRIED_TRIGGER, POINTER_LEVEL_BYTES),
             };
             let [memtable, trigger, level] = [memtable, trigger as u64, level].map(|number| number.to_string());
             let options =
@@ -68,7 +75,8 @@ impl Shapes {
 
     fn wanted(&self, db: &DB, config: &StateEngineConfig) -> [Shape; Family::ALL.len()] {
         if self.is_low_on_space {
-            return [Shape::Hurried; _];
+            let has_blobs = |of| of == blobs::FAMILY && BlobFiles::of(db).count > 0;
+            return Family::ALL.map(|of| if has_blobs(of) { Shape::HurriedPointers } else { Shape::Hurried });
         }
         if config.max_memtable_bytes <= config.memtable_bytes {
             return [Shape::Small; _];
@@ -224,6 +232,28 @@ mod tests {
         let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
         fill(&engine, 8);
         assert_eq!(engine.shapes.lock().families, [LargeMemtables; 4]);
+    }
+
+    #[test]
+    fn on_a_full_disk_a_deletion_sinks_to_its_blobs() {
+        let directory = tempfile::tempdir().unwrap();
+        let sizes = StateEngineConfig { memtable_bytes: MEMTABLE, max_memtable_bytes: 0, ..Default::default() };
+        let config = StateEngineConfig { format_version: 2, min_blob_bytes: 64, ..sizes };
+        let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+        // Long keys, so that a level lies above the last.
+        for seed in 0..6 * MEMTABLE / 2000 {
+            batch(&engine, |batch| batch.put(ColumnFamily::Default, noise(seed, 2000), noise(seed, 100)));
+        }
+        engine.compact(&KeyRange::all());
+        let live_bytes = || {
+            engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            BlobFiles::of(&engine.db).live_bytes()
+        };
+        let before = live_bytes();
+        engine.set_low_on_space(true);
+        batch(&engine, |batch| batch.delete_range(ColumnFamily::Default, KeyRange::new("", "P")));
+        engine.flush().unwrap();
+        assert!(live_bytes() < before / 8 * 7, "{} of {before}", live_bytes());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use rocksdb::{DB, properties};
 use slog::{Logger, info, warn};
 
 use super::super::family;
-use super::{BlobFiles, FAMILY, file_bytes};
+use super::{BlobFiles, FAMILY, disk_bytes, file_bytes};
 use crate::config::StateEngineConfig;
 use crate::gauges::family_property;
 
@@ -34,6 +34,8 @@ struct Situation {
     table_bytes: u64,
     /// How many full blob files the disk has space for.
     free_files: u64,
+    /// How many full blob files would hold the bytes that only iterators keep on disk.
+    pinned_files: u64,
     is_low_on_space: bool,
     is_collecting: bool,
 }
@@ -46,7 +48,9 @@ impl Situation {
         if self.blobs.garbage_bytes <= (self.blobs.bytes + self.table_bytes) / share {
             return 0;
         }
-        (self.blobs.count / FILE_SHARE).min(self.free_files / FREE_SHARE).max(1)
+        // An iterator keeps all files of its moment, so a collection beside it only takes space. A write that finds none fails the store.
+        let fitting = (self.free_files / FREE_SHARE).max(1).min(self.free_files).saturating_sub(self.pinned_files);
+        (self.blobs.count / FILE_SHARE).max(1).min(fitting)
     }
 }
 
@@ -72,10 +76,13 @@ impl Collector {
         if blobs.count == 0 && !is_collecting {
             return;
         }
-        let free_bytes = rustix::fs::statvfs(db.path()).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let free_bytes =
+            rustix::fs::statvfs(db.path()).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         let free_files = free_bytes / file_bytes(config);
+        let pinned_files = disk_bytes(db).saturating_sub(blobs.bytes) / file_bytes(config);
         let table_bytes = family_property(db, family(db, FAMILY), properties::LIVE_SST_FILES_SIZE);
-        let wanted = Situation { blobs, table_bytes, free_files, is_low_on_space, is_collecting }.files_to_collect();
+        let wanted = Situation { blobs, table_bytes, free_files, pinned_files, is_low_on_space, is_collecting }
+            .files_to_collect();
         self.backlog_bytes.store((wanted * file_bytes(config)).min(blobs.live_bytes()), Ordering::Relaxed);
         let present = (*in_use * blobs.count as f64) as u64;
         // Each change of options writes a file, so up to half fewer files than wanted will do.
@@ -84,21 +91,35 @@ impl Collector {
         }
         // RocksDB rounds the number of files down.
         let cutoff = if wanted == 0 { 0.0 } else { ((wanted as f64 + 0.5) / blobs.count as f64).min(1.0) };
-        let options = [
-            ("enable_blob_garbage_collection", &*(wanted > 0).to_string()),
-            ("blob_garbage_collection_age_cutoff", &cutoff.to_string()),
-            // The garbage may lie in younger files, which come only behind the oldest.
-            ("blob_garbage_collection_force_threshold", "0"),
-        ];
-        let changed = db.set_options_cf(family(db, FAMILY), &options);
-        if let Err(error) = changed {
-            return warn!(logger, "the collection of blob files goes on as before"; "cause" => %error);
-        }
+        set_cutoff(db, cutoff, logger);
         *in_use = cutoff;
         if is_collecting != (wanted > 0) {
             let event = if is_collecting { "ends" } else { "begins" };
             info!(logger, "the collection of blob files {event}"; "bytes" => blobs.bytes, "garbage_bytes" => blobs.garbage_bytes);
         }
+    }
+
+    /// Ends the collection. RocksDB would rewrite the oldest files without end.
+    pub(in crate::state) fn end(&self, db: &DB, logger: &Logger) {
+        let mut in_use = self.cutoff.lock();
+        if *in_use > 0.0 {
+            set_cutoff(db, 0.0, logger);
+            *in_use = 0.0;
+            self.backlog_bytes.store(0, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Has RocksDB collect a share of the files. RocksDB keeps changed options when it cannot write their file.
+fn set_cutoff(db: &DB, cutoff: f64, logger: &Logger) {
+    let options = [
+        ("enable_blob_garbage_collection", &*(cutoff > 0.0).to_string()),
+        ("blob_garbage_collection_age_cutoff", &cutoff.to_string()),
+        // The garbage may lie in younger files, which come only behind the oldest.
+        ("blob_garbage_collection_force_threshold", "0"),
+    ];
+    if let Err(error) = db.set_options_cf(family(db, FAMILY), &options) {
+        warn!(logger, "the options for the collection of blob files cannot be saved"; "cause" => %error);
     }
 }
 
@@ -110,6 +131,7 @@ mod tests {
         blobs: BlobFiles { count: 80, bytes: 900, garbage_bytes: 0 },
         table_bytes: 100,
         free_files: 1000,
+        pinned_files: 0,
         is_low_on_space: false,
         is_collecting: false,
     };
@@ -127,6 +149,8 @@ mod tests {
 
     #[test]
     fn the_collected_files_fit_the_free_space() {
-        assert_eq!([40, 12, 0].map(|free_files| files(900, Situation { free_files, ..CALM })), [10, 3, 1]);
+        assert_eq!([40, 12, 1, 0].map(|free_files| files(900, Situation { free_files, ..CALM })), [10, 3, 1, 0]);
+        let beside = |pinned_files| files(900, Situation { free_files: 12, pinned_files, ..CALM });
+        assert_eq!([1, 3, 9].map(beside), [2, 0, 0]);
     }
 }
