@@ -288,9 +288,11 @@ fn the_layer_keeps_rows_again_after_a_failed_change() {
     for (layer, places) in [(Rows::Sound, LEFT_IS_WRITTEN), (Rows::NeverEndsHandovers, [Place::Memory; 3])] {
         let mut layered = Layered::new(layer);
         layered.cluster.isolate(1);
-        let moved = layered.ask_transfer();
-        assert!(matches!(layered.wait(&moved), Err(RequestError::ServerIsBusy { .. })));
+        let frozen = ask_merge(&layered.cluster, ROWS[0], ROWS[2]);
+        layered.cluster.settle();
+        // The member that is cut off misses this entry, so the region cannot freeze.
         assert_eq!(layered.call(Request::Add("key1001")), Place::Log);
+        assert!(matches!(layered.wait(&frozen), Err(RequestError::ServerIsBusy { .. })));
         layered.pass_timeouts(3);
         assert_eq!(layered.call(Request::Add("key1002")), Place::Memory);
         layered.pass_timeouts(3);
