@@ -326,6 +326,14 @@ tests:
       - {eval_time: 55m, expr: *firing, exp_samples: []}
       - {eval_time: 80m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSweepsFail"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardBlobGarbageStays
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="blob-garbage-stays"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardBlobGarbageStays"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardStaleLocks
     interval: 1m
     input_series:

@@ -321,6 +321,14 @@ groups:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: old versions fill the disks."
           runbook: docs/alerts.md#sweeps-fail
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#sweeps-fail"
+      - alert: RaftyardBlobGarbageStays
+        expr: sum by (cluster) (raftyard_health_problems{kind="blob-garbage-stays"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`, and remove the cause that it names: deleted values fill a disk."
+          runbook: docs/alerts.md#garbage-stays-in-blob-files
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#garbage-stays-in-blob-files"
       - alert: RaftyardStaleLocks
         expr: sum by (cluster) (raftyard_health_problems{kind="stale-locks"}) > 0
         for: 5m

@@ -40,6 +40,6 @@ pub use marker::SnapshotMarker;
 pub use meta::{ApplyState, Gone, WriterId};
 pub use raft_proto::eraftpb::{Entry, EntryType};
 pub use state::{
-    Family, FileReader, IngestFile, IterRange, RegionSnapshot, SavePoint, SstWriter, StateBatch, StateEngine,
-    StateIterator, StateOp, StateRead, StateStatistics,
+    BlobGarbage, BlobObstacle, Family, FileReader, IngestFile, IterRange, RegionSnapshot, SavePoint, SstWriter,
+    StateBatch, StateEngine, StateIterator, StateOp, StateRead, StateStatistics,
 };

@@ -5,7 +5,7 @@ use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
 use types::{
     End, EndedRegion, Freeze, Gap, KeyRange, KeySet, LogIndex, PeerId, RangeChanges, Records, RecoveryFences,
-    RegionDescriptor, RegionEpoch, RegionId, Term,
+    RegionDescriptor, RegionEpoch, RegionId, Round, Term,
 };
 
 use crate::log::StoreIdent;
@@ -23,6 +23,7 @@ const GAP_TAG: u8 = 0x05;
 const END_TAG: u8 = 0x06;
 const RECORD_TAG: u8 = 0x07;
 const RECOVERY_FENCES_TAG: u8 = 0x08;
+const CLEARED_TAG: u8 = 0x09;
 
 const DESCRIPTOR_SUFFIX: u8 = 0x01;
 const APPLY_STATE_SUFFIX: u8 = 0x02;
@@ -217,6 +218,37 @@ pub fn decode_end(bytes: &[u8]) -> std::result::Result<End, DecodeError> {
     Ok(End { ended, heir, is_direct })
 }
 
+/// A cleared range that waits for its compaction (D20).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cleared {
+    /// The lifecycle's round that has cleared the range.
+    pub round: Round,
+    /// The keys. The ranges of one round do not overlap.
+    pub range: KeyRange,
+}
+
+impl Cleared {
+    /// Its key: `09 | round: u64 | start`.
+    pub fn key(&self) -> Bytes {
+        [&[CLEARED_TAG][..], &self.round.0.to_be_bytes(), &self.range.start].concat().into()
+    }
+
+    /// As a record: version, round, start, end, checksum.
+    pub fn encode(&self) -> Bytes {
+        let record = Writer::record(META_FORMAT_VERSION).u64(self.round.0);
+        record.bytes(&self.range.start).bytes(&self.range.end).seal(crc32fast::hash).into()
+    }
+
+    /// Reads what [`encode`](Self::encode) wrote.
+    pub fn decode(bytes: &[u8]) -> std::result::Result<Self, DecodeError> {
+        let (_, mut reader) = Reader::open("cleared range", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
+        let round = Round(reader.u64()?);
+        let range = KeyRange::new(reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
+        reader.finish()?;
+        Ok(Self { round, range })
+    }
+}
+
 /// How far a region's log is applied, and where its log begins; in the same batch as the data that it speaks of (D2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ApplyState {
@@ -388,6 +420,11 @@ pub fn put_gone(batch: &mut StateBatch, gone: &Gone) {
 /// `Record` when a record does not read.
 pub fn read_gone(state: &dyn StateRead) -> Result<Vec<Gone>> {
     read_all(state, GONE_TAG, Gone::decode)
+}
+
+/// The cleared ranges that wait for their compaction, the oldest first.
+pub fn read_cleared(state: &dyn StateRead) -> Result<Vec<Cleared>> {
+    read_all(state, CLEARED_TAG, Cleared::decode)
 }
 
 type Decode<T> = fn(&[u8]) -> std::result::Result<T, DecodeError>;

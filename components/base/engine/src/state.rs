@@ -295,6 +295,26 @@ pub struct StateStatistics {
     pub format_version: u8,
 }
 
+/// Much garbage in blob files, and how its collection stands (D20).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlobGarbage {
+    /// The garbage, with the collected files that iterators keep on disk.
+    pub bytes: u64,
+    /// All blob files on disk. Falls only when a file is deleted.
+    pub disk_bytes: u64,
+    /// `None` while the collection runs.
+    pub obstacle: Option<BlobObstacle>,
+}
+
+/// Why the garbage of blob files stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlobObstacle {
+    /// The disk has no space for one more blob file.
+    NoSpace,
+    /// An iterator keeps collected files on disk.
+    Pinned,
+}
+
 /// The data of a store: four column families, no write-ahead log, atomic flush (D2).
 pub trait StateEngine: StateRead + 'static {
     /// Writes a batch, whole or not at all; visible when the call returns, durable with a later flush.
@@ -340,6 +360,16 @@ pub trait StateEngine: StateRead + 'static {
 
     /// Lets the engine adapt to the amount of its data. The store calls it regularly.
     fn adapt(&self) {}
+
+    /// Whether the engine has blob files (D20).
+    fn has_blobs(&self) -> bool {
+        false
+    }
+
+    /// The garbage of blob files as of the last [`adapt`](Self::adapt), if there is much of it (D20).
+    fn blob_garbage(&self) -> Option<BlobGarbage> {
+        None
+    }
 
     /// Ends the work that only a later [`adapt`](Self::adapt) would end (D20). A store that has failed calls this instead.
     fn rest(&self) {}

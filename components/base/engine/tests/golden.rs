@@ -282,6 +282,13 @@ fn recovery_fences() {
 }
 
 #[test]
+fn cleared() {
+    let cleared = meta::Cleared { round: Round(258), range: KeyRange::new("a", "g") };
+    assert_eq!(cleared.key(), golden("cleared_key"));
+    check("cleared", cleared, |value| value.encode().to_vec(), meta::Cleared::decode);
+}
+
+#[test]
 fn keys() {
     assert_eq!(meta::descriptor_key(RegionId(258)), golden("descriptor_key"));
     assert_eq!(meta::apply_state_key(RegionId(258)), golden("apply_state_key"));
@@ -322,5 +329,5 @@ fn every_file_is_checked() {
         let name = file.strip_suffix(".hex").expect("golden files end in .hex");
         assert!(source.contains(&format!("\"{name}\"")), "{file} is of no test");
     }
-    assert_eq!(files.len(), 36);
+    assert_eq!(files.len(), 38);
 }

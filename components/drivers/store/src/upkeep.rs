@@ -53,6 +53,7 @@ impl Upkeep {
         self.env.engines.log.set_low_on_space(is_short);
         self.env.engines.state.set_low_on_space(is_short);
         self.env.engines.state.adapt();
+        self.disk.garbage.note(self.env.engines.state.blob_garbage(), now);
         self.snapshots.expire(now);
         self.reads.expire_exports(now);
         if self.must_flush(now) {

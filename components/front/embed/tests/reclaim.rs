@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use embed::{Config, LocalNetwork, Store, WriteBatch};
 use engine::conformance::sample::noise;
+use engine_rocks::{LogEngineConfig, StateEngineConfig};
 use store::{SplitConfig, StoreConfig};
 use testkit::wait::until;
 use types::{ColumnFamily, KeyRange, StoreId};
@@ -76,4 +77,33 @@ fn a_restart_does_not_forget_deleted_keys() {
     stores[0].handle().engines().state.flush().unwrap();
     drop(stores);
     wait_for_room(&Store::open(hurried(config())).unwrap());
+}
+
+/// Before the restart, the first store makes no pass over its regions.
+#[test]
+fn the_blobs_of_a_region_that_has_moved_away_go_after_a_restart() {
+    let data = tempfile::tempdir().unwrap();
+    let network = Arc::new(LocalNetwork::new());
+    let config = |id: u64| {
+        let state = StateEngineConfig { format_version: 2, ..StateEngineConfig::default() };
+        let config = Config::new(StoreId(id), data.path().join(id.to_string()), network.clone());
+        config.engines(LogEngineConfig::default(), state)
+    };
+    let split = SplitConfig { check_interval: Duration::from_secs(3600), ..SplitConfig::default() };
+    let idle = config(1).store_config(StoreConfig { split, ..StoreConfig::default() });
+    let old = Store::open(idle.members([StoreId(1)]).first_start(true)).unwrap();
+    for number in 0..PHOTOS {
+        old.put(format!("photo {number:02}"), noise(number, PHOTO_BYTES as usize)).wait().unwrap();
+    }
+    let state = Arc::clone(&old.handle().engines().state);
+    state.compact(&KeyRange::all());
+    assert!(state.statistics().blob_bytes >= PHOTOS * PHOTO_BYTES);
+    let _new = Store::open(config(2).members([1, 2].map(StoreId)).joins(true)).unwrap();
+    until("the move", || old.replace(StoreId(1), StoreId(2)).wait());
+    until("the removal", || state.get(ColumnFamily::Default.into(), b"photo 00").unwrap().is_none());
+    state.flush().unwrap();
+    drop((state, old));
+
+    let old = Store::open(hurried(config(1)).members([1, 2].map(StoreId))).unwrap();
+    until("the disk space of the blobs", || old.handle().engines().state.statistics().disk_bytes < PHOTO_BYTES);
 }

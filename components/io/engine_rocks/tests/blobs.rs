@@ -5,7 +5,7 @@ use std::path::Path;
 
 use engine::conformance::sample::{batch, get, noise, range};
 use engine::split::split_keys;
-use engine::{Family, StateEngine};
+use engine::{BlobObstacle, Family, IterRange, StateEngine, StateRead};
 use engine_rocks::{RocksStateEngine, StateEngineConfig};
 use tempfile::TempDir;
 use testkit::wait::until;
@@ -101,6 +101,25 @@ fn the_space_of_a_deleted_range_returns() {
     batch(&state, |batch| batch.delete_range(DATA, KeyRange::all()));
     state.compact(&KeyRange::all());
     until("the last file", || blob_files(directory.path()).is_empty().then_some(()));
+}
+
+#[test]
+fn files_that_an_iterator_keeps_count_as_garbage() {
+    let directory = TempDir::new().unwrap();
+    let config = StateEngineConfig { memtable_bytes: MIB, max_memtable_bytes: 0, ..blob_state_config() };
+    let state = RocksStateEngine::open(directory.path(), &config, logger()).unwrap();
+    fill(&state, "", 0..600, VALUE_BYTES);
+    let obstacle = || {
+        state.adapt();
+        state.blob_garbage().map(|garbage| garbage.obstacle)
+    };
+    assert!(state.has_blobs() && obstacle().is_none());
+    let iter = state.iter(DATA, IterRange::default()).unwrap();
+    batch(&state, |batch| batch.delete_range(DATA, KeyRange::all()));
+    state.compact(&KeyRange::all());
+    assert_eq!(obstacle(), Some(Some(BlobObstacle::Pinned)));
+    drop(iter);
+    until("the end of the garbage", || obstacle().is_none());
 }
 
 #[test]

@@ -191,6 +191,27 @@ pub struct StoreNow {
     /// Only a store that serves transactions tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub collection: Option<Collection>,
+    /// Only a store with much garbage in blob files tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blob_garbage: Option<BlobGarbage>,
+}
+
+/// Much garbage in a store's blob files.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct BlobGarbage {
+    pub bytes: u64,
+    /// For how long the collection has made no progress.
+    pub stuck_seconds: u64,
+    /// `None` while the collection runs.
+    pub obstacle: Option<String>,
+}
+
+impl BlobGarbage {
+    /// The obstacle of a disk without space for one more blob file.
+    pub const NO_SPACE: &str = "no-space";
+    /// The obstacle of an iterator that keeps collected files on disk.
+    pub const PINNED: &str = "pinned";
 }
 
 impl StoreNow {

@@ -125,6 +125,8 @@ kinds! {
     SafePointStill = "safe-point-still",
     /// A store cannot delete the old versions of some regions.
     SweepsFail = "sweeps-fail",
+    /// A store does not free the garbage in its blob files.
+    BlobGarbageStays = "blob-garbage-stays",
     /// A certificate ends soon, or has ended.
     CertificateExpires = "certificate-expires",
     /// Leaders have not heard of members for long.

@@ -4,6 +4,7 @@
 //! - Each writer of S numbers its batches under its own key, and only the persisted value of the key counts (D3).
 //! - No log entry is released for deletion before the watermark has passed its compaction (D5).
 
+mod garbage;
 mod instances;
 mod usage;
 mod watermark;

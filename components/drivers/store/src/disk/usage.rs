@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use slog::{Logger, info, warn};
 use snapshot::{Direction, TransferStatus};
 
+use super::garbage::GarbageWatch;
 use crate::env::Env;
 use crate::liveness::Liveness;
 
@@ -60,6 +61,7 @@ pub(crate) struct DiskWatch {
     /// Bytes of log for each busy region.
     log_share: AtomicU64,
     last: Mutex<Last>,
+    pub(crate) garbage: GarbageWatch,
 }
 
 #[derive(Default)]
@@ -88,7 +90,17 @@ impl DiskWatch {
         let log_share = AtomicU64::new(u64::MAX);
         let env = Arc::clone(env);
         let liveness = Arc::clone(liveness);
-        Self { env, liveness, found, allowance, free, for_entries, log_share, last: Mutex::default() }
+        Self {
+            env,
+            liveness,
+            found,
+            allowance,
+            free,
+            for_entries,
+            log_share,
+            last: Mutex::default(),
+            garbage: GarbageWatch::default(),
+        }
     }
 
     fn found(&self) -> DiskUsage {

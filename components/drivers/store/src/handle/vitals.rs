@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use engine::BlobGarbage;
 use types::{RegionId, StoreId};
 
 use super::StoreHandle;
@@ -45,6 +46,11 @@ impl StoreHandle {
             hangs_for: liveness.hangs_for(),
             log_write: liveness.log_write_mean(),
         }
+    }
+
+    /// Much garbage in blob files, and for how long its collection has made no progress (D20).
+    pub fn blob_garbage(&self) -> Option<(BlobGarbage, Duration)> {
+        self.parts.disk.garbage.stuck(self.parts.env.clock.now())
     }
 
     /// The stores that share regions with this one, and have been silent for an election timeout.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use engine::{
-    Birth, Family, HardState, IterRange, Lifecycle, LogOp, SnapshotMarker, StateBatch, StateEngine, WriterId, meta,
+    Birth, Family, HardState, IterRange, Lifecycle, LogOp, SnapshotMarker, StateBatch, StateEngine, StateOp, WriterId,
+    meta,
 };
 use snapshot::Received;
-use types::{ColumnFamily, KeyRange, PeerId, RegionDescriptor, Round, Term};
+use types::{ColumnFamily, KeyRange, KeySet, PeerId, RegionDescriptor, Round, Term};
 
 use crate::disk::{flush_fence, read_round};
 use crate::error::StoreError;
@@ -24,10 +25,13 @@ impl StateWriter {
         Ok(Self { state, written })
     }
 
-    /// Writes a batch, and returns its round.
+    /// Writes a batch, and returns its round. A range that may hide blobs is noted for a compaction (D20).
     pub(crate) fn write(&mut self, mut batch: StateBatch) -> Result<Round, StoreError> {
         let round = self.written.next();
         batch.set_round(WriterId::Lifecycle, round);
+        if self.state.has_blobs() {
+            note_cleared(&mut batch, round);
+        }
         self.state.write(&batch)?;
         self.written = round;
         Ok(round)
@@ -41,6 +45,19 @@ impl StateWriter {
     /// Waits until all written batches are durable.
     pub(crate) fn flush_fence(&self) -> Result<(), StoreError> {
         flush_fence(&*self.state, &[(WriterId::Lifecycle, self.written)])
+    }
+}
+
+/// Adds a note for each range that a batch deletes from `default`. The notes and the tombstones are durable together (D2).
+fn note_cleared(batch: &mut StateBatch, round: Round) {
+    let deleted = |op: &StateOp| match op {
+        StateOp::DeleteRange(Family::User(ColumnFamily::Default), range) => Some(range.clone()),
+        _ => None,
+    };
+    let keys: KeySet = batch.ops().iter().filter_map(deleted).collect();
+    for range in keys.ranges() {
+        let cleared = meta::Cleared { round, range };
+        batch.put(Family::Meta, cleared.key(), cleared.encode());
     }
 }
 
@@ -135,10 +152,24 @@ pub(crate) fn install(
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use engine::StateOp;
     use engine::memory::MemDisk;
 
     use super::*;
+
+    #[test]
+    fn each_cleared_key_of_default_is_noted_once() {
+        let state = MemDisk::default().open_state().unwrap();
+        let mut batch = StateBatch::default();
+        for (start, end) in [("a", "m"), ("a", "c"), ("x", "")] {
+            clear(&mut batch, &KeyRange::new(start, end));
+        }
+        batch.delete_range(ColumnFamily::Write, KeyRange::new("p", "q"));
+        note_cleared(&mut batch, Round(7));
+        state.write(&batch).unwrap();
+        let expected =
+            [KeyRange::new("a", "m"), KeyRange::new("x", "")].map(|range| meta::Cleared { round: Round(7), range });
+        assert_eq!(meta::read_cleared(&state).unwrap(), expected);
+    }
 
     #[test]
     fn only_families_with_keys_in_the_range_are_cleared() {

@@ -3,12 +3,14 @@
 //! An engine with many writes compacts by itself. With few writes, deletions stay in the newest files, and the values that they
 //! hide stay on disk. So each delete plans a check of its region, and the check compacts the region if much of it is gone. Regions
 //! without deletes cost nothing, except for one question to the engine after a start.
+//!
+//! The range of a removed or replaced replica needs no check. Beside blob files it has a note in S, and is always compacted (D20).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use engine::{IterRange, StateEngine, StateRead};
+use engine::{Family, IterRange, StateBatch, StateEngine, StateRead, meta};
 use types::{ColumnFamily, Instant, KeyRange, RegionId};
 
 use super::checker::PASSES_BETWEEN_CHECKS;
@@ -75,6 +77,10 @@ impl Reclaimer {
         now: Instant,
     ) -> Result<Vec<RegionId>, StoreError> {
         self.reclaim_log(now)?;
+        let state = &*self.env.engines.state;
+        if state.has_blobs() {
+            compact_cleared(state, |bytes| self.disk.fits_temporary_file(bytes))?;
+        }
         self.find_earlier_deletes(pass)?;
         news.iter().for_each(|region| self.note_traffic(*region, pass));
         self.check(pass)
@@ -175,6 +181,28 @@ impl Reclaimer {
     }
 }
 
+/// Compacts the ranges that the lifecycle has cleared. RocksDB weighs a range tombstone by the pointers that it hides, and not by their
+/// blobs. A range waits while its compaction does not fit the disk.
+fn compact_cleared(state: &dyn StateEngine, fits: impl Fn(u64) -> bool) -> Result<(), StoreError> {
+    let mut bytes = 0;
+    for cleared in meta::read_cleared(state)?.into_iter().take(MAX_CHECKS) {
+        if bytes >= BYTES_PER_PASS {
+            break;
+        }
+        let size = state.approximate_bytes(&cleared.range)?;
+        if !fits(size) {
+            continue;
+        }
+        state.compact(&cleared.range);
+        bytes += size.max(LEAST_COMPACTION_BYTES);
+        // The batch needs no round (D3): a crash that undoes it only repeats the compaction.
+        let mut batch = StateBatch::default();
+        batch.delete(Family::Meta, cleared.key());
+        state.write(&batch)?;
+    }
+    Ok(())
+}
+
 /// A size leaves deleted blobs out, so a region that looks small may hide many bytes of them (D20).
 fn is_worth_compacting(size: RegionSize, has_blobs: bool) -> bool {
     HOLLOW_BYTES.contains(&size.bytes) || has_blobs && size.bytes < *HOLLOW_BYTES.start()
@@ -240,8 +268,8 @@ fn has_keys(
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use engine::StateBatch;
     use engine::memory::MemDisk;
+    use types::Round;
 
     use super::*;
 
@@ -251,6 +279,22 @@ mod tests {
             [0, 1 << 20, 2 << 30].map(|bytes| is_worth_compacting(RegionSize { bytes, keys: 0 }, has_blobs))
         };
         assert_eq!([false, true].map(worth), [[false, true, false], [true, true, false]]);
+    }
+
+    #[test]
+    fn cleared_ranges_wait_for_space_and_for_their_pass() {
+        let state = MemDisk::default().open_state().unwrap();
+        let mut batch = StateBatch::default();
+        for round in 0..=BYTES_PER_PASS / LEAST_COMPACTION_BYTES {
+            let cleared = meta::Cleared { round: Round(round), range: KeyRange::all() };
+            batch.put(Family::Meta, cleared.key(), cleared.encode());
+        }
+        state.write(&batch).unwrap();
+        let left = |has_space| {
+            compact_cleared(&state, |_| has_space).unwrap();
+            meta::read_cleared(&state).unwrap().len()
+        };
+        assert_eq!([false, true, true].map(left), [17, 1, 0]);
     }
 
     #[test]

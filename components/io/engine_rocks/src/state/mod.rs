@@ -20,8 +20,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::{
-    EngineError, Family, FileReader, IngestFile, IterRange, Result, SstWriter, StateBatch, StateEngine, StateIterator,
-    StateRead, StateStatistics, WriterId,
+    BlobGarbage, EngineError, Family, FileReader, IngestFile, IterRange, Result, SstWriter, StateBatch, StateEngine,
+    StateIterator, StateRead, StateStatistics, WriterId,
 };
 use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
@@ -260,6 +260,14 @@ impl StateEngine for RocksStateEngine {
         let written =
             [Ticker::FlushWriteBytes, Ticker::CompactWriteBytes].map(|bytes| self.options.get_ticker_count(bytes));
         self.compressions.lock().adapt(&self.db, written.iter().sum(), &self.config, &self.logger);
+    }
+
+    fn has_blobs(&self) -> bool {
+        BlobFiles::of(&self.db).count > 0
+    }
+
+    fn blob_garbage(&self) -> Option<BlobGarbage> {
+        self.collector.garbage()
     }
 
     fn rest(&self) {

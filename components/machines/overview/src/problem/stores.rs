@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use types::StoreId;
+
 use super::{Kind, NAMED, Problem, count, name, recover};
-use crate::answers::Store;
+use crate::answers::{BlobGarbage, Store};
 use crate::poll::{PendingFinding, Poll};
 
 /// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not count as free.
@@ -14,6 +16,11 @@ const SLOW_WRITE_MS: u64 = 100;
 
 /// The same for a store of an earlier release, which tells its slow score alone: four reports in a row had slow writes.
 const SLOW_SCORE: u64 = 16;
+
+/// Garbage in blob files is a problem from so many bytes on, when its collection has made no progress for so long. A collection of
+/// scattered keys rewrites all tables before it deletes a file.
+const STUCK_GARBAGE_BYTES: u64 = 64 << 20;
+const STUCK_GARBAGE_SECONDS: u64 = 3600;
 
 /// A certificate that ends within so many days is a problem.
 const CERTIFICATE_DAYS: u64 = 30;
@@ -84,6 +91,9 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         }
         Some(_) | None => {}
     }
+    if let Some(text) = now.blob_garbage.as_ref().and_then(|garbage| stuck_garbage(id, garbage)) {
+        add(Kind::BlobGarbageStays, text);
+    }
     if let Some(text) = certificate(&format!("store {id}"), now.certificate_expires_at, unix_ms) {
         add(Kind::CertificateExpires, text);
     }
@@ -117,6 +127,27 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         problems.push(Problem::of_store(Kind::NoQuorum, id, text));
     }
     problems
+}
+
+/// What is to be said of much garbage in a store's blob files.
+fn stuck_garbage(store: StoreId, garbage: &BlobGarbage) -> Option<String> {
+    if garbage.bytes < STUCK_GARBAGE_BYTES || garbage.stuck_seconds < STUCK_GARBAGE_SECONDS {
+        return None;
+    }
+    let cause = match garbage.obstacle.as_deref() {
+        Some(BlobGarbage::NO_SPACE) => {
+            "the disk has no space for the collection. Enlarge the disk, or move regions away"
+        }
+        Some(BlobGarbage::PINNED) => {
+            "a long read keeps the old files. End the scan or the backup, or restart the store"
+        }
+        _ => "its compactions are too slow. Look at its disk, or raise `state-engine.background-jobs`",
+    };
+    let mib = garbage.bytes >> 20;
+    let hours = count(garbage.stuck_seconds / 3600, "hour");
+    Some(format!(
+        "Store {store} has {mib} MiB of garbage in blob files, and has not collected it for {hours}: {cause}."
+    ))
 }
 
 /// One problem for all pairs of stores that do not hear each other.

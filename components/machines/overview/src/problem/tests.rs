@@ -352,6 +352,22 @@ fn voters_that_do_not_catch_up_are_named() {
 }
 
 #[test]
+fn much_garbage_in_blob_files_that_stays_is_a_warning() {
+    let found = |mib: u64, stuck_seconds: u64, obstacle: Option<&str>| {
+        let mut poll = proven();
+        let garbage = json!({ "bytes": mib << 20, "stuck_seconds": stuck_seconds, "obstacle": obstacle });
+        poll.probes.answers.get_mut(&StoreId(3)).unwrap().blob_garbage = serde_json::from_value(garbage).unwrap();
+        find(&poll)
+    };
+    assert_eq!([found(63, 3600, None), found(64, 3599, None)], [[], []]);
+    for (obstacle, cause) in [(Some("no-space"), "no space"), (Some("pinned"), "a long read"), (None, "too slow")] {
+        let [problem] = &found(64, 3600, obstacle)[..] else { panic!("one problem for {obstacle:?}") };
+        assert!(problem.kind == Kind::BlobGarbageStays && !problem.is_critical && problem.store_ids == [3]);
+        assert!(problem.text.contains("64 MiB") && problem.text.contains(cause), "{problem:?}");
+    }
+}
+
+#[test]
 fn disks_that_are_slow_or_hang_are_named() {
     let mut poll = proven();
     vitals(&mut poll, 1).log_write_ms = 280;

@@ -1,8 +1,11 @@
 //! The status of a store.
 
+use std::time::Duration;
+
+use engine::BlobObstacle;
 use futures::future::{BoxFuture, FutureExt};
 use observe::Registry;
-use overview::answers::{Snapshot, StoreNow, StoreRegion, Vitals};
+use overview::answers::{BlobGarbage, Snapshot, StoreNow, StoreRegion, Vitals};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use store::{RegionProblem, StoreHandle, StoreState};
@@ -64,6 +67,14 @@ impl StoreStatus {
     }
 }
 
+fn shown_garbage((garbage, stuck_for): (engine::BlobGarbage, Duration)) -> BlobGarbage {
+    let obstacle = garbage.obstacle.map(|obstacle| match obstacle {
+        BlobObstacle::NoSpace => BlobGarbage::NO_SPACE.to_owned(),
+        BlobObstacle::Pinned => BlobGarbage::PINNED.to_owned(),
+    });
+    BlobGarbage { bytes: garbage.bytes, stuck_seconds: stuck_for.as_secs(), obstacle }
+}
+
 impl StatusSource for StoreStatus {
     fn metrics(&self) -> String {
         let engines = self.store.engines();
@@ -119,6 +130,7 @@ impl StatusSource for StoreStatus {
             regions_without_leader_count: leaderless.len() as u64,
             differing_regions: self.differing.findings().iter().map(differing::shown).collect(),
             collection: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()),
+            blob_garbage: self.store.blob_garbage().map(shown_garbage),
             ..StoreNow::default()
         })
     }

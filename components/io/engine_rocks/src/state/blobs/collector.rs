@@ -6,6 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use engine::{BlobGarbage, BlobObstacle};
 use parking_lot::Mutex;
 use rocksdb::{DB, properties};
 use slog::{Logger, info, warn};
@@ -41,16 +42,28 @@ struct Situation {
 }
 
 impl Situation {
-    /// How many of the oldest files to collect.
-    fn files_to_collect(self) -> u64 {
+    fn is_much(self, garbage_bytes: u64) -> bool {
         let (begin, end) = if self.is_low_on_space { HURRIED_GARBAGE_SHARES } else { GARBAGE_SHARES };
         let share = if self.is_collecting { end } else { begin };
-        if self.blobs.garbage_bytes <= (self.blobs.bytes + self.table_bytes) / share {
+        garbage_bytes > (self.blobs.bytes + self.table_bytes) / share
+    }
+
+    /// How many of the oldest files to collect.
+    fn files_to_collect(self) -> u64 {
+        if !self.is_much(self.blobs.garbage_bytes) {
             return 0;
         }
         // An iterator keeps all files of its moment, so a collection beside it only takes space. A write that finds none fails the store.
         let fitting = (self.free_files / FREE_SHARE).max(1).min(self.free_files).saturating_sub(self.pinned_files);
         (self.blobs.count / FILE_SHARE).max(1).min(fitting)
+    }
+
+    /// The garbage with the pinned files, if that is much.
+    fn garbage(self, file_bytes: u64, disk_bytes: u64) -> Option<BlobGarbage> {
+        let bytes = self.blobs.garbage_bytes + self.pinned_files * file_bytes;
+        let obstacle = if self.pinned_files > 0 { BlobObstacle::Pinned } else { BlobObstacle::NoSpace };
+        let obstacle = (self.files_to_collect() == 0).then_some(obstacle);
+        self.is_much(bytes).then_some(BlobGarbage { bytes, disk_bytes, obstacle })
     }
 }
 
@@ -60,6 +73,7 @@ pub(in crate::state) struct Collector {
     cutoff: Mutex<f64>,
     /// Beside the lock, because a check of the disk must not wait for a change of options.
     backlog_bytes: AtomicU64,
+    garbage: Mutex<Option<BlobGarbage>>,
 }
 
 impl Collector {
@@ -68,21 +82,29 @@ impl Collector {
         self.backlog_bytes.load(Ordering::Relaxed)
     }
 
+    /// The garbage as of the last decision, if there is much of it.
+    pub(in crate::state) fn garbage(&self) -> Option<BlobGarbage> {
+        *self.garbage.lock()
+    }
+
     /// Begins or ends the collection, or fits it to the files and to the disk.
     pub(in crate::state) fn adapt(&self, db: &DB, is_low_on_space: bool, config: &StateEngineConfig, logger: &Logger) {
         let mut in_use = self.cutoff.lock();
         let blobs = BlobFiles::of(db);
         let is_collecting = *in_use > 0.0;
-        if blobs.count == 0 && !is_collecting {
+        let disk_bytes = disk_bytes(db);
+        if disk_bytes == 0 && !is_collecting {
+            *self.garbage.lock() = None;
             return;
         }
         let free_bytes =
             rustix::fs::statvfs(db.path()).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         let free_files = free_bytes / file_bytes(config);
-        let pinned_files = disk_bytes(db).saturating_sub(blobs.bytes) / file_bytes(config);
+        let pinned_files = disk_bytes.saturating_sub(blobs.bytes) / file_bytes(config);
         let table_bytes = family_property(db, family(db, FAMILY), properties::LIVE_SST_FILES_SIZE);
-        let wanted = Situation { blobs, table_bytes, free_files, pinned_files, is_low_on_space, is_collecting }
-            .files_to_collect();
+        let situation = Situation { blobs, table_bytes, free_files, pinned_files, is_low_on_space, is_collecting };
+        let wanted = situation.files_to_collect();
+        *self.garbage.lock() = situation.garbage(file_bytes(config), disk_bytes);
         self.backlog_bytes.store((wanted * file_bytes(config)).min(blobs.live_bytes()), Ordering::Relaxed);
         let present = (*in_use * blobs.count as f64) as u64;
         // Each change of options writes a file, so up to half fewer files than wanted will do.
@@ -145,6 +167,20 @@ mod tests {
         assert_eq!([0, 250, 251].map(|garbage| files(garbage, CALM)), [0, 0, 10]);
         assert_eq!([200, 201].map(|garbage| files(garbage, Situation { is_collecting: true, ..CALM })), [0, 10]);
         assert_eq!([31, 32].map(|garbage| files(garbage, Situation { is_low_on_space: true, ..CALM })), [0, 10]);
+    }
+
+    #[test]
+    fn much_garbage_is_told_with_its_obstacle() {
+        let told = |garbage_bytes, free_files, pinned_files| {
+            let blobs = BlobFiles { garbage_bytes, ..CALM.blobs };
+            let garbage = Situation { blobs, free_files, pinned_files, ..CALM }.garbage(10, 0);
+            garbage.map(|garbage| (garbage.bytes, garbage.obstacle))
+        };
+        assert_eq!(told(200, 0, 5), None);
+        assert_eq!(told(300, 40, 1), Some((310, None)));
+        assert_eq!(told(300, 0, 0), Some((300, Some(BlobObstacle::NoSpace))));
+        assert_eq!(told(300, 12, 3), Some((330, Some(BlobObstacle::Pinned))));
+        assert_eq!(told(0, 1000, 30), Some((300, Some(BlobObstacle::Pinned))), "all garbage is collected");
     }
 
     #[test]
