@@ -17,7 +17,7 @@
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
 //! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `lock_map`, `lock_table`, `state`, `graph`, `waiters`, `gaps`,
-//! `tenure`, `context`, `lock_view`, `changes`, then `commands`.
+//! `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
 
 mod changes;
 mod commands;
@@ -28,6 +28,7 @@ mod graph;
 pub mod key;
 mod limits;
 mod lock_map;
+mod lock_reads;
 mod lock_table;
 mod lock_view;
 mod message;

@@ -1,0 +1,153 @@
+//! How a command reads locks: from the tenure's table where that is certain, and otherwise from the snapshot (T28).
+
+use bytes::Bytes;
+use layer::{Cursor, ReadError};
+use types::{ColumnFamily, KeyRange, Timestamp};
+
+use crate::context::Context;
+use crate::lock_table::{Known, Load};
+use crate::lock_view::Copied;
+use crate::record::Lock;
+use crate::versions::History;
+
+impl<'a> Context<'a> {
+    /// The lock of a declared row.
+    pub(crate) fn lock(self, row: &[u8]) -> Result<Option<Lock>, ReadError> {
+        let known = match &self.view.copied {
+            None => self.memory.locks.lock(row),
+            Some(Copied { stored: Some(rows), .. }) if rows.binary_search_by(|it| it[..].cmp(row)).is_err() => {
+                Known::Free
+            }
+            Some(_) => Known::Nothing,
+        };
+        match known {
+            Known::Locked(lock) => Ok(Some(Lock::decode(&lock)?)),
+            Known::Free => Ok(None),
+            Known::Nothing => self.stored_lock(row),
+        }
+    }
+
+    /// The lock of a row, if it belongs to this transaction.
+    pub(crate) fn own_lock(self, row: &[u8], start_ts: Timestamp) -> Result<Option<Lock>, ReadError> {
+        Ok(self.lock(row)?.filter(|lock| lock.start_ts == start_ts))
+    }
+
+    /// The locks of a part of a reader's ranges, in the order of their rows or in reverse.
+    pub(crate) fn locks(self, range: &KeyRange, is_reverse: bool) -> Result<RangeLocks<'a>, ReadError> {
+        let copied = self.view.copied.as_ref();
+        let stored = match copied.and_then(|copied| copied.stored.as_deref()) {
+            Some(rows) => Stored::Rows(within(rows, range, |row| row)),
+            None => {
+                let cursor = self.versions().cursor(ColumnFamily::Lock, range.clone())?;
+                Stored::Family { cursor, has_begun: false }
+            }
+        };
+        let unstored = copied.map_or(&[][..], |copied| within(&copied.unstored, range, |(row, _)| row));
+        Ok(RangeLocks { context: self, is_reverse, stored, next_stored: None, unstored })
+    }
+
+    /// The history of a row that is about to get a lock or a version. The commit then need not read the row again (T29).
+    pub(crate) fn history_for_write(self, row: &Bytes, start_ts: Timestamp) -> Result<History, ReadError> {
+        let history = self.versions().history(row, start_ts)?;
+        self.view.note_newest(row, history.newest_record.unwrap_or(start_ts));
+        Ok(history)
+    }
+
+    /// Whether a latched row may have a record above a timestamp (T29).
+    pub(crate) fn may_have_record_above(self, row: &[u8], timestamp: Timestamp) -> bool {
+        self.view.newest(row) > timestamp && self.memory.locks.newest(row) > timestamp
+    }
+
+    /// Reads stored locks into the index. Returns whether the load has ended before the slice.
+    pub(crate) fn load_index(self, load: &mut Load) -> Result<bool, ReadError> {
+        let mut cursor = self.versions().cursor(ColumnFamily::Lock, load.rest.clone())?;
+        cursor.seek_to_first()?;
+        while let Some((row, lock)) = cursor.entry() {
+            let goes_on = load.add(row, lock);
+            if !goes_on || self.turn.is_slice_over() {
+                return Ok(!goes_on);
+            }
+            cursor.forward()?;
+        }
+        load.finish();
+        Ok(true)
+    }
+
+    fn stored_lock(self, row: &[u8]) -> Result<Option<Lock>, ReadError> {
+        Ok(self.turn.get(ColumnFamily::Lock, row)?.map(|bytes| Lock::decode(&bytes)).transpose()?)
+    }
+}
+
+/// The locks of a range, one by one.
+pub(crate) struct RangeLocks<'a> {
+    context: Context<'a>,
+    is_reverse: bool,
+    stored: Stored<'a>,
+    /// A stored lock that was read, and that follows an unstored one.
+    next_stored: Option<(Bytes, Lock)>,
+    unstored: &'a [(Bytes, Bytes)],
+}
+
+enum Stored<'a> {
+    /// The rows that may have a lock.
+    Rows(&'a [Bytes]),
+    /// The cursor also passes the deleted locks of the range, so a move may end with `Unfinished`.
+    Family { cursor: Cursor<'a>, has_begun: bool },
+}
+
+impl RangeLocks<'_> {
+    /// The next row with its lock.
+    pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Lock)>, ReadError> {
+        if self.next_stored.is_none() {
+            self.next_stored = self.read_stored()?;
+        }
+        let Some(((row, lock), rest)) = split(self.unstored, self.is_reverse) else {
+            return Ok(self.next_stored.take());
+        };
+        match &self.next_stored {
+            // The lock was stored between the copy and the snapshot.
+            Some((stored, _)) if stored == row => self.unstored = rest,
+            Some((stored, _)) if (stored < row) != self.is_reverse => {}
+            _ => {
+                self.unstored = rest;
+                return Ok(Some((row.clone(), Lock::decode(lock)?)));
+            }
+        }
+        Ok(self.next_stored.take())
+    }
+
+    fn read_stored(&mut self) -> Result<Option<(Bytes, Lock)>, ReadError> {
+        match &mut self.stored {
+            Stored::Rows(rows) => {
+                while let Some((row, rest)) = split(rows, self.is_reverse) {
+                    *rows = rest;
+                    if let Some(lock) = self.context.stored_lock(row)? {
+                        return Ok(Some((row.clone(), lock)));
+                    }
+                }
+                Ok(None)
+            }
+            Stored::Family { cursor, has_begun } => {
+                match (*has_begun, self.is_reverse) {
+                    (false, false) => cursor.seek_to_first()?,
+                    (false, true) => cursor.seek_to_last()?,
+                    (true, false) => cursor.forward()?,
+                    (true, true) => cursor.back()?,
+                }
+                *has_begun = true;
+                cursor.entry().map(|(row, lock)| Ok((Bytes::copy_from_slice(row), Lock::decode(lock)?))).transpose()
+            }
+        }
+    }
+}
+
+/// The next item, and the others.
+fn split<T>(items: &[T], is_reverse: bool) -> Option<(&T, &[T])> {
+    if is_reverse { items.split_last() } else { items.split_first() }
+}
+
+/// Those of some sorted items whose rows lie in a range.
+fn within<'a, T>(items: &'a [T], range: &KeyRange, row: impl Fn(&T) -> &Bytes) -> &'a [T] {
+    let items = &items[items.partition_point(|item| *row(item) < range.start)..];
+    &items[..items.partition_point(|item| range.contains(row(item)))]
+}
