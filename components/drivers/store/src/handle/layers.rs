@@ -53,6 +53,12 @@ impl<L: Layer> LayerHandle<L> {
         store.call_layer(L::NAME, call.map(work), budget);
     }
 
+    /// The layer's memory of each region that the store leads, and that has had a request in this tenure. This wakes no region.
+    pub fn memories(&self) -> Vec<(RegionId, Arc<L::Memory>)> {
+        let memories = self.store.upgrade().map(|store| store.parts.layers.memories()).unwrap_or_default();
+        memories.into_iter().filter_map(|(region, memory)| Some((region, memory.downcast().ok()?))).collect()
+    }
+
     fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
         match L::Request::decode(call.request.clone()) {
             Ok(request) => {

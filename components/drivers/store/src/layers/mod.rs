@@ -127,6 +127,13 @@ impl Layers {
         Err(RequestError::Invalid { reason: format!("key {key} is no row of the layer `{kind}`: split at a row") })
     }
 
+    /// The layer's memory of each tenure that has had a request, and goes on.
+    pub(crate) fn memories(&self) -> Vec<(RegionId, Arc<work::Memory>)> {
+        let tenures = self.tenures.read();
+        let living = tenures.iter().filter(|(_, state)| !state.has_ended());
+        living.map(|(region, state)| (*region, Arc::clone(&state.memory))).collect()
+    }
+
     /// Ends the waits that are due, and those in tenures that have ended.
     pub(crate) fn tick(&self) {
         let now = self.env.clock.now();

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use ::region::Role;
 use engine::{EngineError, IterRange};
+use mvcc::Mvcc;
 use mvcc::record::Lock;
 use overview::collection::{Collection, StaleLocks};
 use parking_lot::Mutex;
 use slog::{Logger, warn};
-use store::StoreHandle;
+use store::{LayerHandle, StoreHandle};
 use tokio::time::sleep;
-use types::{ClusterKind, ColumnFamily, Instant, KeyRange, Timestamp};
+use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RegionId, Timestamp};
 
 use super::MAX_IDS;
 use crate::kv::Transactions;
@@ -43,7 +44,7 @@ impl CollectionStatus {
         Self { store, transactions, seen: Arc::default() }
     }
 
-    /// Searches for locks below the GC safe point, again and again. Reads the engine directly, and so wakes no region.
+    /// Searches for locks below the GC safe point, again and again. Reads the engine and the memory directly, and so wakes no region.
     pub async fn watch(self, logger: Logger) {
         while self.store.kind() != ClusterKind::Raw {
             let Some((config, tasks)) = self.transactions.tasks() else {
@@ -51,9 +52,13 @@ impl CollectionStatus {
                 continue;
             };
             self.seen.lock().since.get_or_insert(self.store.now());
-            let store = self.store.clone();
+            let status = self.clone();
             let safe_point = tasks.gc_status().safe_points.gc;
-            match tokio::task::spawn_blocking(move || stale_locks(&store, safe_point)).await {
+            match tokio::task::spawn_blocking(move || {
+                stale_locks(&status.store, status.transactions.layer(), safe_point)
+            })
+            .await
+            {
                 Ok(Ok(found)) => self.seen.lock().stale_locks = found,
                 Ok(Err(error)) => warn!(logger, "the search for old locks failed"; "reason" => %error),
                 Err(_runtime_ends) => return,
@@ -81,24 +86,35 @@ impl CollectionStatus {
     }
 }
 
-fn stale_locks(store: &StoreHandle, safe_point: Timestamp) -> Result<StaleLocks, EngineError> {
+fn stale_locks(
+    store: &StoreHandle,
+    layer: &LayerHandle<Mvcc>,
+    safe_point: Timestamp,
+) -> Result<StaleLocks, EngineError> {
+    let is_stale = |lock: &[u8]| Lock::decode(lock).is_ok_and(|lock| lock.start_ts < safe_point);
+    let mut found = StaleLocks::default();
+    let mut note = |region: RegionId| {
+        found.count += 1;
+        if found.regions.len() < MAX_IDS {
+            found.regions.insert(region.0);
+        }
+    };
     let range = IterRange { skip_cache: true, ..IterRange::new(KeyRange::all()) };
     let mut locks = store.engines().state.iter(ColumnFamily::Lock.into(), range)?;
-    let mut found = StaleLocks::default();
     let mut read = 0;
     let mut is_on_lock = locks.seek_to_first()?;
     while is_on_lock && read < MAX_LOCKS {
         // A follower may not have applied the end of a lock yet.
-        if Lock::decode(locks.value()).is_ok_and(|lock| lock.start_ts < safe_point)
+        if is_stale(locks.value())
             && let Some(led) = store.region_at(locks.key()).filter(|view| view.role == Role::Leader)
         {
-            found.count += 1;
-            if found.regions.len() < MAX_IDS {
-                found.regions.insert(led.descriptor.id.0);
-            }
+            note(led.descriptor.id);
         }
         read += 1;
         is_on_lock = locks.next()?;
+    }
+    for (region, memory) in layer.memories() {
+        memory.unstored_locks().iter().filter(|(_, lock)| is_stale(lock)).for_each(|_| note(region));
     }
     Ok(found)
 }

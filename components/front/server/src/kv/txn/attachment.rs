@@ -78,6 +78,11 @@ impl Transactions {
         self.0.tasks.get()
     }
 
+    /// The store's layer.
+    pub(crate) fn layer(&self) -> &LayerHandle<Mvcc> {
+        &self.0.layer
+    }
+
     /// The store's own client.
     pub(super) fn client(&self) -> &txn::Client {
         &self.0.client
