@@ -144,11 +144,15 @@ fn a_store_that_waits_for_others_says_how_many() {
     let mut store = Program::start(&[&own[..], &any].concat(), "");
     let line = store.wait_for("waiting for enough stores");
     assert!(line.contains("[joined=1] [needed=3]"), "{line}");
-    let mut connection = TcpStream::connect(&status).unwrap();
-    connection.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).unwrap();
-    assert!(answer.contains("503") && answer.contains("1 of 3"), "{answer}");
+    // The line of the log comes before the status port has the count.
+    testkit::wait::until("the count at /readyz", || {
+        let mut connection = TcpStream::connect(&status).unwrap();
+        connection.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
+        let mut answer = String::new();
+        connection.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains("503"), "{answer}");
+        answer.contains("1 of 3")
+    });
     // The configuration of the store itself is sound while the store runs, for a check before a restart. Another store finds the port taken.
     let other_dir = data.path().join("other").to_str().unwrap().to_owned();
     for (dir, expected) in [(&store_dir, Some(0)), (&other_dir, Some(1)), (&store_dir, Some(0))] {
