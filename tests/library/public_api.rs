@@ -224,6 +224,7 @@ fn every_crate_behind_the_api_is_exported() {
         "futures",
         "humantime",
         "libc",
+        "librocksdb-sys",
         "mvcc",
         "object_store",
         "parking_lot",

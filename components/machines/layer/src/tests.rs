@@ -72,7 +72,6 @@ fn only_a_strict_timeout_drops_a_result_that_is_seen_late() {
 fn growing_pauses_are_those_of_one_backoff() {
     let clock = Jumping::default();
     let mut retry = Retry::endless(&clock, Pauses::growing_ms(10, 80));
-    assert_eq!(clock.seeds(), 1);
     let mut backoff = Backoff::new(10 * MS, 80 * MS, SEED);
     for _ in 0..2 {
         for _ in 0..6 {

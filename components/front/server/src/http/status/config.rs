@@ -51,7 +51,10 @@ mod tests {
             "region-max-keys": 3_840_000,
         });
         assert_eq!(seen["coprocessor"], expected);
-        assert_eq!(seen["storage"], json!({ "engine": "raft-kv", "api-version": 1, "api": "auto" }));
+        assert_eq!(
+            seen["storage"],
+            json!({ "engine": "raft-kv", "api-version": 1, "api": "auto", "in-memory-locks": true })
+        );
         assert_eq!(seen["server"]["addr"], "127.0.0.1:20160");
         (config.raftstore.region_max_size, config.raftstore.region_max_keys) = (0, 0);
         assert_eq!(shown(&config)["coprocessor"], json!({ "enable-region-bucket": false }));
