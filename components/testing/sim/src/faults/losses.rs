@@ -4,16 +4,17 @@
 //! the lost store's peers after a while, and a spare store has space for them.
 //!
 //! Every region must keep a majority, also during changes of its members. So the store is first down for a while, until
-//! every leader knows that it cannot count on this store. Then the simulator checks each region's members, and the
-//! changes of members that no quorum has committed yet.
+//! every leader knows that it cannot count on this store. Then the simulator checks each region's members, the
+//! changes of members that no quorum has committed yet, and the earlier members by which the other stores may still count.
 
 use std::time::Duration;
 
 use engine::EntryType;
 use engine::memory::MemDisk;
-use types::{RegionDescriptor, StoreId};
+use types::{LogIndex, PeerRole, RegionDescriptor, StoreId};
 
 use super::hosted;
+use crate::ledger::Ledger;
 use crate::ledger::region::keeps_majority;
 use crate::node::{Loss, Node, Part, Process};
 use crate::observation::Event;
@@ -57,10 +58,7 @@ fn elects_nobody(world: &World, at: usize) -> bool {
 /// Whether every region keeps a majority without a store, by whichever of its configurations may hold in the end; and
 /// another store can take the store's place; and what may come back of it does no harm.
 fn may_be_lost(world: &World, at: usize, loss: Loss) -> bool {
-    let lost = |store: StoreId| {
-        let node = world.nodes.iter().find(|node| node.store == store);
-        store == world.nodes[at].store || node.is_none_or(|node| node.loss.is_some())
-    };
+    let lost = lost_with(world, at);
     // Each emptied disk is thrown away in the end, and takes a spare store then.
     let waiting = world.nodes.iter().filter(|node| node.loss == Some(Loss::Wiped)).count();
     let has_spare = world.shape.machines == world.shape.stores || world.spares().count() > waiting;
@@ -72,6 +70,29 @@ fn may_be_lost(world: &World, at: usize, loss: Loss) -> bool {
         && has_moved_in
         && static_cluster::can_replace(world, at)
         && possible_configurations(world).iter().all(|region| keeps_majority(region, &lost))
+}
+
+/// Which stores are lost if this one is lost too.
+fn lost_with(world: &World, at: usize) -> impl Fn(StoreId) -> bool {
+    move |store| {
+        let node = world.nodes.iter().find(|node| node.store == store);
+        store == world.nodes[at].store || node.is_none_or(|node| node.loss.is_some())
+    }
+}
+
+/// Whether every region also keeps a majority by the configurations to which a crash may bring it back.
+///
+/// A store may apply a change of members, and crash before the commit is on its disk. The earlier members then elect the next leader,
+/// unless a remaining voter has the commit on disk.
+fn keeps_earlier_majorities(ledger: &Ledger, lost: &impl Fn(StoreId) -> bool) -> bool {
+    ledger.living_regions().all(|(region, truth)| {
+        let peers = truth.replay().descriptor.peers.iter();
+        let voters = peers.filter(|peer| peer.role != PeerRole::Learner && !lost(peer.store_id));
+        let commits = voters.filter_map(|peer| Some(ledger.store(peer.store_id)?.known_commit(region, peer.id)));
+        let known = commits.fold(truth.oldest(), Ord::max);
+        let mut entries = (known.0..truth.frontier().0).filter_map(|index| truth.committed(LogIndex(index)));
+        entries.all(|entry| keeps_majority(&entry.descriptor, lost))
+    })
 }
 
 /// What each region's members are, and what they may become by changes that are in some log.
@@ -96,7 +117,10 @@ pub(super) fn possible_configurations(world: &World) -> Vec<RegionDescriptor> {
 /// The store that was away is lost, or comes back.
 fn lose(world: &mut World, at: usize, loss: Loss) {
     world.nodes[at].is_away = false;
-    let is_bearable = !world.faults_are_over && world.nodes[at].is_down() && may_be_lost(world, at, loss);
+    let is_bearable = !world.faults_are_over
+        && world.nodes[at].is_down()
+        && may_be_lost(world, at, loss)
+        && keeps_earlier_majorities(world.stores_watch.ledger(), &lost_with(world, at));
     if is_bearable {
         match loss {
             Loss::Damaged => damage(world, at),
@@ -149,5 +173,33 @@ pub(crate) fn buy(world: &mut World, after: Duration) {
     if let Some(spare) = spare {
         world.nodes[spare].is_in_service = true;
         world.plan_start(after, spare);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{MemberChange, PeerId};
+
+    use super::*;
+    use crate::check::testing::*;
+
+    #[test]
+    fn a_promotion_counts_when_a_remaining_voter_has_its_commit_on_disk() {
+        let bears_loss = |script: &mut Script, lost| {
+            keeps_earlier_majorities(script.watch().ledger(), &|store| store == StoreId(lost))
+        };
+        let demotion = MemberChange::learn(PeerId(103), StoreId(3));
+        let promotion = MemberChange::vote(PeerId(103), StoreId(3));
+        let mut script = Script::with(Vec::new()).led();
+        for store in [1, 2] {
+            let entries = vec![members(7, 6, 1, demotion), members(8, 6, 2, promotion)];
+            script.append(store, entries, hard_state(6, 101, 7)).fine();
+        }
+        script.adopt(1, 7, &[demotion]).fine();
+        script.adopt(1, 8, &[demotion, promotion]).fine();
+        assert_eq!([1, 2, 3].map(|lost| bears_loss(&mut script, lost)), [false, false, true]);
+
+        script.append(1, Vec::new(), hard_state(6, 101, 8)).fine();
+        assert_eq!([1, 2, 3].map(|lost| bears_loss(&mut script, lost)), [false, true, true]);
     }
 }
