@@ -166,3 +166,9 @@ fn a_leader_whose_log_hangs_while_it_is_read() {
 fn a_store_whose_stop_outlasts_the_faults() {
     passes(soaked(1_798_513_334, Profile::Clock, Api::Raw, WayIn::Init));
 }
+
+/// A fault of the simulator: it took a store away for good, although no disk had the commit of the promotion that replaced its vote.
+#[test]
+fn a_store_whose_vote_an_unrecorded_promotion_still_needs() {
+    passes(soaked(1_798_544_952, Profile::Everything, Api::Raw, WayIn::Init));
+}
