@@ -1,5 +1,5 @@
 //! Servers of a released version that host their coordinator are upgraded one by one, under a load. Each version leads the
-//! coordinator and the regions of a mixed cluster, and the first server goes back once.
+//! coordinator and the regions of a mixed cluster, and the first server goes back once. Then the upgrade is ended, store by store.
 
 use std::path::Path;
 
@@ -11,6 +11,7 @@ use super::upgrade::replace;
 use crate::client_go::program::Program;
 use crate::support::placement::Placement;
 use crate::support::process::this_version;
+use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, foreign};
 
 /// Leaderships that are handed over, and peers that are moved, at each step.
@@ -21,6 +22,15 @@ pub async fn raw(seed: u64, released: &Path) {
     let clients = Clients::start(&cluster).await;
     clients.progress().await;
     upgrade(&mut cluster, seed, released).await;
+    until("a store has blob files", async || {
+        for store in 0..cluster.stores.len() {
+            if cluster.metric(store, "raftyard_engine_state_blob_bytes").await > 0.0 {
+                return Ok(());
+            }
+        }
+        Err("no store has any".to_owned())
+    })
+    .await;
     let page = clients.judge(&cluster).await;
     assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
     check_logs(&cluster);
@@ -64,5 +74,21 @@ async fn upgrade(cluster: &mut Cluster, seed: u64, released: &Path) {
         placement.merge_and_cut(&mut rng, 1).await;
         cluster.ctl(&["backup", "create", tempfile::tempdir().unwrap().path().to_str().unwrap()]).unwrap();
         println!("step {step}: store {store} runs {}, and the cluster is healthy", program.display());
+    }
+    end_upgrade(cluster, &placement, &mut rng).await;
+}
+
+/// Raises each store's format, and moves replicas between stores of both formats. All values go into blob files.
+async fn end_upgrade(cluster: &mut Cluster, placement: &Placement, rng: &mut Rng) {
+    for store in 0..cluster.stores.len() {
+        cluster.stores[store].set("STATE_ENGINE__FORMAT_VERSION", "2");
+        cluster.stores[store].set("STATE_ENGINE__MIN_BLOB_BYTES", "1");
+        replace(&mut cluster.stores[store], &this_version()).await;
+        assert_eq!(cluster.metric(store, "raftyard_engine_state_format_version").await, 2.0);
+        cluster.leaders_known().await;
+        let ids = placement.ids(&cluster.stores).await;
+        placement.shuffle(rng, &ids, MOVES).await;
+        cluster.healthy().await;
+        println!("store {store} has format 2, and the cluster is healthy");
     }
 }

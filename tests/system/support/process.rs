@@ -153,8 +153,14 @@ impl Process {
 
     /// Overrides a setting of its configuration by the environment.
     #[must_use]
-    pub fn setting(self, name: &str, value: &str) -> Self {
-        self.variable(&format!("RAFTYARD__{name}"), value)
+    pub fn setting(mut self, name: &str, value: &str) -> Self {
+        self.set(name, value);
+        self
+    }
+
+    /// The same from the next start on.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.environment.push((format!("RAFTYARD__{name}"), value.to_owned()));
     }
 
     /// Gives it a variable of the environment.
