@@ -44,7 +44,7 @@ pub struct Figure {
     pub what: &'static str,
     /// Its value.
     pub value: f64,
-    /// What it should be in this build.
+    /// The goal for this build.
     pub goal: Goal,
 }
 
