@@ -8,7 +8,7 @@ use observe::TxnMetrics;
 use parking_lot::{Mutex, MutexGuard};
 use types::{SafePoints, Timestamp};
 
-use crate::gaps::GapRoom;
+use crate::gaps::{GapRoom, SharedByGaps};
 use crate::lock_map::{Budget, LockBounds};
 use crate::lock_table::LockTable;
 use crate::range_deletes::RangeDeletes;
@@ -92,8 +92,8 @@ impl Mvcc {
         }
     }
 
-    pub(crate) fn gap_room(&self) -> MutexGuard<'_, GapRoom> {
-        self.0.gap_room.lock()
+    pub(crate) fn shared_by_gaps(&self) -> SharedByGaps<'_> {
+        SharedByGaps { room: &self.0.gap_room, metrics: &self.0.metrics }
     }
 
     pub(crate) fn range_deletes(&self) -> MutexGuard<'_, RangeDeletes> {

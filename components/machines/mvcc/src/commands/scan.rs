@@ -37,7 +37,9 @@ impl GapRole {
             (Request::Scan(_) | Request::Validate(_), _) => Self::Reader(Walk::new(memory.gaps.watch())),
             // GC leaves a dead row dead. So does a range delete, which names no rows.
             (Request::Gc(_), _) => Self::None,
-            (_, Access::Write { rows, .. }) => Self::Writer { _write: memory.gaps.write(rows.clone(), mvcc) },
+            (_, Access::Write { rows, .. }) => {
+                Self::Writer { _write: memory.gaps.write(rows.clone(), mvcc.shared_by_gaps()) }
+            }
             _ => Self::None,
         }
     }

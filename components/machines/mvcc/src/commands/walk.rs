@@ -126,7 +126,7 @@ impl Walk {
             gap.range = gap.range.intersect(&covered);
             locks.iter().for_each(|(row, _)| gap.cut(row));
         }
-        self.watch.learn(gaps, context.mvcc);
+        self.watch.learn(gaps, context.mvcc.shared_by_gaps());
         Ok(Chunk { rows: merge(rows, locks, direction), rest: direction.around(range, &covered).1 })
     }
 }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use observe::TxnMetrics;
 use observe::metrics::txn::GapEvent;
 use parking_lot::{Mutex, MutexGuard};
 use types::{KeyRange, Timestamp, planted};
@@ -20,12 +21,18 @@ use self::list::GapList;
 pub(crate) use self::room::GapRoom;
 use self::room::Share;
 use crate::limits::MAX_KEY_BYTES;
-use crate::state::Mvcc;
 
 /// The most bytes of both borders of a gap. The borders of a scan may be longer than any key.
 const MAX_BORDER_BYTES: usize = 3 * MAX_KEY_BYTES;
 /// A tenure's share of the store's memory grows in such steps, so most changes of gaps take no lock of the store.
 const SHARE_STEP_BYTES: usize = 1024;
+
+/// The parts of a store that the gaps of all its tenures use.
+#[derive(Clone, Copy)]
+pub(crate) struct SharedByGaps<'a> {
+    pub(crate) room: &'a Mutex<GapRoom>,
+    pub(crate) metrics: &'a TxnMetrics,
+}
 
 /// The bounds of a tenure's gaps (G4). Only tests need other bounds than the default.
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +127,7 @@ impl Gaps {
     }
 
     /// Takes rows out of all gaps, and keeps them out while the result lives. It must live until the write is applied (G3).
-    pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, mvcc: &Mvcc) -> RunningWrite {
+    pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, store: SharedByGaps<'_>) -> RunningWrite {
         let mut state = self.state.lock();
         let cuts = rows.iter().any(|row| state.list.find(row).is_some());
         if cuts {
@@ -131,18 +138,18 @@ impl Gaps {
         state.writes.insert(number, rows);
         if cuts {
             // A row may be longer than the border that it replaces.
-            self.take_room(state, mvcc);
+            self.take_room(state, store);
         }
         RunningWrite { gaps: Arc::clone(self), number }
     }
 
     /// Lets the share follow a list that has grown. In a full store the tenures with the oldest shares lose all their gaps (G4).
-    fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, mvcc: &Mvcc) {
+    fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, store: SharedByGaps<'_>) {
         let bytes = (size_of::<Self>() + state.list.bytes()).next_multiple_of(SHARE_STEP_BYTES);
         if state.share.is_some_and(|share| share.bytes >= bytes) {
             return;
         }
-        let mut room = mvcc.gap_room();
+        let mut room = store.room.lock();
         state.share = Some(room.replace(state.share, Arc::downgrade(self), bytes));
         let taken = room.trim(self.bounds.max_store_bytes);
         // No thread waits for a tenure's lock while it holds the store's, or another tenure's.
@@ -152,7 +159,7 @@ impl Gaps {
             let mut state = owner.state.lock();
             // The owner may have got a new share meanwhile.
             if state.share.is_some_and(|share| share.number == number) {
-                mvcc.metrics().gaps[GapEvent::Lost].inc_by(state.list.len() as u64);
+                store.metrics.gaps[GapEvent::Lost].inc_by(state.list.len() as u64);
                 state.list = Arc::default();
                 state.share = None;
             }
@@ -227,12 +234,12 @@ impl Watch {
     }
 
     /// Takes gaps of the snapshot. The tenure keeps those that have many rows, or that add to a chain.
-    pub(crate) fn learn(&mut self, found: Vec<Gap>, mvcc: &Mvcc) {
+    pub(crate) fn learn(&mut self, found: Vec<Gap>, store: SharedByGaps<'_>) {
         if found.is_empty() {
             return;
         }
         let bounds = self.gaps.bounds;
-        let metrics = mvcc.metrics();
+        let metrics = store.metrics;
         let mut state = self.gaps.state.lock();
         let mut useful = GapList::default();
         let fits = |gap: &Gap| !gap.range.is_empty() && gap.range.start.len() + gap.range.end.len() <= MAX_BORDER_BYTES;
@@ -253,7 +260,7 @@ impl Watch {
             let is_lost = list.shorten(bounds);
             metrics.gaps[GapEvent::Lost].inc_by(is_lost.into());
         }
-        self.gaps.take_room(state, mvcc);
+        self.gaps.take_room(state, store);
     }
 }
 
