@@ -16,7 +16,7 @@
 //!
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `lock_map`, `lock_table`, `state`, `graph`, `waiters`, `gaps`,
+//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `lock_map`, `lock_table`, `gaps`, `state`, `graph`, `waiters`,
 //! `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
 
 mod changes;
