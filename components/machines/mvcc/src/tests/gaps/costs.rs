@@ -75,7 +75,7 @@ fn the_gaps_of_all_tenures_share_one_bound() {
     assert_eq!(tenure.events(GapEvent::Lost), 2);
 
     // A write makes a border of the last gap longer.
-    drop(all[5].write(vec![crate::key::encode(&[b'z'; 1024])], tenure.mvcc()));
+    drop(all[5].write(vec![crate::key::encode(&[b'z'; 1024])], tenure.mvcc().shared_by_gaps()));
     assert_eq!(counts(), [0, 0, 0, 1, 1, 1]);
 
     // A tenure finds its lost gap again.
