@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use sim::planted::{HUNTS, Hunt};
 use sim::scenes::{SCENES, Scene};
-use sim::{Api, Profile, Topic, WayIn};
+use sim::{Api, Feature, Profile, Topic, WayIn};
 
 /// Runs whole clusters on one thread each, from seeds, under faults, and checks what they do.
 #[derive(Clone, Debug, Parser)]
@@ -27,6 +27,11 @@ pub(crate) struct Arguments {
     /// Which clients there are, in turn: raw, txn, or open for both in a race. By default raw, and all three with `--profile all`.
     #[arg(long, value_delimiter = ',')]
     pub(crate) api: Vec<Api>,
+
+    /// What the runs use beside their clients, in turn, such as watches. Each feature has its api. `--profile all` includes all.
+    #[arg(long, value_delimiter = ',', conflicts_with = "api")]
+    pub(crate) feature: Vec<Feature>,
+
     /// Where the coordinator is: single, init or move-in. By default each seed chooses.
     #[arg(long, value_name = "WAY")]
     pub(crate) coordinator: Option<WayIn>,

@@ -15,7 +15,8 @@ pub(crate) enum Severity {
 
 /// Writes the trace, and gives the line that says what failed and how to see it again.
 pub(crate) fn report(failure: &Failure, severity: Severity, traces: Option<&Path>) -> String {
-    let Settings { seed, profile, api, steps, stores, regions, .. } = failure.settings;
+    let Settings { seed, profile, api, feature, steps, stores, regions, .. } = failure.settings;
+    let api = feature.map_or_else(|| api.to_string(), |feature| feature.to_string());
     let directory = traces.map_or_else(std::env::temp_dir, PathBuf::from);
     let path = directory.join(format!("raftyard-sim-{profile}-{api}-{seed}.trace"));
     let written = std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(&path, &failure.trace));
@@ -39,9 +40,10 @@ pub(crate) fn report(failure: &Failure, severity: Severity, traces: Option<&Path
 
 /// The command that repeats a run.
 pub(crate) fn replay_command(settings: &Settings) -> String {
-    let Settings { seed, profile, api, coordinator, steps, stores, regions, planted, topic, scene, .. } = *settings;
-    let shape =
-        format!("--api {api} --coordinator {coordinator} --steps {steps} --stores {stores} --regions {regions}");
+    let Settings { seed, profile, api, feature, coordinator, steps, stores, regions, planted, topic, scene, .. } =
+        *settings;
+    let clients = feature.map_or_else(|| format!("--api {api}"), |feature| format!("--feature {feature}"));
+    let shape = format!("{clients} --coordinator {coordinator} --steps {steps} --stores {stores} --regions {regions}");
     let about = topic.map(|topic| format!(" --about {topic}"));
     let about = about.or(scene.map(|scene| format!(" --scene {scene}"))).unwrap_or_default();
     let planted: String = planted.iter().map(|bug| format!(" --planted {bug}")).collect();

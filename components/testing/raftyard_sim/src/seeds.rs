@@ -3,16 +3,16 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sim::{Api, Profile, Settings, WayIn};
+use sim::{Api, Feature, Profile, Settings, WayIn};
 
 use crate::arguments::Arguments;
 
-/// Hands out runs: seed after seed, each under every profile and api that is asked for.
+/// Hands out runs: seed after seed, each under every profile, api and feature that is asked for.
 #[derive(Debug)]
 pub(crate) struct Seeds {
     next: AtomicU64,
     seeds: Range<u64>,
-    variants: Vec<(Profile, Api)>,
+    variants: Vec<(Profile, Api, Option<Feature>)>,
     /// Without one, each seed chooses.
     coordinator: Option<WayIn>,
     model: Settings,
@@ -27,12 +27,16 @@ impl Seeds {
             None => arguments.seed..arguments.seed.saturating_add(1),
         };
         let profiles = &arguments.profile.0;
-        let apis = match &arguments.api[..] {
-            [] if *profiles == Profile::ALL => &Api::ALL[..],
-            [] => &[Api::Raw],
-            apis => apis,
+        let (apis, features): (&[Api], &[Feature]) = match (&arguments.api[..], &arguments.feature[..]) {
+            ([], []) if *profiles == Profile::ALL => (&Api::ALL, Feature::ALL),
+            ([], []) => (&[Api::Raw], &[]),
+            named => named,
         };
-        let variants = profiles.iter().flat_map(|profile| apis.iter().map(|api| (*profile, *api))).collect();
+        let variants_of = |profile: Profile| {
+            let plain = apis.iter().map(move |api| (profile, *api, None));
+            plain.chain(features.iter().map(move |feature| (profile, feature.api(), Some(*feature))))
+        };
+        let variants = profiles.iter().copied().flat_map(variants_of).collect();
         let model = Settings {
             steps: arguments.steps,
             stores: arguments.stores as usize,
@@ -51,9 +55,9 @@ impl Seeds {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let variants = self.variants.len() as u64;
         let seed = self.seeds.start.checked_add(number / variants).filter(|seed| *seed < self.seeds.end)?;
-        let (profile, api) = self.variants[(number % variants) as usize];
+        let (profile, api, feature) = self.variants[(number % variants) as usize];
         let coordinator = self.coordinator.unwrap_or_else(|| WayIn::of_seed(seed));
-        Some(Settings { seed, profile, api, coordinator, ..self.model })
+        Some(Settings { seed, profile, api, feature, coordinator, ..self.model })
     }
 }
 
@@ -72,13 +76,16 @@ mod tests {
     }
 
     #[test]
-    fn all_profiles_run_with_every_api_unless_one_is_named() {
+    fn all_profiles_run_with_every_api_and_feature_unless_one_is_named() {
         let apis = |more: &[&str]| {
             let seeds = Seeds::new(&Arguments::parse_from([&["raftyard-sim", "--profile", "all"], more].concat()));
-            std::iter::from_fn(|| seeds.next()).map(|run| run.api).collect::<Vec<_>>()
+            std::iter::from_fn(|| seeds.next()).map(|run| (run.api, run.feature)).collect::<Vec<_>>()
         };
-        assert_eq!(apis(&[]), Api::ALL.repeat(Profile::ALL.len()));
-        assert_eq!(apis(&["--api", "txn"]), [Api::Txn; Profile::ALL.len()]);
+        let features = Feature::ALL.iter().map(|feature| (feature.api(), Some(*feature)));
+        let all = Vec::from_iter(Api::ALL.map(|api| (api, None)).into_iter().chain(features));
+        assert_eq!(apis(&[]), all.repeat(Profile::ALL.len()));
+        assert_eq!(apis(&["--api", "txn"]), [(Api::Txn, None); Profile::ALL.len()]);
+        assert_eq!(apis(&["--feature", "watches"]), [(Api::Txn, Some(Feature::Watches)); Profile::ALL.len()]);
     }
 
     #[test]

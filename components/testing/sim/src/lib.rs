@@ -62,6 +62,7 @@ pub use outcome::{Failure, Report};
 pub use run::run;
 pub use setup::Settings;
 pub use setup::api::Api;
+pub use setup::feature::Feature;
 pub use setup::profile::Profile;
 pub use setup::topic::Topic;
 pub use setup::way_in::WayIn;

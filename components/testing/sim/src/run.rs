@@ -44,6 +44,7 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
     let is_balance = settings.profile == Profile::Balance;
     let mut simulation = if is_balance { phases::rebalance::prepare(settings) } else { prepare_cluster(settings) };
+    simulation.world.shape.feature = settings.feature;
     if simulation.world.static_cluster.is_none() {
         founding::choose_way(&mut simulation, settings.coordinator, settings.seed);
     }

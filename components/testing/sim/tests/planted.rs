@@ -20,7 +20,7 @@ fn hunt(bug: &str) {
 
 /// One test for each bug, so that they run beside each other.
 macro_rules! bugs {
-    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(by $way:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
+    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(using $feature:ident)? $(by $way:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
         $(#[test]
         fn $test() {
             hunt($bug);

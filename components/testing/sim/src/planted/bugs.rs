@@ -1,7 +1,7 @@
 // The one list of planted bugs. `mod.rs` makes a `Hunt` of each entry, and `tests/planted.rs` makes a test.
 //
 // test's name: the name in `planted!`, the rule that the bug breaks,
-//     the profile [about a topic] [with an api] [by a way in] [in a scene],
+//     the profile [about a topic] [with an api] [using a feature] [by a way in] [in a scene],
 //     what goes wrong,
 //     the checkers that may find the bug, each with a part of its message;
 

@@ -8,6 +8,7 @@ use std::ops::Range;
 use crate::run::run;
 use crate::setup::Settings;
 use crate::setup::api::Api;
+use crate::setup::feature::Feature;
 use crate::setup::profile::Profile;
 use crate::setup::topic::Topic;
 use crate::setup::way_in::WayIn;
@@ -36,6 +37,8 @@ pub struct Hunt {
     pub topic: Option<Topic>,
     /// The clients of the runs.
     pub api: Api,
+    /// The feature that the runs use.
+    pub feature: Option<Feature>,
     /// Where the runs have their coordinator.
     pub coordinator: WayIn,
     /// The name of the [scene](crate::scenes) that is played in place of random runs.
@@ -103,13 +106,14 @@ impl Hunt {
     }
 
     fn settings(&self, seed: u64, planted: Option<&'static str>) -> Settings {
-        let Self { topic, api, coordinator, scene, .. } = *self;
+        let Self { topic, api, feature, coordinator, scene, .. } = *self;
         Settings {
             steps: STEPS,
             regions: REGIONS,
             planted,
             topic,
             api,
+            feature,
             coordinator,
             scene,
             ..Settings::new(seed, self.profile)
@@ -159,7 +163,7 @@ const BREAKS_FORTIFICATION: (&str, &str) = ("supports", "its fortification of te
 const WENT_BACK: (&str, &str) = ("answers", "go back");
 
 macro_rules! bugs {
-    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(by $way:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
+    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(using $feature:ident)? $(by $way:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
         /// Every hunt.
         pub const HUNTS: &[Hunt] = &[$(Hunt {
             bug: $bug,
@@ -168,6 +172,7 @@ macro_rules! bugs {
             profile: Profile::$profile,
             topic: bugs!(@some $(Topic::$topic)?),
             api: bugs!(@api $($api)?),
+            feature: bugs!(@some $(Feature::$feature)?),
             coordinator: bugs!(@way $($way)?),
             scene: bugs!(@some $(stringify!($scene))?),
             finders: $finders,

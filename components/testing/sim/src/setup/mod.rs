@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 mod capacities;
+pub(crate) mod feature;
 mod members;
 pub(crate) mod profile;
 pub(crate) mod rules;
@@ -12,6 +13,7 @@ pub(crate) mod topic;
 pub(crate) mod way_in;
 
 use self::api::Api;
+use self::feature::Feature;
 use self::profile::Profile;
 use self::topic::Topic;
 use self::way_in::WayIn;
@@ -25,6 +27,8 @@ pub struct Settings {
     pub profile: Profile,
     /// Which clients there are.
     pub api: Api,
+    /// What the run uses beside its clients. It needs [its api](Feature::api).
+    pub feature: Option<Feature>,
     /// Where the coordinator is. The profile `static` and scenes have their own ways.
     pub coordinator: WayIn,
     /// How many events the disturbance lasts.
@@ -50,6 +54,7 @@ impl Settings {
             seed,
             profile,
             api: Api::Raw,
+            feature: None,
             coordinator: WayIn::Single,
             steps: 20_000,
             stores: 3,

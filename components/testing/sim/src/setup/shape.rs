@@ -11,6 +11,7 @@ use placement::PlacementConfig;
 use store::{SplitConfig, StoreConfig};
 use types::{ClusterId, ClusterKind, PeerRole, RegionDescriptor, StoreId};
 
+use super::feature::Feature;
 use crate::chance::Dice;
 
 /// The only cluster of a simulation.
@@ -32,6 +33,8 @@ pub(crate) struct Shape {
     lone: BTreeSet<Bytes>,
     /// The kind with which the cluster begins.
     pub(crate) kind: ClusterKind,
+    /// What the run uses beside its clients.
+    pub(crate) feature: Option<Feature>,
     pub(crate) split_keys: Vec<Bytes>,
     pub(crate) store: StoreConfig,
     pub(crate) disk: MemOptions,
@@ -91,6 +94,7 @@ impl Shape {
             replicas,
             lone,
             kind: ClusterKind::Raw,
+            feature: None,
             split_keys,
             store,
             disk,

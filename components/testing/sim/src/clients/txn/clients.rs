@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use layer::{Executor, Links, Reply};
+use layer::{BoxFuture, Executor, Links, Reply};
 use mvcc::Mvcc;
 use runtime::clock::Clock;
 use txn::Oracle;
@@ -25,12 +25,15 @@ pub(crate) struct Parts {
     pub(crate) put_raw: Box<dyn Fn(StoreId, RequestHeader, Bytes) -> Reply<()>>,
 }
 
+/// What a worker's process runs, also after each death. It must return soon after `State::is_working` has become false.
+pub(super) type Program = Arc<dyn Fn(Arc<User>) -> BoxFuture<'static, ()>>;
+
 /// All clients of a run.
 pub(crate) struct TxnClients {
     shared: Arc<TxnRun>,
     dice: Dice,
-    /// Those that take jobs.
-    workers: Vec<Process>,
+    /// Those that take jobs, or use a feature. They die and stall.
+    workers: Vec<(Process, Program)>,
     /// Those that run another program. They never die.
     others: Vec<Process>,
 }
@@ -49,7 +52,7 @@ impl Process {
         Self { runner, port, is_busy: Arc::default() }
     }
 
-    fn start<F: Future<Output = ()> + Send + 'static>(&self, dice: &mut Dice, program: fn(Arc<User>) -> F) {
+    fn start<F: Future<Output = ()> + Send + 'static>(&self, dice: &mut Dice, program: impl FnOnce(Arc<User>) -> F) {
         if !self.is_busy.swap(true, Ordering::Relaxed) {
             let program = program(User::new(Arc::clone(&self.port), Dice::fork(dice.number(), "user", 0)));
             let is_busy = Arc::clone(&self.is_busy);
@@ -68,14 +71,21 @@ impl Process {
 }
 
 impl TxnClients {
-    pub(super) fn new(shared: Arc<TxnRun>, mut dice: Dice) -> Self {
-        let workers = (0..shared.mix.clients).map(|_| Process::new(&shared, &mut dice)).collect();
-        Self { shared, dice, workers, others: Vec::new() }
+    pub(super) fn new(shared: Arc<TxnRun>, dice: Dice) -> Self {
+        let count = shared.mix.clients;
+        let mut clients = Self { shared, dice, workers: Vec::new(), others: Vec::new() };
+        (0..count).for_each(|_| clients.add_worker(Arc::new(|user| Box::pin(user.work()))));
+        clients
+    }
+
+    /// One more process. It starts with the other workers.
+    pub(super) fn add_worker(&mut self, program: Program) {
+        self.workers.push((Process::new(&self.shared, &mut self.dice), program));
     }
 
     /// Lets the idle workers look for jobs.
     pub(super) fn start(&mut self) {
-        self.workers.iter().for_each(|process| process.start(&mut self.dice, User::work));
+        self.workers.iter().for_each(|(process, program)| process.start(&mut self.dice, &**program));
     }
 
     /// Starts the race for the kind of an open cluster.
@@ -98,19 +108,20 @@ impl TxnClients {
     }
 
     pub(crate) fn are_idle(&self) -> bool {
-        self.workers.iter().chain(&self.others).all(|process| !process.is_busy.load(Ordering::Relaxed))
+        let workers = self.workers.iter().map(|(process, _)| process);
+        workers.chain(&self.others).all(|process| !process.is_busy.load(Ordering::Relaxed))
     }
 
     /// Lets every process go on. Returns when the next one wants to run again.
     pub(crate) fn run(&mut self) -> Option<Instant> {
         let now = self.shared.clock.now();
         let mut next = self.others.iter_mut().filter_map(|process| process.run(now)).min();
-        for process in &mut self.workers {
+        for (process, program) in &mut self.workers {
             let mut wakes = process.run(now);
             if process.port.health.lock().is_dead {
                 self.shared.recorder.tell(0, "client dies", String::new());
                 *process = Process::new(&self.shared, &mut self.dice);
-                process.start(&mut self.dice, User::work);
+                process.start(&mut self.dice, &**program);
                 wakes = process.run(now);
             }
             next = next.into_iter().chain(wakes).min();
