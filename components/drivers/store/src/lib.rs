@@ -34,7 +34,7 @@
 //! | `disk` | `DiskWatch`, `Watermark`, `Instances` | free space, flush watermark, instance ids | |
 //! | `snapshots` | `Snapshots` | building, sending and receiving snapshots | `Snapshot` |
 //! | [`reads`] | `Reads` | reads of user data and of logs | `ReadLog` |
-//! | `layers` | `Layers` | a layer's requests: tenures, latches and waits | |
+//! | `layers` | `Layers` | a layer's requests: tenures, latches and waits; the cover | |
 //! | `lifecycle` | `Lifecycle` | creating, replacing and removing peers | `Range`, `Consistency` |
 //! | [`mod@bootstrap`], `restart` | | the first start; every later start | |
 //! | `parts` | `StoreParts`, `Supervisor` | puts the parts together; stops them after a failure | |

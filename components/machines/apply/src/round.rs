@@ -127,7 +127,11 @@ pub struct ApplyRound {
     pub(crate) outcome: RoundOutcome,
     failed: bool,
     pub(crate) capacities: Capacities,
+    tap: Option<Box<WriteTap>>,
 }
+
+/// Sees the changes of a batch that is written.
+type WriteTap = dyn Fn(&[StateOp]) + Send;
 
 /// A region's progress in this round.
 struct RegionRound {
@@ -149,6 +153,7 @@ impl ApplyRound {
             outcome: RoundOutcome::default(),
             failed: false,
             capacities: Capacities::DEFAULT,
+            tap: None,
         }
     }
 
@@ -162,6 +167,12 @@ impl ApplyRound {
     #[must_use]
     pub fn with_arbiter(self, arbiter: Arc<dyn Arbiter>) -> Self {
         Self { arbiter, ..self }
+    }
+
+    /// The same round with a tap, which sees each batch after its write and before its answers (W9).
+    #[must_use]
+    pub fn with_tap(self, tap: impl Fn(&[StateOp]) + Send + 'static) -> Self {
+        Self { tap: Some(Box::new(tap)), ..self }
     }
 
     /// Executes a region's entries into the batch. A batch that has outgrown its bound is written between two entries;
@@ -355,6 +366,10 @@ impl ApplyRound {
         }
         batch.set_round(self.writer, round);
         self.engine.write(batch)?;
+        // After the write: a listener that begins meanwhile finds the batch in its snapshot, or hears of it here (W9).
+        if let Some(tap) = &self.tap {
+            tap(batch.ops());
+        }
         self.outcome.bytes += batch.bytes() as u64;
         self.written = round;
         self.pending.clear();

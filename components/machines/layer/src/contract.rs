@@ -1,9 +1,12 @@
 //! The contract between a layer and the store.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use types::{Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Term};
+use types::{Instant, KeyRange, RegionDescriptor, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use crate::batch::WriteBatch;
+use crate::local::{Local, Room};
 use crate::turn::{ReadError, Turn};
 
 /// Code that serves requests at a region's leader.
@@ -72,6 +75,21 @@ pub trait Layer: Send + Sync + 'static {
         _turn: &Turn<'_>,
     ) -> Result<Step<()>, ReadError> {
         Ok(Step::Answer(()))
+    }
+
+    /// Takes the layer's store, before the first request.
+    #[doc(hidden)]
+    fn attach(&self, _store: Arc<dyn Local>) {}
+
+    /// Serves a call that [names no region](Call::is_for_store). This runs on the caller's thread, and must not block.
+    #[doc(hidden)]
+    fn serve_store(
+        &self,
+        call: Call<Self::Request>,
+        _: Room,
+        responder: Responder<Result<Self::Answer, RequestError>>,
+    ) {
+        responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id }));
     }
 }
 
@@ -147,6 +165,11 @@ pub struct Call<R> {
 }
 
 impl<R> Call<R> {
+    /// Whether the call is for the store itself. Its header then names region 0, which does not exist.
+    pub fn is_for_store(&self) -> bool {
+        self.header.region_id == RegionId(0)
+    }
+
     /// The same call, with its request in another form.
     pub fn map<T>(self, convert: impl FnOnce(R) -> T) -> Call<T> {
         let Self { header, deadline, is_background, request } = self;
@@ -170,6 +193,23 @@ pub trait Wire: Sized + Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the layer cannot decode the message: {0}")]
 pub struct WireError(pub String);
+
+impl WireError {
+    /// The error for a message whose kind this build does not know.
+    #[doc(hidden)]
+    pub fn unknown_kind(tag: Option<&u8>) -> Self {
+        Self(format!("the kind {tag:?} {UNKNOWN_KIND}"))
+    }
+
+    /// Whether a store has refused a request because its release does not know the kind. The request has had no effect.
+    #[doc(hidden)]
+    pub fn is_unknown_request(error: &RequestError) -> bool {
+        matches!(error, RequestError::Invalid { reason } if reason.ends_with(UNKNOWN_KIND))
+    }
+}
+
+/// Every release with layers says these words, so they must not change.
+const UNKNOWN_KIND: &str = "is unknown to this build";
 
 impl From<WireError> for RequestError {
     fn from(error: WireError) -> Self {

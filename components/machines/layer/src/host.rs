@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use routes::{Route, Seek};
-use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, StoreId, Term};
+use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, RequestHeader, StoreId, Term};
 
 use crate::contract::{Call, Layer};
 use crate::executor::{BoxFuture, Executor, timeout_at};
@@ -16,6 +16,7 @@ use crate::shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
 const PAUSES: Pauses = Pauses::growing_ms(4, 200);
 /// No try begins with less time: it would turn a certain refusal into an unknown outcome.
 const LAST_TRY: Duration = Duration::from_millis(200);
+const LATE: RequestError = RequestError::Undetermined { reason: "the answer did not come in time" };
 
 /// An answer from another part of the cluster. Every error but `Undetermined` promises that the request had no effect.
 pub type Reply<T> = BoxFuture<'static, Result<T, RequestError>>;
@@ -24,7 +25,8 @@ pub type Reply<T> = BoxFuture<'static, Result<T, RequestError>>;
 pub trait Links<L: Layer>: Send + Sync + 'static {
     /// A region and its leader, as far as that is known. The answer may be stale.
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)>;
-    /// Delivers a call to one store at most once. A failure after the call may have left is `Undetermined`.
+    /// Delivers a call to one store at most once. A failure after the call may have left is `Undetermined`. The call may
+    /// [name no region](Call::is_for_store).
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer>;
     /// See [`Host::led`].
     fn led(&self, _from: &[u8], _limit: usize) -> Vec<Led> {
@@ -129,8 +131,7 @@ impl<L: Layer> Host<L> {
             let Some(request) = build(&route.region) else { return Ok((route.region, None)) };
             let call =
                 Call { header: route.header(), deadline: Some(to.deadline), is_background: to.is_background, request };
-            let answer = self.before(to.deadline, self.links.send(route.peer.store_id, call)).await;
-            match answer.unwrap_or(Err(RequestError::Undetermined { reason: "the answer did not come in time" })) {
+            match self.before(to.deadline, self.links.send(route.peer.store_id, call)).await.unwrap_or(Err(LATE)) {
                 Ok(answer) => {
                     self.cache.served(&route);
                     return Ok((route.region, Some(answer)));
@@ -141,6 +142,21 @@ impl<L: Layer> Host<L> {
                 }
             }
         }
+    }
+
+    /// Has a store serve a request that names no region, with one try. The call is [upkeep](Call::is_background).
+    ///
+    /// # Errors
+    /// As for [`call`](Self::call). A store that cannot be reached may give any error that is not final.
+    #[doc(hidden)]
+    pub async fn call_store(
+        &self,
+        to: StoreId,
+        request: L::Request,
+        deadline: Instant,
+    ) -> Result<L::Answer, RequestError> {
+        let call = Call { header: RequestHeader::default(), deadline: Some(deadline), is_background: true, request };
+        self.before(deadline, self.links.send(to, call)).await.unwrap_or(Err(LATE))
     }
 
     /// The region for a target, as far as it is known. It may have split or merged since.

@@ -13,7 +13,7 @@
 //!
 //! This crate must never know raft, the store or a socket, read a clock or start a thread.
 //!
-//! Reading order: `contract`, `turn`, `batch`, `latches`, `check`; then `executor`, `retry`, `shared_cache`, `host`, `sandbox`.
+//! Reading order: `contract`, `turn`, `local`, `batch`, `latches`, `check`; then `executor`, `retry`, `shared_cache`, `host`, `sandbox`.
 
 mod batch;
 mod check;
@@ -21,6 +21,7 @@ mod contract;
 mod executor;
 mod host;
 pub mod latches;
+mod local;
 mod retry;
 mod sandbox;
 mod shared_cache;
@@ -33,6 +34,7 @@ pub use check::RowOf;
 pub use contract::{Access, Call, Layer, Step, Wire, WireError};
 pub use executor::{BoxFuture, Executor, in_parallel, strict_timeout, timeout_at, unless};
 pub use host::{Host, Led, Links, Reply, Space, Target};
+pub use local::{Cover, CoverChanges, Local, Room, Tap};
 pub use retry::{Pauses, Retry};
 pub use sandbox::Sandbox;
 pub use shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};

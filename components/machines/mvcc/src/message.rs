@@ -65,7 +65,7 @@ macro_rules! messages {
                 let message = bytes.slice(..bytes.len().saturating_sub(1));
                 let decoded = match bytes.last() {
                     $(Some($tag) => Message::decode(message).map(Self::$name),)*
-                    tag => return Err(WireError(format!("the kind {tag:?} is unknown to this build"))),
+                    tag => return Err(WireError::unknown_kind(tag)),
                 };
                 decoded.map_err(|error| WireError(error.to_string()))
             }

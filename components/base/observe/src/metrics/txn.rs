@@ -55,6 +55,18 @@ labels! {
     }
 }
 
+labels! {
+    /// A part of the memory that serves watches.
+    JournalPart: "type" {
+        /// The changes that apply has written, and that the journal has not taken yet.
+        Queue = "queue",
+        /// The list of new versions.
+        Versions = "versions",
+        /// The table of locks.
+        Locks = "locks",
+    }
+}
+
 metric_set! {
     /// Counters, gauges and histograms of one store's transactions.
     #[derive(Clone)]
@@ -74,6 +86,15 @@ metric_set! {
             counters("txn_lock_memory_full_total", "Times that the memory for locks was full, so that requests took a slower path.");
         pub lost_locks: IntCounter =
             counter("txn_lost_locks_total", "Pessimistic locks that a leader has lost with its memory. Their transactions may fail.");
+        pub journal_bytes: ByLabel<JournalPart, IntGauge> =
+            gauges("txn_journal_bytes", "Memory of the journal, which lists the new versions and the locks in watched ranges.");
+        pub journal_full: ByLabel<JournalPart, IntCounter> =
+            counters("txn_journal_full_total", "Times that a part of the journal was full. Watches that need the dropped entries read the disk.");
+        pub watched_ranges: IntGauge = gauge("txn_watched_ranges", "Ranges that watches have subscribed at this store.");
+        pub poll_duration: Histogram =
+            durations("txn_poll_duration_seconds", "How long the store took to resolve a range for a watch, with its waits for locks.");
+        pub late_versions: IntCounter =
+            counter("txn_late_versions_total", "Versions that a faulty client has committed below a resolved timestamp. Their watches end.");
         pub swept_keys: IntCounter =
             counter("txn_swept_keys_total", "Old versions, values and rollbacks that were deleted.");
         pub safe_point_age: IntGauge =

@@ -64,7 +64,9 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
 
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
         let region = call.header.region_id;
-        let checked = self.store().and_then(|store| match check_leader(&store, region, to) {
+        let is_for_store = call.is_for_store();
+        let check = |store: &StoreHandle| if is_for_store { Ok(()) } else { check_leader(store, region, to) };
+        let checked = self.store().and_then(|store| match check(&store) {
             Err(RequestError::RegionNotFound { .. }) if self.status.coordinator().is_some() => Ok((store, false)),
             checked => checked.map(|()| (store, true)),
         });
@@ -91,6 +93,7 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
         Box::pin(receiver.map(move |answer| {
             let answer = answer.unwrap_or(Err(RequestError::Undetermined { reason: "the call was lost" }));
             if answer.as_ref().is_err_and(RequestError::is_retryable)
+                && !is_for_store
                 && let Some(store) = store.upgrade()
             {
                 // This store's peer may sleep, and not know that its leader is gone.

@@ -10,6 +10,7 @@ pub(crate) mod metrics;
 mod outside;
 mod panic;
 mod status;
+mod taps;
 mod watchers;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use self::carrier::SnapshotCarrier;
 use self::ids::SplitIds;
 use self::kind::Kind;
 use self::status::Status;
+use self::taps::Taps;
 use crate::config::StoreConfig;
 
 pub use self::engines::Engines;
@@ -50,6 +52,7 @@ pub(crate) struct Env {
     pub(crate) kind: Kind,
     pub(crate) groups: OnceLock<KeyGroups>,
     pub(crate) watchers: Watchers,
+    pub(crate) taps: Taps,
     split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
 }
 
@@ -80,6 +83,7 @@ impl Env {
             kind: Kind::new(ident.kind),
             groups: OnceLock::new(),
             watchers: Watchers::new(),
+            taps: Taps::default(),
             split_ids,
         }
     }

@@ -1,9 +1,9 @@
 //! The functions of a store's handle for a layer.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use layer::{Call, Layer, Led, Space, Wire};
+use layer::{Call, Layer, Led, Space, Tap, Wire};
 use types::{ClusterKind, RegionId, RequestError, Responder};
 
 use super::{StoreHandle, WeakStoreHandle};
@@ -30,8 +30,8 @@ impl<L: Layer> LayerHandle<L> {
         &self.layer
     }
 
-    /// Has the layer serve a request, if this store leads the region. The answer may come within this call. The deadline is a moment of
-    /// [the store's clock](StoreHandle::now).
+    /// Has the layer serve a request, if this store leads the region or the call [is for the store](Call::is_for_store). The answer may
+    /// come within this call. The deadline is a moment of [the store's clock](StoreHandle::now).
     ///
     /// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`], and `Invalid` in a cluster of another kind. Only
     /// `Undetermined` leaves the outcome open.
@@ -49,6 +49,9 @@ impl<L: Layer> LayerHandle<L> {
         let Some(store) = self.store.upgrade() else {
             return responder.respond(Err(RequestError::ServerIsBusy { reason: "the store is stopped" }));
         };
+        if call.is_for_store() {
+            return self.call_store(&store, call, budget, responder);
+        }
         let work = |request| Box::new(Typed::new(Arc::clone(&self.layer), request, responder)) as Box<dyn Work>;
         store.call_layer(L::NAME, call.map(work), budget);
     }
@@ -57,6 +60,22 @@ impl<L: Layer> LayerHandle<L> {
     pub fn memories(&self) -> Vec<(RegionId, Arc<L::Memory>)> {
         let memories = self.store.upgrade().map(|store| store.parts.layers.memories()).unwrap_or_default();
         memories.into_iter().filter_map(|(region, memory)| Some((region, memory.downcast().ok()?))).collect()
+    }
+
+    #[inline(never)]
+    fn call_store(
+        &self,
+        store: &StoreHandle,
+        call: Call<L::Request>,
+        budget: Option<Arc<dyn MemoryBudget>>,
+        responder: Responder<Result<L::Answer, RequestError>>,
+    ) {
+        let env = &store.parts.env;
+        if let Some(error) = env.kind.check(L::NAME).err().or_else(|| env.status.refusal()) {
+            return responder.respond(Err(error));
+        }
+        let mut room = AnswerRoom::new(budget);
+        self.layer.serve_store(call, Box::new(move |bytes| room.take(bytes)), responder);
     }
 
     fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
@@ -82,6 +101,7 @@ impl StoreHandle {
     /// # Panics
     /// When the store has a layer already.
     pub fn attach_layer<L: Layer>(&self, layer: L) -> LayerHandle<L> {
+        layer.attach(self.parts.layers.local());
         let handle = LayerHandle { store: self.downgrade(), layer: Arc::new(layer) };
         let own = handle.clone();
         self.parts.layers.attach(Attached {
@@ -90,6 +110,11 @@ impl StoreHandle {
             make_handover: Handover::maker(Arc::clone(&handle.layer)),
         });
         handle
+    }
+
+    /// See [`Local::tap`](layer::Local::tap). A store without a layer feeds taps too.
+    pub fn tap(&self, tap: Weak<dyn Tap>) {
+        self.parts.env.taps.add(tap);
     }
 
     /// [`LayerHandle::call`] for a caller that does not know the layer's type: request and answer are in the layer's encoding.

@@ -12,9 +12,11 @@
 //! - A request that has waited continues on a read worker. No layer evaluates on a poller (T6).
 //! - A waiting request does not keep the store open.
 //!
-//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task`, `handover`.
+//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task`, `handover`; then `cover` and `local`.
 
+mod cover;
 mod handover;
+mod local;
 mod remembered;
 mod sleeper;
 mod task;
@@ -26,7 +28,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use layer::{Call, RowOf};
+use layer::{Call, Local, RowOf};
 use parking_lot::{Mutex, RwLock};
 use region::Tenure;
 use types::range::HexKey;
@@ -34,6 +36,7 @@ use types::{ClusterKind, RegionId, RequestError, Responder, planted};
 
 pub(crate) use self::handover::Handover;
 use self::handover::MakeHandover;
+use self::local::LocalStore;
 use self::sleeper::Sleepers;
 use self::task::Claiming;
 pub(crate) use self::work::{Typed, Work};
@@ -92,6 +95,11 @@ impl Layers {
     /// Takes the store's one layer.
     pub(crate) fn attach(&self, layer: Attached) {
         assert!(self.attached.set(layer).is_ok(), "a store has one layer");
+    }
+
+    /// The store as its layer sees it.
+    pub(crate) fn local(&self) -> Arc<dyn Local> {
+        Arc::new(LocalStore(self.this.clone()))
     }
 
     /// The entrance for encoded calls, once the store has its layer.
@@ -202,7 +210,17 @@ impl Layers {
 
     /// Lets the requests that wait for a tenure's latches start again.
     fn close(&self, state: &TenureState) {
-        state.close().into_iter().for_each(|waiting| waiting.restart(self));
+        let waiting = state.close();
+        // After the flag, and before a request with an unknown outcome ends: its batch may still be applied (W5, W6).
+        self.regions.notices().post(state.region().id);
+        waiting.into_iter().for_each(|waiting| waiting.restart(self));
+    }
+
+    /// Whether a tenure has ended, or is closed after an unknown outcome (T3).
+    fn has_ended(&self, tenure: &Tenure) -> bool {
+        let tenures = self.tenures.read();
+        let state = tenures.get(&tenure.descriptor().id).filter(|state| state.tenure.is(tenure));
+        state.map_or_else(|| tenure.has_ended(), |state| state.has_ended())
     }
 
     /// Counts one more unanswered request, unless there are too many.

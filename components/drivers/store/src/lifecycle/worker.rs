@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crossbeam_channel::Receiver;
-use engine::{StateBatch, WriterId};
+use engine::{Family, StateBatch, StateOp, WriterId};
 use slog::debug;
-use types::{Instant, RequestError, Round};
+use types::{Instant, KeySet, RequestError, Round};
 
 use super::recovery::RecoveryFencing;
 use super::recovery::succession::Succession;
@@ -40,9 +40,15 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Writes to S, and reports the round to the watermark.
+    /// Writes to S, and reports the round to the watermark. The taps hear of each range that the batch clears (W9).
     pub(super) fn write(&mut self, batch: StateBatch) -> Result<Round, StoreError> {
+        let cleared = |op: &StateOp| match op {
+            StateOp::DeleteRange(Family::User(_), range) => Some(range.clone()),
+            _ => None,
+        };
+        let cleared: KeySet = batch.ops().iter().filter_map(cleared).collect();
         let round = self.writer.write(batch)?;
+        cleared.ranges().for_each(|range| self.lifecycle.env.taps.replaced(&range));
         self.note();
         Ok(round)
     }

@@ -49,8 +49,10 @@ impl ApplyPoller {
     fn new(parts: &StoreParts, number: u16) -> Result<Self, StoreError> {
         let StoreParts { env, regions, router, liveness, watermark, lifecycle, supervisor, .. } = parts.clone();
         let writer = WriterId::Apply(number);
+        let tapped = Arc::clone(&env);
         let round = ApplyRound::new(Arc::clone(&env.engines.state), writer, read_round(&*env.engines.state, writer)?)
             .with_arbiter(lifecycle.clone())
+            .with_tap(move |changes| tapped.taps.written(changes))
             .with_capacities(env.config.region.capacities);
         Ok(Self {
             watched: liveness.watch_apply(),

@@ -6,6 +6,7 @@
 //! - A split or a merge changes the table in one step, so a request never finds a key in two regions.
 
 pub mod flow;
+mod notices;
 mod problem;
 mod samples;
 mod served;
@@ -22,6 +23,7 @@ use self::flow::Flows;
 use self::totals::Totals;
 use crate::env::{Env, RegionView, metrics};
 
+pub(crate) use self::notices::LeaseNotices;
 pub use self::problem::RegionProblem;
 pub(crate) use self::problem::Stopwatch;
 pub(crate) use self::served::RequestKind;
@@ -35,12 +37,19 @@ pub(crate) struct Regions {
     table: RegionTable,
     flows: Flows,
     totals: Totals,
+    notices: Arc<LeaseNotices>,
 }
 
 impl Regions {
     pub(crate) fn new(env: &Arc<Env>) -> Self {
         let flows = Flows::new(env.config.region.seed);
-        Self { env: Arc::clone(env), table: RegionTable::default(), flows, totals: Totals::default() }
+        Self {
+            env: Arc::clone(env),
+            table: RegionTable::default(),
+            flows,
+            totals: Totals::default(),
+            notices: Arc::default(),
+        }
     }
 
     pub(crate) fn table(&self) -> &RegionTable {
@@ -53,6 +62,10 @@ impl Regions {
 
     pub(crate) fn totals(&self) -> &Totals {
         &self.totals
+    }
+
+    pub(crate) fn notices(&self) -> &Arc<LeaseNotices> {
+        &self.notices
     }
 
     /// Carries out an effect on roles and members. Returns the peer's removal, if its machine has ended for one.
@@ -115,6 +128,8 @@ impl Regions {
     pub(crate) fn publish(&self, read_lease: Arc<ReadLease>) {
         let region = read_lease.range_guard.descriptor.id;
         self.table.set_leased(region, Leased { read_lease, counters: self.flows.open(region) });
+        // After the table has it: the cover takes the read lease from there (W6).
+        self.notices.post(region);
     }
 
     /// Shows a region with new members or a new epoch. A removed peer leaves the table (D9).

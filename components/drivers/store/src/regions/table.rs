@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use region::{ReadLease, Role};
-use types::{RegionDescriptor, RegionId, StoreId};
+use types::{KeyRange, RegionDescriptor, RegionId, StoreId};
 
 use super::flow::Counters;
 use crate::env::RegionView;
@@ -161,6 +161,17 @@ impl RegionTable {
     /// The stores on which the regions have members.
     pub(crate) fn hosts(&self) -> BTreeSet<StoreId> {
         self.inner.read().hosts.iter().filter(|(_, members)| **members > 0).map(|(store, _)| *store).collect()
+    }
+
+    /// The same for the regions in a range; `None` if it has more than `most` regions.
+    pub(crate) fn hosts_in(&self, range: &KeyRange, most: usize) -> Option<BTreeSet<StoreId>> {
+        let inner = self.inner.read();
+        let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
+        let ids = inner.by_start.range::<[u8], _>((Bound::Unbounded, end)).rev();
+        let regions = ids.filter_map(|(_, id)| inner.by_id.get(id)).map(|view| &view.descriptor);
+        let mut regions = regions.take_while(|region| region.range.overlaps(range));
+        let hosts = regions.by_ref().take(most).flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
+        regions.next().is_none().then_some(hosts)
     }
 
     /// The regions that have a member on a store. Walks over all regions, so it is for rare events.

@@ -4,23 +4,60 @@
 //! ends *before* an event that makes it untrue (V2). So if the guard has not ended, the reader has seen the region's
 //! data, although apply, snapshots and removals continue during the read.
 
-use std::sync::Arc;
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering, fence};
+use std::sync::{Arc, OnceLock};
 
 use lease::Support;
 use types::{Instant, LogIndex, Peer, PeerId, RegionDescriptor, RequestHeader, Term};
+
+/// Hears that a read lease has ended, within the step of the machine that ends it.
+pub type EndListener = Arc<dyn Fn() + Send + Sync>;
+
+/// The flag of a range guard or a read lease. The machine sets it, tells the listener, and only then goes on (V2, W6).
+#[derive(Default)]
+pub(crate) struct EndFlag {
+    is_set: AtomicBool,
+    listener: OnceLock<EndListener>,
+}
+
+impl EndFlag {
+    pub(crate) fn set(&self) {
+        self.is_set.store(true, Ordering::Release);
+        // With the fence in `listen`: a new listener is told, or its owner sees the flag.
+        fence(Ordering::SeqCst);
+        if let Some(listener) = self.listener.get() {
+            listener();
+        }
+    }
+
+    fn is_set(&self) -> bool {
+        self.is_set.load(Ordering::Acquire)
+    }
+
+    fn listen(&self, listener: &EndListener) {
+        self.listener.get_or_init(|| Arc::clone(listener));
+        fence(Ordering::SeqCst);
+    }
+}
+
+impl fmt::Debug for EndFlag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.is_set.fmt(f)
+    }
+}
 
 /// Says that a peer's data are complete for its region's range. A guard never changes, it only ends.
 #[derive(Clone, Debug)]
 pub struct RangeGuard {
     /// The region.
     pub descriptor: Arc<RegionDescriptor>,
-    ended: Arc<AtomicBool>,
+    ended: Arc<EndFlag>,
 }
 
 impl RangeGuard {
     /// A guard that ends when the flag is set.
-    pub(crate) fn new(descriptor: Arc<RegionDescriptor>, ended: Arc<AtomicBool>) -> Self {
+    pub(crate) fn new(descriptor: Arc<RegionDescriptor>, ended: Arc<EndFlag>) -> Self {
         Self { descriptor, ended }
     }
 
@@ -28,7 +65,7 @@ impl RangeGuard {
     pub fn has_ended(&self) -> bool {
         // The reads of the data must not move behind the read of the flag.
         fence(Ordering::Acquire);
-        self.ended.load(Ordering::Acquire)
+        self.ended.is_set()
     }
 }
 
@@ -127,23 +164,47 @@ pub struct ReadLease {
     applied: LogIndex,
     /// The support behind each member's fortification, in the order of the region's members.
     supports: Vec<Option<Arc<Support>>>,
-    ended: AtomicBool,
+    ended: EndFlag,
 }
 
 impl ReadLease {
     pub(crate) fn new(grant: ReadGrant, leader: PeerId, term: Term, supports: Vec<Option<Arc<Support>>>) -> Self {
         let ReadGrant { range_guard, applied, tenure } = grant;
         assert_eq!(supports.len(), range_guard.descriptor.peers.len(), "each member needs a slot for its support");
-        Self { range_guard, term, tenure, leader, applied, supports, ended: AtomicBool::new(false) }
+        Self { range_guard, term, tenure, leader, applied, supports, ended: EndFlag::default() }
     }
 
     /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds every
     /// write that was acknowledged before the moment.
     pub fn holds(&self, at: Instant) -> bool {
+        self.is_supported(at) && !self.has_ended()
+    }
+
+    /// Whether the supports of a quorum held at this moment. The read lease may have ended all the same.
+    #[inline]
+    pub fn is_supported(&self, at: Instant) -> bool {
         let counts = |position: usize, peer: &Peer| {
             peer.id == self.leader || self.supports[position].as_ref().is_some_and(|support| support.holds(at))
         };
-        is_quorum(&self.range_guard.descriptor.peers, counts) && !self.has_ended()
+        is_quorum(&self.range_guard.descriptor.peers, counts)
+    }
+
+    /// All that [`is_supported`](Self::is_supported) depends on. Two results can be compared while both read leases live.
+    pub fn backing(&self) -> Backing {
+        let vote = |(peer, support): (&Peer, &Option<Arc<Support>>)| {
+            let address = support.as_ref().map_or(0, |support| Arc::as_ptr(support).addr());
+            (address, [peer.id == self.leader, peer.role.voted_before(), peer.role.votes_afterwards()])
+        };
+        let mut votes: Vec<_> = self.range_guard.descriptor.peers.iter().zip(&self.supports).map(vote).collect();
+        votes.sort_unstable();
+        Backing(votes)
+    }
+
+    /// Has the end of the read lease told. Ask [`has_ended`](Self::has_ended) afterwards: the end may have come before. A read lease
+    /// and a range guard keep their first listener, so all listeners of a region must do the same.
+    pub fn listen(&self, listener: &EndListener) {
+        self.ended.listen(listener);
+        self.range_guard.ended.listen(listener);
     }
 
     /// Whether the machine would accept the header. The machine names the error in all other cases.
@@ -160,13 +221,17 @@ impl ReadLease {
 
     /// Whether the lease will never hold again.
     pub fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Acquire) || self.range_guard.has_ended()
+        self.ended.is_set() || self.range_guard.has_ended()
     }
 
     pub(crate) fn end(&self) {
-        self.ended.store(true, Ordering::Release);
+        self.ended.set();
     }
 }
+
+/// The supports of a read lease, with the roles of their members. The order of two backings differs from run to run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Backing(Vec<(usize, [bool; 3])>);
 
 /// Whether the members that count are a majority of the voters; in a joint configuration, of both halves.
 pub(crate) fn is_quorum(members: &[Peer], counts: impl Fn(usize, &Peer) -> bool) -> bool {

@@ -1,17 +1,16 @@
 //! When a peer's data are complete for its region's range: the machine's side of a [`RangeGuard`] (V2).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use types::{LogIndex, RegionDescriptor};
 
-use crate::contract::RangeGuard;
+use crate::contract::{EndFlag, RangeGuard};
 
 /// Whether a peer's data may be read.
 #[derive(Debug)]
 pub(super) enum GuardState {
     /// The data are complete, until the flag is set.
-    Complete(Arc<AtomicBool>),
+    Complete(Arc<EndFlag>),
     /// A change of the range at this index is on its way through apply. Reads wait until it is adopted.
     Splitting(LogIndex),
     /// The region ends in its neighbour, unless it thaws. A split after the thaw may be on its way already, at this index.
@@ -79,7 +78,7 @@ impl GuardState {
 
     fn end(&mut self, next: Self) {
         if let Self::Complete(ended) = std::mem::replace(self, next) {
-            ended.store(true, Ordering::Release);
+            ended.set();
         }
     }
 }

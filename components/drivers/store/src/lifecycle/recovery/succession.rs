@@ -182,6 +182,8 @@ impl Succession {
             batch.put(RESERVED_FAMILY, RESERVED_KEY, IdCounter(*next_id).encode());
         }
         context.write(batch)?;
+        // The tail has not gone through apply (W9).
+        successors.iter().for_each(|new| lifecycle.env.taps.replaced(&new.range));
         // After the write: a tombstone must not follow the release of its keys (D9).
         lifecycle.claims.succeed(self.ended_region(), successors);
         let Some((peer, region)) = ends else {

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use engine::IterRange;
-use layer::{Access, Layer, ReadError, Step, Turn};
+use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use mvcc::{Answer, GapBounds, Mvcc, Request};
 use parking_lot::Mutex;
-use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Term, Timestamp};
+use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Responder, Term, Timestamp};
 
 use super::kept::{HandoverFault, LockLoss, WatchedMemory};
 use super::shared::TxnRun;
@@ -72,6 +72,14 @@ impl Layer for Spy {
 
     fn row(stored_key: &[u8]) -> Option<&[u8]> {
         Mvcc::row(stored_key)
+    }
+
+    fn attach(&self, store: Arc<dyn Local>) {
+        self.mvcc.attach(store);
+    }
+
+    fn serve_store(&self, call: Call<Request>, room: Room, responder: Responder<Result<Answer, RequestError>>) {
+        self.mvcc.serve_store(call, room, responder);
     }
 
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Self::Memory {
