@@ -50,6 +50,15 @@ impl Client {
         Self { cluster: self.cluster.with_timeout(timeout) }
     }
 
+    /// The same client, whose commits never share a timestamp with each other (E1). It takes no async commit, and a one-phase commit
+    /// becomes a two-phase commit if a newer read has reached the region first.
+    #[must_use]
+    pub fn with_unique_commits(&self) -> Self {
+        let mut cluster = self.cluster.clone();
+        cluster.has_unique_commits = true;
+        Self { cluster }
+    }
+
     /// The client's host.
     pub fn host(&self) -> &Host<Mvcc> {
         self.cluster.host()

@@ -58,11 +58,19 @@ pub struct ClusterSession {
     oracle: Arc<SharedOracle>,
     timeout: Duration,
     is_background: bool,
+    /// Each commit gets a timestamp of its own from the oracle (E1).
+    pub has_unique_commits: bool,
 }
 
 impl ClusterSession {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
-        Self { oracle: SharedOracle::new(host.clone(), oracle), host, timeout: DEFAULT_TIMEOUT, is_background: false }
+        Self {
+            oracle: SharedOracle::new(host.clone(), oracle),
+            host,
+            timeout: DEFAULT_TIMEOUT,
+            is_background: false,
+            has_unique_commits: false,
+        }
     }
 
     pub fn with_timeout(&self, timeout: Duration) -> Self {

@@ -38,6 +38,6 @@ pub use long_read::LongRead;
 pub use oracle::Oracle;
 pub use pending::{Pending, TxnOperation};
 pub use resolver::LockResolver;
-pub use snapshot::Snapshot;
+pub use snapshot::{Snapshot, VersionScan, Versioned};
 pub use tasks::{GcConfig, GcStatus, Tasks, start};
 pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Transaction, TxnOptions};

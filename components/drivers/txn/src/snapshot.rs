@@ -15,6 +15,8 @@ use crate::resolver::LockResolver;
 const FIRST_PAGE_PAIRS: usize = 128;
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
+/// Pairs, and the rest of their range.
+type Page<P> = (Vec<P>, Option<KeyRange>);
 
 /// The cluster's data at one timestamp. A read that meets a lock passes it, resolves it, or waits for it until the timeout.
 ///
@@ -26,11 +28,70 @@ pub struct Snapshot {
     timestamp: Timestamp,
 }
 
+/// A pair with the commit timestamp of its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Versioned {
+    /// The key.
+    pub key: Bytes,
+    /// The value.
+    pub value: Bytes,
+    /// The commit timestamp of the transaction that has written the value.
+    pub commit: Timestamp,
+}
+
+/// The choices of [`Snapshot::scan_versioned`].
+#[derive(Clone, Copy, Debug)]
+pub struct VersionScan {
+    /// The most pairs.
+    pub limit: usize,
+    /// From the largest key down.
+    pub is_backward: bool,
+    /// All values come empty.
+    pub keys_only: bool,
+}
+
 /// A scan ends with the page that reaches `pairs` or `bytes`.
 struct Limits {
     first_page: usize,
     pairs: usize,
     bytes: usize,
+    keys_only: bool,
+}
+
+/// A pair in the form that the caller of a scan wants.
+trait Scanned: Send + 'static {
+    const NEEDS_COMMIT: bool;
+    fn of(pair: KvPair) -> Result<Self, Error>
+    where
+        Self: Sized;
+    fn parts(&self) -> (&Bytes, &Bytes);
+}
+
+impl Scanned for (Bytes, Bytes) {
+    const NEEDS_COMMIT: bool = false;
+
+    fn of(pair: KvPair) -> Result<Self, Error> {
+        Ok((pair.key, pair.value))
+    }
+
+    fn parts(&self) -> (&Bytes, &Bytes) {
+        (&self.0, &self.1)
+    }
+}
+
+impl Scanned for Versioned {
+    const NEEDS_COMMIT: bool = true;
+
+    fn of(pair: KvPair) -> Result<Self, Error> {
+        if pair.commit_ts == 0 {
+            return Err(Error::aborted("a store of an earlier release names no commit timestamps: upgrade all stores"));
+        }
+        Ok(Self { key: pair.key, value: pair.value, commit: Timestamp(pair.commit_ts) })
+    }
+
+    fn parts(&self) -> (&Bytes, &Bytes) {
+        (&self.key, &self.value)
+    }
 }
 
 impl Snapshot {
@@ -79,24 +140,43 @@ impl Snapshot {
     /// The first pairs of a range, as a rule a few megabytes of them, and the rest of the range.
     pub async fn scan_page(&self, range: KeyRange) -> Result<(Vec<(Bytes, Bytes)>, Option<KeyRange>), Error> {
         // The first request only learns the sizes, because the values may be large.
-        let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_LENGTH, bytes: PAGE_BYTES / 4 };
+        let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_LENGTH, bytes: PAGE_BYTES / 4, keys_only: false };
         self.read_pages(range, limits, Direction::Forward).await
     }
 
+    /// The value of a key, with its commit timestamp.
+    pub async fn get_versioned(&self, key: Bytes) -> Result<Option<Versioned>, Error> {
+        let found = self.read_key(key.clone(), true).await?;
+        found.map(|(value, commit_ts)| Versioned::of(KvPair { key, value, commit_ts, error: None })).transpose()
+    }
+
+    /// The first pairs of a range with their commit timestamps, as a rule a few megabytes of them at most, and the rest of the range.
+    pub async fn scan_versioned(
+        &self,
+        range: KeyRange,
+        VersionScan { limit, is_backward, keys_only }: VersionScan,
+    ) -> Result<(Vec<Versioned>, Option<KeyRange>), Error> {
+        let first_page = if keys_only { MAX_PAGE_LENGTH } else { FIRST_PAGE_PAIRS };
+        let limits = Limits { first_page, pairs: limit, bytes: PAGE_BYTES, keys_only };
+        self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
+    }
+
     pub(crate) fn read(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
-        Box::pin(async move {
-            let mut resolver = self.lock_resolver();
-            let version = self.timestamp.get();
-            loop {
-                let request =
-                    GetRequest { context: context(&resolver), key: key.clone(), version, ..Default::default() };
-                let response = self.cluster.call(&key, request).await?;
-                match response.error {
-                    None => return Ok((!response.not_found).then_some(response.value)),
-                    Some(error) => resolver.resolve(vec![Error::lock_in(*error)?]).await?,
-                }
+        Box::pin(async move { Ok(self.read_key(key, false).await?.map(|(value, _)| value)) })
+    }
+
+    /// The value of a key, and on request its commit timestamp.
+    async fn read_key(&self, key: Bytes, need_commit_ts: bool) -> Result<Option<(Bytes, u64)>, Error> {
+        let mut resolver = self.lock_resolver();
+        let version = self.timestamp.get();
+        loop {
+            let request = GetRequest { context: context(&resolver), key: key.clone(), version, need_commit_ts };
+            let response = self.cluster.call(&key, request).await?;
+            match response.error {
+                None => return Ok((!response.not_found).then_some((response.value, response.commit_ts))),
+                Some(error) => resolver.resolve(vec![Error::lock_in(*error)?]).await?,
             }
-        })
+        }
     }
 
     /// The keys that have a value.
@@ -141,21 +221,21 @@ impl Snapshot {
         limit: usize,
         direction: Direction,
     ) -> BoxFuture<'_, Result<Pairs, Error>> {
-        let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: limit, bytes: usize::MAX };
+        let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: limit, bytes: usize::MAX, keys_only: false };
         Box::pin(async move { Ok(self.read_pages(range, limits, direction).await?.0) })
     }
 
     /// Gives the rest of the range too.
-    fn read_pages(
+    fn read_pages<P: Scanned>(
         &self,
         range: KeyRange,
-        Limits { first_page, pairs: limit, bytes: max_bytes }: Limits,
+        Limits { first_page, pairs: limit, bytes: max_bytes, keys_only }: Limits,
         direction: Direction,
-    ) -> BoxFuture<'_, Result<(Pairs, Option<KeyRange>), Error>> {
+    ) -> BoxFuture<'_, Result<Page<P>, Error>> {
         Box::pin(async move {
             let mut resolver = self.lock_resolver();
             let mut rest = Some(range);
-            let mut pairs = Pairs::new();
+            let mut pairs = Vec::new();
             let mut bytes = 0;
             let mut page = PageSize::new(first_page);
             // Locks take the places of pairs. So after locks a page may be longer than the pairs that are still wanted.
@@ -165,13 +245,17 @@ impl Snapshot {
             {
                 let wanted = limit - pairs.len();
                 let asked = page.at_most(wanted.saturating_add(spare));
-                let request = |part: KeyRange| self.scan_request(part, asked, direction, context(&resolver));
+                let request = |part: KeyRange| ScanRequest {
+                    key_only: keys_only,
+                    need_commit_ts: P::NEEDS_COMMIT,
+                    ..self.scan_request(part, asked, direction, context(&resolver))
+                };
                 let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
                 let Some((response, beyond)) = page.accept(asked, result)? else { continue };
                 Error::check(response.error)?;
                 let sizes: Vec<usize> = response.pairs.iter().map(pair_bytes).collect();
-                let (read, locks) = until_lock(response.pairs, wanted)?;
-                rest = match (locks.first(), read.last()) {
+                let (read, locks) = until_lock::<P>(response.pairs, wanted)?;
+                rest = match (locks.first(), read.last().map(P::parts)) {
                     (Some(lock), _) => Some(from(range, &lock.key, direction)),
                     (None, Some((last, _))) if sizes.len() >= asked.min(wanted) => behind(range, last, direction),
                     (None, _) => beyond,
@@ -181,7 +265,7 @@ impl Snapshot {
                 if !read.is_empty() || locks.is_empty() {
                     resolver.renew();
                 }
-                bytes += read.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+                bytes += read.iter().map(P::parts).map(|(key, value)| key.len() + value.len()).sum::<usize>();
                 pairs.extend(read);
                 resolver.resolve(locks).await?;
             }
@@ -206,14 +290,14 @@ impl Snapshot {
 
 /// The pairs of a page before its first lock, and all its locks. The pairs behind a lock are read again after it.
 /// Nothing behind the `wanted` pairs counts.
-fn until_lock(page: Vec<KvPair>, wanted: usize) -> Result<(Pairs, Vec<LockInfo>), Error> {
+fn until_lock<P: Scanned>(page: Vec<KvPair>, wanted: usize) -> Result<(Vec<P>, Vec<LockInfo>), Error> {
     let mut pairs = Vec::new();
     let mut locks = Vec::new();
     for pair in page {
         match pair.error {
             _ if pairs.len() == wanted => break,
             Some(error) => locks.push(Error::lock_in(*error)?),
-            None if locks.is_empty() => pairs.push((pair.key, pair.value)),
+            None if locks.is_empty() => pairs.push(P::of(pair)?),
             None => {}
         }
     }

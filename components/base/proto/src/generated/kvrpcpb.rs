@@ -424,6 +424,9 @@ pub struct ScanRequest {
     pub end_key: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "8")]
     pub sample_step: u32,
+    /// Ours alone: each pair names its commit timestamp. Stores of release 0.2 skip the field, and answer 0.
+    #[prost(bool, tag = "1001")]
+    pub need_commit_ts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {

@@ -183,3 +183,36 @@ fn a_read_of_a_written_key_needs_no_validation() {
     world.run(txn.commit()).unwrap();
     assert_eq!(world.shared.sent.lock().len(), 2);
 }
+
+#[test]
+fn unique_commits_share_no_timestamp_after_one_read_of_two_regions() {
+    let mut world = World::new(&["m"]);
+    world.client = world.client.with_unique_commits();
+    let writers = ["a", "z"].map(|key| {
+        let txn = world.begin(Protocol::OnePhase);
+        txn.put(key, "1");
+        txn
+    });
+    // A read that is ahead of both commits would give both the timestamp behind it.
+    let client = world.client.clone();
+    let ahead = world.run(client.timestamp()).unwrap().plus(SECOND / 10);
+    world.run(client.snapshot(ahead).batch_get(["a", "z"])).unwrap();
+    let [first, second] = writers.clone().map(|txn| world.run(txn.commit()).unwrap());
+    assert_ne!(first, second);
+    assert_eq!(writers.map(|txn| txn.protocol()), [Some(Protocol::TwoPhase); 2]);
+
+    world.pass(SECOND);
+    let spanning = world.begin(Protocol::OnePhase);
+    ["b", "y"].iter().for_each(|key| spanning.put(key, "2"));
+    let alone = world.begin(Protocol::OnePhase);
+    alone.put("c", "3");
+    let commits = [&spanning, &alone].map(|txn| world.run(txn.clone().commit()).unwrap());
+    assert_eq!([spanning.protocol(), alone.protocol()], [Some(Protocol::TwoPhase), Some(Protocol::OnePhase)]);
+
+    let snapshot = client.snapshot(world.run(client.timestamp()).unwrap());
+    let scan = crate::VersionScan { limit: 9, is_backward: false, keys_only: false };
+    let (pairs, _) = world.run(snapshot.scan_versioned(KeyRange::all(), scan)).unwrap();
+    let found: Vec<_> = pairs.iter().map(|pair| pair.commit).collect();
+    assert_eq!(found, [first, commits[0], commits[1], commits[0], second]);
+    assert_eq!(world.run(snapshot.get_versioned("z".into())).unwrap().as_ref(), pairs.last());
+}

@@ -127,6 +127,15 @@ impl Buffer {
         self.read_keys.insert(key);
     }
 
+    /// A range of one key counts as that key, so that the key's prewrite can check the read.
+    pub fn note_read(&mut self, range: KeyRange) {
+        if range.end.strip_suffix(&[0]) == Some(&range.start) {
+            self.note_key(range.start)
+        } else {
+            self.note_range(range)
+        }
+    }
+
     pub fn note_range(&mut self, range: KeyRange) {
         self.read_ranges.push(range);
     }

@@ -106,6 +106,7 @@ impl Commit {
             // A validation needs the commit timestamp before the transaction is committed (T24).
             _ if !self.reads.is_empty() => Protocol::TwoPhase,
             Protocol::OnePhase if batches == 1 => Protocol::OnePhase,
+            _ if self.owner.is_unique() => Protocol::TwoPhase,
             _ if self.keys.len() > MAX_ASYNC_KEYS || key_bytes > MAX_ASYNC_KEY_BYTES => Protocol::TwoPhase,
             allowed => allowed.max(Protocol::Async),
         }
@@ -117,7 +118,7 @@ impl Commit {
             // Readers cannot push such locks, so they cannot force one validation after the other (T24).
             Protocol::TwoPhase if !self.reads.is_empty() => Ok(Timestamp::ZERO),
             Protocol::TwoPhase => Ok(next),
-            _ if self.is_start_fresh => Ok(next),
+            _ if self.is_start_fresh && !self.owner.is_unique() => Ok(next),
             // The stores know only of reads. A snapshot that has begun, but has not read yet, must not show this commit either.
             _ => self.owner.cluster.timestamp().await,
         }

@@ -86,6 +86,15 @@ impl Transaction {
         Pending(async move { lock.await.inspect_err(|error| self.0.fail(error.clone())) }.boxed())
     }
 
+    /// Counts a range as read. For a caller that has read it from a [`Snapshot`](crate::Snapshot) at the start timestamp, and takes no
+    /// pessimistic lock.
+    #[doc(hidden)]
+    pub fn depend_on(&self, range: KeyRange) {
+        if let Ok(open) = self.0.state.lock().open() {
+            open.buffer.note_read(range);
+        }
+    }
+
     /// Sets the value of a key.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         self.0.write(copied(key), Write::Put(copied(value)));

@@ -32,6 +32,11 @@ pub struct Owner {
 }
 
 impl Owner {
+    /// Whether the commit timestamp must come from the oracle, and not from a store's computation (E1).
+    pub fn is_unique(&self) -> bool {
+        self.cluster.has_unique_commits && !types::planted!("revision-computed")
+    }
+
     pub fn resolver(&self) -> TxnResolver<'_> {
         TxnResolver { cluster: &self.cluster, primary: &self.primary, start_ts: self.start_ts }
     }

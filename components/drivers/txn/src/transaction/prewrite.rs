@@ -104,6 +104,8 @@ impl Prewrite<'_> {
             txn_size: self.keys.len() as u64,
             for_update_ts: self.for_update_ts.get(),
             min_commit_ts: self.min_commit_ts.get(),
+            // A store that cannot commit at exactly this timestamp locks the keys for a second phase (E1).
+            max_commit_ts: if try_one_pc && self.owner.is_unique() { self.min_commit_ts.get() } else { 0 },
             use_async_commit,
             try_one_pc,
             ..Default::default()

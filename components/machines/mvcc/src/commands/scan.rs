@@ -55,7 +55,7 @@ pub(super) fn scan(
     request: &ScanRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanResponse> {
-    let reader = Reader::new(request.version, request.context.as_ref(), false);
+    let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
     context.check_read(reader.at)?;
     super::delete_range::check_backup(context, request)?;
     let limit = request.limit as usize;
@@ -75,7 +75,7 @@ pub(super) fn scan(
             if pairs.len() == limit {
                 break;
             }
-            pairs.extend(pair(context, &reader, row, request.key_only)?);
+            pairs.extend(pair(context, &reader, row, request)?);
         }
         *rest = chunk.rest;
     }
@@ -86,7 +86,7 @@ fn pair(
     context: Context<'_>,
     reader: &Reader<'_>,
     Row { row, version, lock }: Row,
-    key_only: bool,
+    request: &ScanRequest,
 ) -> Result<Option<KvPair>, Stop> {
     let key = plain(&row)?;
     let version = match lock.map_or(Meaning::Nothing, |lock| reader.meaning(&key, &lock)) {
@@ -94,8 +94,8 @@ fn pair(
         Meaning::Committed(version) => Some(version),
         Meaning::Blocks(error) => return blocked(context, error).map(Some),
     };
-    let pair = version.map_or(Ok(None), |version| reader.pair(context, &row, key, version, key_only))?;
-    Ok(pair.map(|pair| KvPair { commit_ts: 0, ..pair }))
+    let pair = version.map_or(Ok(None), |version| reader.pair(context, &row, key, version, request.key_only))?;
+    Ok(pair.map(|pair| if request.need_commit_ts { pair } else { KvPair { commit_ts: 0, ..pair } }))
 }
 
 /// A read at the commit timestamp that fails on each change since the start. It never waits for a lock.
