@@ -80,7 +80,7 @@ packages! {
     keyspacepb = "keyspacepb";
     /// The coordinator's key-value store.
     meta_storagepb = "meta_storagepb";
-    /// The two etcd calls that transactional clients make.
+    /// etcd's API.
     etcdserverpb = "etcdserverpb";
 }
 

@@ -2,6 +2,7 @@
 
 pub mod connections;
 pub mod coordinator;
+pub mod etcd;
 pub mod queue;
 pub mod refusal;
 pub mod server;

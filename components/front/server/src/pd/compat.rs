@@ -5,7 +5,10 @@ use metadata::View;
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::kv_server::Kv;
-use proto::etcdserverpb::{KeyValue, MemberListRequest, MemberListResponse, RangeRequest, RangeResponse, Unread};
+use proto::etcdserverpb::{
+    DeleteRangeRequest, DeleteRangeResponse, KeyValue, MemberListRequest, MemberListResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+};
 use proto::keyspacepb::keyspace_server::Keyspace;
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState, LoadKeyspaceRequest, LoadKeyspaceResponse};
 use proto::meta_storagepb::meta_storage_server::MetaStorage;
@@ -24,11 +27,15 @@ const DEFAULT_KEYSPACE: (&str, u32) = ("DEFAULT", 0);
 /// Where transactional clients look for the safe point: transactions that began before it must not read.
 const SAFE_POINT_KEY: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 
+/// Each key that TiKV's clients read has one of these parts; client-go may put a prefix before it. An empty answer for any other key
+/// would show an empty, healthy etcd.
+const CLIENTS_KEYS: [&[u8]; 3] = [b"/tidb/", b"/tiflash/", b"/client/"];
+
 /// There is one revision of everything: clients that compare revisions never see one go back.
 const REVISION: i64 = 1;
 
-const NO_ETCD: &str = "this is Raftyard, which answers only the reads of etcd that TiKV's clients need: \
-    write keys with a client of TiKV, or with `raftyard ctl put`";
+const NO_ETCD: &str = "this is Raftyard's port for TiKV's clients, which holds no keys of etcd: \
+    start the servers with --etcd-addr, and connect to that address";
 
 /// Keyspaces by name.
 pub(super) struct KeyspaceService(pub(super) Bridge);
@@ -104,6 +111,10 @@ fn holds_safe_point(range: &RangeRequest) -> bool {
 #[tonic::async_trait]
 impl Kv for EtcdService {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let key = &request.get_ref().key;
+        if !CLIENTS_KEYS.iter().any(|part| key.windows(part.len()).any(|window| window == *part)) {
+            return Err(Status::unimplemented(NO_ETCD));
+        }
         let measure = self.0.measure(CoordinatorRequest::MetaStorage);
         let asked = holds_safe_point(request.get_ref());
         let service = Self(self.0.clone());
@@ -117,15 +128,15 @@ impl Kv for EtcdService {
         Ok(Response::new(RangeResponse { header: Some(header), count: kvs.len() as i64, kvs, more: false }))
     }
 
-    async fn put(&self, _: Request<Unread>) -> Result<Response<Unread>, Status> {
+    async fn put(&self, _: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         Err(Status::unimplemented(NO_ETCD))
     }
 
-    async fn delete_range(&self, _: Request<Unread>) -> Result<Response<Unread>, Status> {
+    async fn delete_range(&self, _: Request<DeleteRangeRequest>) -> Result<Response<DeleteRangeResponse>, Status> {
         Err(Status::unimplemented(NO_ETCD))
     }
 
-    async fn txn(&self, _: Request<Unread>) -> Result<Response<Unread>, Status> {
+    async fn txn(&self, _: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         Err(Status::unimplemented(NO_ETCD))
     }
 }

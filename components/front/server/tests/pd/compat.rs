@@ -2,7 +2,7 @@
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::{MemberListRequest, RangeRequest, Unread};
+use proto::etcdserverpb::{MemberListRequest, PutRequest, RangeRequest};
 use proto::grpc::health::v1::HealthCheckRequest;
 use proto::grpc::health::v1::health_check_response::ServingStatus;
 use proto::grpc::health::v1::health_client::HealthClient;
@@ -80,7 +80,10 @@ async fn without_a_leader_they_are_unavailable() {
     port.depose();
     let channel = port.channel().await;
     let codes = [
-        soon(KvClient::new(channel.clone()).range(RangeRequest::default())).await.unwrap_err().code(),
+        soon(KvClient::new(channel.clone()).range(RangeRequest { key: "/tidb/".into(), ..Default::default() }))
+            .await
+            .unwrap_err()
+            .code(),
         soon(ClusterClient::new(channel.clone()).member_list(MemberListRequest::default())).await.unwrap_err().code(),
         soon(MetaStorageClient::new(channel.clone()).get(meta_storagepb::GetRequest::default()))
             .await
@@ -92,8 +95,13 @@ async fn without_a_leader_they_are_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_to_etcd_is_refused_with_a_reason() {
+async fn a_client_of_etcd_is_refused_with_a_reason() {
     let port = Port::start().await;
-    let refusal = soon(KvClient::new(port.channel().await).put(Unread {})).await.unwrap_err();
-    assert!(refusal.code() == Code::Unimplemented && refusal.message().contains("Raftyard"), "{refusal}");
+    let mut client = KvClient::new(port.channel().await);
+    let put = soon(client.put(PutRequest::default())).await.unwrap_err();
+    // `etcdctl endpoint health` reads this key.
+    let get = soon(client.range(RangeRequest { key: "health".into(), ..Default::default() })).await.unwrap_err();
+    for refusal in [put, get] {
+        assert!(refusal.code() == Code::Unimplemented && refusal.message().contains("--etcd-addr"), "{refusal}");
+    }
 }

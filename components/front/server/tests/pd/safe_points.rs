@@ -125,7 +125,7 @@ async fn etcd_shows_the_transactions_safe_point() {
     assert_eq!(ask(&mut etcd, key).await, [""; 0], "never set is not there");
     advance_txn(&mut client, 12345).await;
     assert_eq!(ask(&mut etcd, key).await, ["12345"]);
-    assert_eq!(ask(&mut etcd, "/other").await, [""; 0]);
+    assert_eq!(ask(&mut etcd, "/tidb/other").await, [""; 0]);
 }
 
 async fn set_barrier(client: &mut Client, name: &str, barrier_ts: u64, ttl_seconds: i64) -> SetGcBarrierResponse {
