@@ -51,10 +51,12 @@ mod raftyard {
         backup = "raftyard.backup";
         /// What the driver of a recovery asks the surviving stores.
         recovery = "raftyard.recovery";
+        /// The stream of a watch.
+        feed = "raftyard.feed";
     }
 }
 
-pub use raftyard::{backup, cluster, coordinator, log, members, recovery, remote, transport, txn};
+pub use raftyard::{backup, cluster, coordinator, feed, log, members, recovery, remote, transport, txn};
 
 /// The generator derives this for no message with a list of messages.
 impl Eq for backup::Page {}

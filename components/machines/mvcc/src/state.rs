@@ -1,7 +1,7 @@
 //! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, and the metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures::channel::mpsc;
 use observe::TxnMetrics;
@@ -28,6 +28,7 @@ struct LayerState {
     gap_room: Mutex<GapRoom>,
     queue: Mutex<mpsc::Sender<LayerTask>>,
     range_deletes: Mutex<RangeDeletes>,
+    keeps_range_deletes: AtomicBool,
     index_budget: Budget,
     unstored_budget: Budget,
     metrics: Arc<TxnMetrics>,
@@ -50,6 +51,7 @@ impl Mvcc {
             gap_room: Mutex::default(),
             queue: Mutex::new(sender),
             range_deletes: Mutex::default(),
+            keeps_range_deletes: true.into(),
             index_budget: Budget::new(bounds.region_index_bytes, bounds.store_index_bytes),
             unstored_budget: Budget::new(bounds.region_unstored_bytes, bounds.store_unstored_bytes),
             metrics: Arc::new(metrics),
@@ -73,6 +75,17 @@ impl Mvcc {
     /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not count (T19).
     pub fn take_oldest_used(&self) -> Option<Timestamp> {
         Some(Timestamp(self.0.oldest_used.swap(u64::MAX, Ordering::Relaxed))).filter(|oldest| oldest.is_finite())
+    }
+
+    /// Whether each range delete at this store leaves versions, so that watches show it (W16). A new layer says so, because only a
+    /// server has an entrance for range deletes.
+    pub fn keeps_range_deletes(&self) -> bool {
+        self.0.keeps_range_deletes.load(Ordering::Relaxed)
+    }
+
+    /// Tells the layer how the store's entrance treats range deletes. Call it before the first request.
+    pub fn set_keeps_range_deletes(&self, keeps: bool) {
+        self.0.keeps_range_deletes.store(keeps, Ordering::Relaxed);
     }
 
     /// The layer's metrics.

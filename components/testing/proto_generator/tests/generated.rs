@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
     "deadlock.proto",
     "eraftpb.proto",
     "errorpb.proto",
@@ -22,6 +22,7 @@ const FILES: [&str; 21] = [
     "raftyard/backup.proto",
     "raftyard/cluster.proto",
     "raftyard/coordinator.proto",
+    "raftyard/feed.proto",
     "raftyard/log.proto",
     "raftyard/members.proto",
     "raftyard/recovery.proto",

@@ -102,6 +102,14 @@ metric_set! {
             counters("grpc_region_error_total", "Region errors that clients were given.");
         pub batch_requests: Histogram = sizes("grpc_batch_requests", "Requests per message of a batch stream.");
         pub batch_streams: IntGauge = gauge("grpc_batch_streams", "Batch streams of clients that stand.");
+        pub watches: IntGauge = gauge("watch_streams", "Open streams of watches. The bound is txn.max-watches.");
+        pub stalled_watches: IntGauge =
+            gauge("watch_stalled_streams", "Watches that wait for a lock, a region or the coordinator.");
+        pub refused_watches: IntCounter =
+            counter("watch_refused_total", "Watches that were refused, because txn.max-watches was reached.");
+        pub paused_watches: IntCounter =
+            counter("watch_paused_total", "Times that a watch gave its memory back, because its client did not read.");
+        pub watched_changes: IntCounter = counter("watch_changes_total", "Changes that were sent to watchers.");
         pub orders: ByLabel<OrderOutcome, IntCounter> =
             counters("pd_order_total", "Operator steps from the coordinator, by outcome.");
     }
