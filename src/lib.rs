@@ -27,7 +27,7 @@
 //! ```
 //!
 //! With [`Config::replicas`] members join and leave, and the cluster balances itself. [`Config::transactions`] adds serializable
-//! transactions over all keys: see [`Store::transact`]. A [layer](mod@layer) of your own can serve requests at the leaders, in place of the raw operations.
+//! transactions over all keys: see [`Store::transact`] and [`Store::watch`]. A [layer](mod@layer) of your own can serve requests at the leaders, in place of the raw operations.
 //!
 //! Later versions may add variants to enums and fields to structs of options: match with `_ =>`, and fill the rest from
 //! `..Default::default()`. Data that a released version wrote opens in every later one.

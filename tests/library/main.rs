@@ -21,3 +21,4 @@ mod recovery;
 mod services;
 mod testing;
 mod transactions;
+mod watches;

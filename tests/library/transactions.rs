@@ -14,11 +14,11 @@ use testkit::wait::until;
 const MEMBERS: [StoreId; 3] = [StoreId(1), StoreId(2), StoreId(3)];
 const LONG: Duration = Duration::from_secs(60);
 
-fn lone(data: &Path) -> Config {
+pub fn lone(data: &Path) -> Config {
     Config::new(StoreId(1), data.join("store"), Arc::new(LocalNetwork::new())).timeout(LONG).first_start(true)
 }
 
-fn members(data: &Path) -> [Store; 3] {
+pub fn members(data: &Path) -> [Store; 3] {
     let network = Arc::new(LocalNetwork::new());
     let config = |id: StoreId| Config::new(id, data.join(id.to_string()), network.clone()).members(MEMBERS);
     MEMBERS.map(|id| Store::open(config(id).transactions().split_keys(["m"]).timeout(LONG).first_start(true)).unwrap())
@@ -29,7 +29,7 @@ fn begin(store: &Store) -> Transaction {
 }
 
 /// Adds one to a counter in each region.
-async fn count(txn: Transaction) -> Result<(), TxnError> {
+pub async fn count(txn: Transaction) -> Result<(), TxnError> {
     for key in ["a", "z"] {
         let before = txn.get(key).await?.map_or(0, |value| value[0]);
         txn.put(key, vec![before + 1]);

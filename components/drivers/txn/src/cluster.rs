@@ -108,6 +108,13 @@ impl ClusterSession {
         Box::pin(async move { Ok(self.oracle.safe_points(self.deadline()).await?) })
     }
 
+    /// The region of a plain key, as far as it is known, and the plain keys of that region.
+    pub async fn locate(&self, key: &[u8]) -> Result<(Arc<RegionDescriptor>, KeyRange), Error> {
+        let region = self.host.locate(&Target::at(key::encode(key), self.deadline())).await?;
+        let own = plain(&region)?;
+        Ok((region, own))
+    }
+
     /// Sends a command to the region of a plain key.
     pub async fn call<C: Command>(&self, key: &[u8], command: C) -> Result<C::Response, Error> {
         Ok(self.call_stored(key::encode(key), &UndeterminedFlag::default(), command).await?.1)

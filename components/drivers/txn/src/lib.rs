@@ -1,7 +1,7 @@
 //! Transactions as futures: reads, commits, the resolution of locks, and the collection of old versions.
 //!
 //! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the [`Oracle`].
-//! A [`Client`] runs [`Transaction`]s. [`start`] runs a store's tasks, and its [`Gate`] keeps invented timestamps away from the store.
+//! A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its [`Gate`] keeps invented timestamps away from the store.
 //! `docs/internals/design/transactions.md` has the rules T9 to T26.
 //!
 //! Invariants:
@@ -30,6 +30,7 @@ mod tasks;
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
 mod transaction;
+pub mod watch;
 
 pub use client::{Client, HeldLock};
 pub use error::Error;

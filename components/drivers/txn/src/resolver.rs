@@ -36,7 +36,8 @@ pub struct LiveLock {
 enum Status {
     Ended(Outcome),
     Running {
-        is_pushed: bool,
+        /// The `min_commit_ts` of the primary lock, if that lies above the reader's timestamp.
+        pushed_to: Option<Timestamp>,
     },
     /// The primary key has no pessimistic lock, so the other pessimistic locks may go. The transaction may still prewrite.
     Unlocked,
@@ -91,11 +92,40 @@ async fn resolve_group(
     keys.dedup();
     let resolver = TxnResolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
     match resolver.status(&lock, reader, now).await? {
-        Status::Running { is_pushed } => return Ok(Some(LiveLock { lock, is_pushed })),
+        Status::Running { pushed_to } => return Ok(Some(LiveLock { lock, is_pushed: pushed_to.is_some() })),
         Status::Ended(outcome) => resolver.finish(&keys, outcome).await?,
         Status::Unlocked => resolver.unlock(&keys).await?,
     }
     Ok(None)
+}
+
+/// What has become of the locks that have held a watch.
+pub enum Cleared {
+    Gone,
+    /// Their transaction runs, and commits at this timestamp or later.
+    Above(Timestamp),
+    Stays,
+}
+
+/// Takes prewritten locks of one transaction out of a watch's way (W7). If the transaction has ended, *all* its locks in the regions
+/// of these locks go: a watch hears of one lock in each region, and a large transaction has millions.
+pub async fn clear_regions(
+    cluster: &ClusterSession,
+    locks: &[LockInfo],
+    reader: Timestamp,
+    now: Timestamp,
+) -> Result<Cleared, Error> {
+    let first = &locks[0];
+    let resolver = TxnResolver { cluster, primary: &first.primary_lock, start_ts: Timestamp(first.lock_version) };
+    let outcome = match resolver.status(first, reader, now).await? {
+        Status::Ended(outcome) => outcome,
+        Status::Running { pushed_to: Some(min_commit_ts) } => return Ok(Cleared::Above(min_commit_ts)),
+        Status::Running { pushed_to: None } | Status::Unlocked => return Ok(Cleared::Stays),
+    };
+    for lock in locks {
+        Error::check(cluster.call(&lock.key, resolver.resolve(Vec::new(), outcome)).await?.error)?;
+    }
+    Ok(Cleared::Gone)
 }
 
 /// Takes one read or prewrite past the locks that it meets. Only a running transaction makes the request wait.
@@ -221,15 +251,18 @@ impl TxnResolver<'_> {
         }
     }
 
-    /// Commits or rolls back the locks that the transaction still has on these sorted keys. The outcome must be final.
-    pub async fn finish(&self, keys: &[Bytes], outcome: Outcome) -> Result<(), Error> {
-        let start_version = self.start_ts.get();
+    /// The request that gives locks a final outcome. Without keys it is for all locks of the transaction in its region.
+    fn resolve(&self, keys: Vec<Bytes>, outcome: Outcome) -> ResolveLockRequest {
         let commit_version = match outcome {
             Outcome::Committed(commit_ts) => commit_ts.get(),
             Outcome::RolledBack => 0,
         };
-        let request =
-            |keys: Vec<Bytes>| ResolveLockRequest { keys, start_version, commit_version, ..Default::default() };
+        ResolveLockRequest { keys, start_version: self.start_ts.get(), commit_version, ..Default::default() }
+    }
+
+    /// Commits or rolls back the locks that the transaction still has on these sorted keys. The outcome must be final.
+    pub async fn finish(&self, keys: &[Bytes], outcome: Outcome) -> Result<(), Error> {
+        let request = |keys: Vec<Bytes>| self.resolve(keys, outcome);
         let responses = self.cluster.call_all::<ResolveLockRequest>(keys, &request).await?;
         responses.into_iter().try_for_each(|response| Error::check(response.error))
     }
@@ -277,7 +310,7 @@ impl TxnResolver<'_> {
                 let response = self.cluster.call(self.primary, question.clone()).await?;
                 let action = response.action();
                 match response.error {
-                    Some(error) if error.txn_not_found.is_some() => return Ok(Status::Running { is_pushed: false }),
+                    Some(error) if error.txn_not_found.is_some() => return Ok(Status::Running { pushed_to: None }),
                     Some(error) if error.primary_mismatch.is_some() && question.resolving_pessimistic_lock => {
                         return Ok(Status::Unlocked);
                     }
@@ -296,7 +329,8 @@ impl TxnResolver<'_> {
                 };
                 let is_async = lock.use_async_commit && !question.force_sync_commit;
                 if !is_async || !has_expired(&lock, Timestamp(question.current_ts)) {
-                    return Ok(Status::Running { is_pushed: action == Action::MinCommitTsPushed });
+                    let pushed_to = (action == Action::MinCommitTsPushed).then_some(Timestamp(lock.min_commit_ts));
+                    return Ok(Status::Running { pushed_to });
                 }
                 let LockInfo { mut secondaries, min_commit_ts, .. } = *lock;
                 secondaries.sort();

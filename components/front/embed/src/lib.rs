@@ -48,6 +48,7 @@ mod transact;
 #[doc(hidden)]
 pub mod transactions;
 mod upgraded;
+pub mod watch;
 
 /// The folders, options and errors of [`Store::backup`], [`Store::restore`] and [`Store::import`].
 pub mod backup {

@@ -98,7 +98,7 @@ impl Store {
         self.0.transactions.as_ref().map(|transactions| transactions.tasks.gc_status())
     }
 
-    fn client(&self) -> Result<Client, TxnError> {
+    pub(crate) fn client(&self) -> Result<Client, TxnError> {
         let client = self.0.transactions.as_ref().map(|transactions| transactions.client.clone());
         client.ok_or_else(|| {
             let reason = "the store has no transactions: create its cluster with Config::transactions".to_owned();

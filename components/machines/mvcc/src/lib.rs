@@ -16,13 +16,14 @@
 //!
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `tasks`, `lock_map`, `lock_table`, `gaps`, `state`, `graph`, `waiters`,
+//! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`, `state`, `graph`, `waiters`,
 //! `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
 
 mod changes;
 mod commands;
 mod context;
 mod errors;
+mod feed_reads;
 mod gaps;
 mod graph;
 pub mod key;
@@ -44,6 +45,7 @@ mod versions;
 mod waiters;
 
 pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
+pub use feed_reads::{MAX_HOLDERS, MAX_PUSHED, change_bytes};
 pub use gaps::GapBounds;
 pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
 pub use lock_map::LockBounds;

@@ -5,6 +5,7 @@ use proto::kvrpcpb::{Mutation, Op, PessimisticLockWakeUpMode};
 use types::Timestamp;
 use types::limits::MAX_ENTRY_BYTES;
 
+use crate::feed_reads::MAX_PUSHED;
 use crate::message::Request;
 
 /// The longest plain key.
@@ -92,6 +93,10 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
                 .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
         }
         Request::Detect(detect) => detect.edge.iter().try_for_each(|edge| check_key(&edge.key)),
+        Request::Changes(changes) => {
+            require(Timestamp(changes.at_ts).is_finite(), "a watch needs timestamps from the oracle")?;
+            check_size("pushed transactions in one request", changes.pushed.len(), MAX_PUSHED, "name fewer")
+        }
         Request::Scan(_) | Request::ScanLock(_) | Request::Validate(_) | Request::Gc(_) | Request::Waits(_) => Ok(()),
     }
 }

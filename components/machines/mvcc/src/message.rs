@@ -112,4 +112,6 @@ messages! {
     18 Detect(txn::DetectRequest) -> txn::DetectResponse;
     /// Lists the region's waits.
     19 Waits(txn::WaitsRequest) -> txn::WaitsResponse;
+    /// Reads a page of the versions between two timestamps, for a watch (W11).
+    20 Changes(txn::ChangesRequest) -> txn::ChangesResponse;
 }

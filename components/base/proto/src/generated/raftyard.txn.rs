@@ -89,6 +89,90 @@ pub struct WaitsResponse {
     #[prost(message, repeated, tag = "1")]
     pub waits: ::prost::alloc::vec::Vec<super::super::deadlock::WaitForEntry>,
 }
+/// Reads one page of the puts and deletes in a region's part of a range, by key and then by rising commit timestamp (W11).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangesRequest {
+    /// Plain keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub start_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub end_key: ::prost::bytes::Bytes,
+    /// The versions above this commit timestamp are wanted.
+    #[prost(uint64, tag = "3")]
+    pub after_ts: u64,
+    /// If present, the versions at `after_ts` with a larger key are wanted too.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub after_key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The timestamp of the read, from the oracle (W1). No version above it is wanted.
+    #[prost(uint64, tag = "5")]
+    pub at_ts: u64,
+    /// The versions of `start_key` up to this timestamp were in earlier pages.
+    #[prost(uint64, tag = "6")]
+    pub start_key_done_ts: u64,
+    /// Each change comes with the value that it replaces.
+    #[prost(bool, tag = "7")]
+    pub wants_previous: bool,
+    /// The page has no change unless it is resolved at `at_ts` (W15).
+    #[prost(bool, tag = "8")]
+    pub wants_all: bool,
+    /// Only the pairs that a read at `at_ts` shows are wanted, of any age.
+    #[prost(bool, tag = "9")]
+    pub is_snapshot: bool,
+    #[prost(message, repeated, tag = "10")]
+    pub pushed: ::prost::alloc::vec::Vec<Pushed>,
+    /// The page ends with the change that reaches this size.
+    #[prost(uint64, tag = "11")]
+    pub max_bytes: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangesResponse {
+    /// None is above `resolved_ts`.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// The `start_key` and `start_key_done_ts` of the next page. The key is absent at the end of the region's part.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub next_key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "3")]
+    pub next_key_done_ts: u64,
+    /// The keys of the page are resolved at this timestamp: `at_ts`, or less because of locks (W4).
+    #[prost(uint64, tag = "4")]
+    pub resolved_ts: u64,
+    /// Locks that hold `resolved_ts` below `at_ts`: one for each transaction, the oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub locks: ::prost::alloc::vec::Vec<super::super::kvrpcpb::LockInfo>,
+    /// Not zero: the wanted versions may be gone, and this is the txn safe point (W14). The answer has nothing else.
+    #[prost(uint64, tag = "6")]
+    pub oldest_ts: u64,
+    /// Whether this store runs range deletes as transactions, so that watches show them.
+    #[prost(bool, tag = "7")]
+    pub keeps_range_deletes: bool,
+}
+/// A put, or without a value a delete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Change {
+    /// A plain key.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "3")]
+    pub start_ts: u64,
+    #[prost(uint64, tag = "4")]
+    pub commit_ts: u64,
+    /// On request, if the key had a value before.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub previous_value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "6")]
+    pub previous_commit_ts: u64,
+}
+/// A transaction whose primary lock has this `min_commit_ts` (W7).
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pushed {
+    #[prost(uint64, tag = "1")]
+    pub start_ts: u64,
+    #[prost(uint64, tag = "2")]
+    pub min_commit_ts: u64,
+}
 /// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod layers_client {

@@ -8,4 +8,5 @@ mod lost_locks;
 mod moments;
 mod reads;
 mod timestamps;
+mod watches;
 mod world;

@@ -27,6 +27,8 @@ pub const SECOND: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(10);
 /// How long a message takes.
 const LATENCY: Duration = Duration::from_millis(1);
+/// Release 0.2 knows the requests up to this one.
+const LAST_RELEASED_KIND: u8 = 19;
 const PEER: Peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
 
 /// What becomes of a request.
@@ -56,6 +58,8 @@ pub struct WorldState {
     barriers: Mutex<BTreeMap<Bytes, (Timestamp, Instant)>>,
     pub safe_points: Mutex<SafePoints>,
     pub timestamp_questions: AtomicU64,
+    /// Whether the store is of a release without watches.
+    pub is_released: AtomicBool,
     pub sent: Mutex<Vec<Request>>,
     pub delayed: Mutex<Vec<Request>>,
 }
@@ -244,6 +248,12 @@ impl WorldState {
 
     fn deliver(&self, call: Call<Request>) -> Reply<Answer> {
         self.sent.lock().push(call.request.clone());
+        if self.is_released.load(Ordering::SeqCst)
+            && layer::Wire::encode(&call.request).last() > Some(&LAST_RELEASED_KIND)
+        {
+            let unknown = <Request as layer::Wire>::decode(Bytes::from_static(&[u8::MAX])).unwrap_err();
+            return ready(Err(unknown.into())).boxed();
+        }
         let fate = self.rule.lock().as_mut().map_or(Fate::Serve, |rule| rule(&call.request));
         let regions = self.regions.lock().clone();
         let region = regions.iter().find(|region| region.region().id == call.header.region_id).unwrap();

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use layer::Access;
 use proto::kvrpcpb::{Assertion, Op, ScanLockRequest, ScanRequest};
-use proto::txn::ValidateRequest;
+use proto::txn::{ChangesRequest, ValidateRequest};
 use types::{KeyRange, Timestamp};
 
 use super::progress::{CommandProgress, PART_ROWS};
@@ -27,6 +27,10 @@ pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
     } else {
         key::encode_range(&scan.start_key, &scan.end_key)
     }
+}
+
+fn changes_range(changes: &ChangesRequest) -> KeyRange {
+    key::encode_range(&changes.start_key, &changes.end_key)
 }
 
 fn listed_range(scan: &ScanLockRequest) -> KeyRange {
@@ -52,6 +56,7 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
         Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: scan.version },
         Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: scan.max_version },
         Request::Validate(validate) => Access::Scan { ranges: validated_ranges(validate), at: validate.commit_ts },
+        Request::Changes(changes) => Access::Scan { ranges: vec![changes_range(changes)], at: changes.at_ts },
         // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses the write.
         Request::Prewrite(prewrite) => Access::Write {
             rows,
@@ -96,6 +101,7 @@ pub(super) fn view(memory: &Memory, request: &Request, rows: &[Bytes]) -> LockVi
         Request::Get(_) | Request::BatchGet(_) => reading(table.stored_among(rows)),
         Request::Scan(scan) => reading(table.stored_in(&[scan_range(scan)])),
         Request::Validate(validate) => reading(table.stored_in(&validated_ranges(validate))),
+        Request::Changes(changes) => reading(table.stored_in(&[changes_range(changes)])),
         Request::ScanLock(scan) => listing(listed_range(scan)),
         Request::ResolveLock(_) | Request::PessimisticRollback(_) if rows.is_empty() => listing(KeyRange::all()),
         _ => LockView::default(),
@@ -136,6 +142,7 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
         Request::BatchGet(get) => only(get.version),
         Request::Scan(scan) => only(scan.version),
         Request::Validate(validate) => only(validate.commit_ts),
+        Request::Changes(changes) => only(changes.at_ts),
         Request::ScanLock(scan) => only(scan.max_version),
         Request::Cleanup(cleanup) => only(cleanup.start_version),
         Request::CheckSecondaryLocks(check) => only(check.start_version),

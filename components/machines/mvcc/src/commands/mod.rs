@@ -1,6 +1,7 @@
 //! The commands, and the layer's side of the seam: which rows each request declares, and which command evaluates it.
 
 mod access;
+mod changes;
 mod commit;
 mod delete_range;
 mod gc;
@@ -152,6 +153,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
         Request::BatchGet(request) => read::batch_get(context, request, progress)?.map(Answer::BatchGet),
         Request::Scan(request) => scan::scan(context, request, progress)?.map(Answer::Scan),
         Request::Validate(request) => scan::validate(context, request, progress)?.map(Answer::Validate),
+        Request::Changes(request) => changes::changes(context, request, &mut progress.page)?.map(Answer::Changes),
         Request::Prewrite(request) => prewrite::prewrite(context, request, progress)?.map(Answer::Prewrite),
         Request::Commit(request) => commit::commit(context, request, progress)?.map(Answer::Commit),
         Request::BatchRollback(request) => commit::roll_back(context, request, progress)?.map(Answer::BatchRollback),
@@ -220,7 +222,7 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
         }
         Request::DeleteRange(_) => with!(DeleteRange, DeleteRangeResponse, error: error.abort),
         Request::Validate(_) => Answer::Validate(txn::ValidateResponse { error: Some(*error) }),
-        Request::Gc(_) | Request::Detect(_) | Request::Waits(_) => {
+        Request::Gc(_) | Request::Detect(_) | Request::Waits(_) | Request::Changes(_) => {
             return Err(RequestError::Invalid { reason: error.abort });
         }
     })

@@ -8,6 +8,7 @@ use layer::Step;
 use proto::kvrpcpb::{KvPair, LockInfo};
 use types::KeyRange;
 
+use super::changes::Page;
 use super::gc::GcPass;
 use super::pessimistic::Wait;
 use super::scan::GapRole;
@@ -52,6 +53,7 @@ pub struct CommandProgress {
     /// The changes of locks in the batch that is being written.
     pub(super) announced: Announced,
     pub(super) gc: Option<Box<GcPass>>,
+    pub(super) page: Option<Box<Page>>,
 }
 
 impl CommandProgress {

@@ -102,6 +102,7 @@ pub(super) fn may_answer_much(request: &Request) -> bool {
             | Request::BatchGet(_)
             | Request::Scan(_)
             | Request::ScanLock(_)
+            | Request::Changes(_)
             | Request::CheckTxnStatus(_)
             | Request::CheckSecondaryLocks(_)
             | Request::PessimisticLock(_)

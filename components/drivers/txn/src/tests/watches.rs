@@ -1,0 +1,476 @@
+//! Watches: the order of changes, marks, cursors, locks in the way, and the end of the history.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use mvcc::Request;
+use proto::kvrpcpb::{CommitRequest, Mutation, Op, PrewriteRequest};
+use types::seed::Rng;
+use types::{ClusterId, KeyRange, SafePoints, Timestamp};
+
+use super::world::{Fate, SECOND, World};
+use crate::Protocol;
+use crate::watch::{Batch, Change, Cursor, Hold, Limits, Order, Stall, Start, Watch, WatchError, WatchOptions};
+
+const CLUSTER: ClusterId = ClusterId(7);
+/// Each batch has one change, and each round two.
+const TINY: Limits = Limits { batch_bytes: 1, catch_up_bytes: 300 };
+
+fn options() -> WatchOptions {
+    WatchOptions::default()
+}
+
+/// `a=1 b`, where `b` is a delete.
+fn text(changes: &[Change]) -> String {
+    let show = |Change { key, value, .. }: &Change| match value {
+        Some(value) => format!("{}={}", key.escape_ascii(), value.escape_ascii()),
+        None => key.escape_ascii().to_string(),
+    };
+    changes.iter().map(show).collect::<Vec<_>>().join(" ")
+}
+
+impl World {
+    fn try_watch(&mut self, range: KeyRange, start: Start, options: WatchOptions) -> Result<Watch, WatchError> {
+        let client = self.client.clone();
+        self.run(client.watch(CLUSTER, range, start, options))
+    }
+
+    fn watch(&mut self, start: Start, options: WatchOptions) -> Watch {
+        self.try_watch(KeyRange::all(), start, options).unwrap()
+    }
+
+    fn present(&mut self) -> Timestamp {
+        let client = self.client.clone();
+        self.run(client.timestamp()).unwrap()
+    }
+
+    fn batch(&mut self, watch: &mut Watch) -> Batch {
+        self.run(watch.next()).unwrap().unwrap()
+    }
+
+    /// The batches up to a mark at or after this moment.
+    fn batches(&mut self, watch: &mut Watch) -> Vec<Batch> {
+        let now = self.present();
+        watch.handle().want(now);
+        let mut batches = vec![self.batch(watch)];
+        while batches.last().unwrap().resolved.is_none_or(|mark| mark < now) {
+            assert!(self.present().since(now) < 60 * SECOND, "the watch does not reach the present");
+            batches.push(self.batch(watch));
+        }
+        batches
+    }
+
+    fn changes(&mut self, watch: &mut Watch) -> Vec<Change> {
+        self.batches(watch).into_iter().flat_map(|batch| batch.changes).collect()
+    }
+
+    fn failure(&mut self, watch: &mut Watch) -> WatchError {
+        let error = (0..100).find_map(|_| self.run(watch.next()).unwrap().err()).unwrap();
+        assert!(self.run(watch.next()).is_none());
+        error
+    }
+
+    fn delete(&mut self, key: &'static str) -> Timestamp {
+        let txn = self.begin(Protocol::OnePhase);
+        txn.delete(key);
+        self.run(txn.commit()).unwrap()
+    }
+
+    /// Prewrites keys for a client that does nothing more by itself. The first key is the primary.
+    fn prewrite(&mut self, keys: &[&str], ttl: Duration, may_be_pushed: bool) -> Timestamp {
+        let start = self.present();
+        for key in keys {
+            let mutation =
+                Mutation { op: Op::Put.into(), key: key.to_string().into(), value: "v".into(), ..Default::default() };
+            let request = PrewriteRequest {
+                mutations: vec![mutation],
+                primary_lock: keys[0].to_owned().into(),
+                start_version: start.0,
+                lock_ttl: ttl.as_millis() as u64,
+                min_commit_ts: if may_be_pushed { start.0 + 1 } else { 0 },
+                ..Default::default()
+            };
+            self.serve(key, request);
+        }
+        start
+    }
+
+    fn commit_key(&mut self, key: &'static str, start: Timestamp, commit: Timestamp) {
+        let keys = vec![key.into()];
+        self.serve(key, CommitRequest { keys, start_version: start.0, commit_version: commit.0, ..Default::default() });
+    }
+
+    /// Moves both safe points, at the oracle and at the store.
+    fn end_history(&mut self, at: Timestamp) {
+        let points = SafePoints { gc: at, txn: at };
+        *self.shared.safe_points.lock() = points;
+        self.mvcc.learn(points);
+    }
+}
+
+#[test]
+fn changes_come_in_the_order_of_commits_with_their_previous_values() {
+    let mut world = World::new(&["m"]);
+    world.put(&["a", "zz"], "0");
+    let mut watch = world.try_watch(KeyRange::new("a", "zz"), Start::Now, options().previous(true)).unwrap();
+    world.put(&["z"], "1");
+    world.put(&["a", "z", "zz"], "2");
+    let deleted = world.delete("a");
+    let locking = world.begin(Protocol::TwoPhase);
+    world.run(locking.get_for_update("a")).unwrap();
+    world.run(locking.commit()).unwrap();
+    world.put(&["a"], "3");
+
+    let changes = world.changes(&mut watch);
+    assert_eq!(text(&changes), "z=1 a=2 z=2 a a=3");
+    let previous = changes.iter().map(|change| change.previous.as_ref().map(|previous| previous.value[0]));
+    assert_eq!(Vec::from_iter(previous), [None, Some(b'0'), Some(b'1'), Some(b'2'), None]);
+    assert_eq!((changes[3].commit, changes[3].previous.as_ref().unwrap().commit), (deleted, changes[1].commit));
+    assert_eq!((changes[1].start, changes[1].commit), (changes[2].start, changes[2].commit));
+}
+
+/// Puts and deletes under faults. Returns them in the order of commits.
+fn write_at_random(world: &mut World, rng: &mut Rng, count: usize) -> Vec<(Timestamp, Bytes, Option<Bytes>)> {
+    let mut written = Vec::new();
+    for _ in 0..count {
+        let txn = world.begin([Protocol::OnePhase, Protocol::Async, Protocol::TwoPhase][rng.below(3) as usize]);
+        let mut writes = BTreeMap::new();
+        for _ in 0..=rng.below(4) {
+            // Long values lie in another column family.
+            let value = (!rng.one_in(4))
+                .then(|| Bytes::from(vec![b'a' + rng.below(26) as u8; [0, 1, 300][rng.below(3) as usize]]));
+            writes.insert(Bytes::from(vec![b'a' + rng.below(8) as u8]), value);
+        }
+        for (key, value) in writes.clone() {
+            value.map_or_else(|| txn.delete(key.clone()), |value| txn.put(key.clone(), value));
+        }
+        let commit = world.run(txn.commit()).unwrap();
+        written.extend(writes.into_iter().map(|(key, value)| (commit, key, value)));
+        match rng.below(8) {
+            // The locks of the secondaries stay.
+            0 => world.shared.forget_new_tasks(),
+            1 => world.shared.elect("d"),
+            _ => {}
+        }
+        world.pass(Duration::from_millis(10));
+    }
+    written
+}
+
+/// W13: the consumer keeps a copy, and often goes on with a new watch from its last cursor.
+#[test]
+fn a_copy_equals_the_history_at_each_mark_however_often_the_watch_resumes() {
+    for seed in 0..24 {
+        let rng = &mut Rng::new(seed);
+        let mut world = World::new(&["c", "f"]);
+        let order = [Order::Commit, Order::Key, Order::Cheapest][seed as usize % 3];
+        let limits = Limits { batch_bytes: 1 << rng.below(12), catch_up_bytes: 1 << (6 + rng.below(7)) };
+        let options = options().order(order).limits(limits).slow(rng.one_in(3));
+        let mut history = write_at_random(&mut world, rng, 5);
+        let mut watch = world.watch(Start::Snapshot, options.clone());
+        let mut copy = BTreeMap::new();
+        let mut seen = Vec::new();
+        let mut mark = Timestamp::ZERO;
+        let start = watch.start();
+        for _ in 0..3 {
+            history.extend(write_at_random(&mut world, rng, 6));
+            history.sort();
+            let now = world.present();
+            while mark < now {
+                let batch = world.batch(&mut watch);
+                for Change { commit, key, value, .. } in batch.changes {
+                    assert_eq!(batch.is_snapshot, commit <= start, "seed {seed}");
+                    copy.insert(key.clone(), value.clone());
+                    seen.extend((!batch.is_snapshot).then_some((commit, key, value)));
+                }
+                if let Some(resolved) = batch.resolved {
+                    assert!(resolved >= mark, "seed {seed}");
+                    mark = resolved;
+                    let done = history.iter().filter(|(commit, ..)| *commit <= mark);
+                    let mut data =
+                        BTreeMap::from_iter(done.clone().map(|(_, key, value)| (key.clone(), value.clone())));
+                    [&mut data, &mut copy].into_iter().for_each(|pairs| pairs.retain(|_, value| value.is_some()));
+                    assert_eq!(copy, data, "seed {seed}");
+                    assert!(order != Order::Commit || seen.is_sorted(), "seed {seed}");
+                    seen.sort();
+                    assert!(seen.iter().eq(done.filter(|(commit, ..)| *commit > start)), "seed {seed}");
+                }
+                if batch.stall.is_none() && rng.one_in(3) {
+                    let cursor = Cursor::from_bytes(&batch.cursor.to_bytes()).unwrap();
+                    watch = world.watch(Start::Resume(cursor), options.clone());
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_cursor_resumes_inside_a_timestamp_that_two_transactions_share() {
+    let mut world = World::new(&["m"]);
+    let mut watch = world.watch(Start::Now, options().limits(TINY));
+    let starts = [&["a", "n"], &["b", "z"]].map(|keys| world.prewrite(keys, SECOND, true));
+    let commit = world.present();
+    [("a", 0), ("n", 0), ("b", 1), ("z", 1)]
+        .into_iter()
+        .for_each(|(key, at)| world.commit_key(key, starts[at], commit));
+    let batches = world.batches(&mut watch);
+    for (at, rest) in ["b=v n=v z=v", "n=v z=v", "z=v"].into_iter().enumerate() {
+        assert_eq!((batches[at].resolved, batches[at].cursor.timestamp()), (None, Timestamp(commit.0 - 1)));
+        let mut resumed = world.watch(Start::Resume(batches[at].cursor.clone()), options());
+        assert_eq!(text(&world.changes(&mut resumed)), rest);
+    }
+}
+
+#[test]
+fn a_window_reads_its_range_once_and_has_one_mark() {
+    for order in [Order::Key, Order::Cheapest] {
+        let mut world = World::new(&["m"]);
+        let start = world.present();
+        ["1", "2", "3"].into_iter().for_each(|value| world.put(&["a", "z"], value));
+        let mut watch = world.watch(Start::After(start), options().order(order).limits(TINY));
+        let batches = world.batches(&mut watch);
+        let window: Vec<&Batch> = batches.iter().filter(|batch| batch.order == Order::Key).collect();
+        let end = window.iter().position(|batch| batch.resolved.is_some()).unwrap();
+        let changes: Vec<Change> = window[..=end].iter().flat_map(|batch| batch.changes.clone()).collect();
+        assert_eq!(text(&changes), "a=1 a=2 a=3 z=1 z=2 z=3");
+    }
+}
+
+/// W15: `a` is given out already when the window meets the lock.
+#[test]
+fn a_window_waits_at_a_lock() {
+    let mut world = World::new(&["m"]);
+    let before = world.present();
+    let start = world.prewrite(&["z"], 60 * SECOND, false);
+    let commit = world.present();
+    world.put(&["a"], "1");
+    let mut watch = world.watch(Start::After(before), options().order(Order::Key));
+    assert_eq!(text(&world.batch(&mut watch).changes), "a=1");
+    let stuck = world.batch(&mut watch);
+    assert_eq!((stuck.resolved, stuck.stall), (None, Some(Stall::Lock { key: "z".into(), holder: start })));
+    world.commit_key("z", start, commit);
+    let last = world.batch(&mut watch);
+    assert!(text(&last.changes) == "z=v" && last.resolved > Some(commit));
+}
+
+/// W4 and W7: the commit of `a` must not overtake the secondaries, which only the watch resolves.
+#[test]
+fn the_secondaries_of_a_dead_client_come_in_their_place() {
+    let mut world = World::new(&["m"]);
+    let mut watch = world.try_watch(KeyRange::new("b", ""), Start::Now, options()).unwrap();
+    let start = world.prewrite(&["a", "x", "y", "z"], 60 * SECOND, true);
+    let commit = world.present();
+    world.commit_key("a", start, commit);
+    world.put(&["b"], "1");
+    assert_eq!(text(&world.changes(&mut watch)), "x=v y=v z=v b=1");
+    assert_eq!(world.count(|request| matches!(request, Request::ResolveLock(_))), 1);
+    assert!(world.present().since(commit) < SECOND / 2);
+}
+
+#[test]
+fn a_long_transaction_is_pushed_and_a_pessimistic_lock_holds_nothing() {
+    let mut world = World::new(&["m"]);
+    let mut watch = world.watch(Start::Now, options());
+    let locking = world.begin(Protocol::TwoPhase);
+    world.run(locking.get_for_update("p")).unwrap();
+    world.put(&["b"], "1");
+    assert_eq!(text(&world.changes(&mut watch)), "b=1");
+    assert_eq!(world.count(|request| matches!(request, Request::CheckTxnStatus(_))), 0);
+
+    let start = world.prewrite(&["a", "z"], 60 * SECOND, true);
+    world.put(&["b"], "2");
+    assert_eq!(text(&world.changes(&mut watch)), "b=2");
+    // The lowest timestamp that the primary still takes.
+    let client = world.client.clone();
+    let commit = world.run(client.locks(KeyRange::all(), Duration::ZERO, 1)).unwrap()[0].lock.min_commit_ts;
+    assert!(watch.handle().status().resolved < Some(Timestamp(commit)));
+    world.commit_key("a", start, Timestamp(commit));
+    assert_eq!(text(&world.changes(&mut watch)), "a=v z=v");
+}
+
+/// W7: with the present as the timestamp of a push, each watch would move the primary again.
+#[test]
+fn many_watches_move_a_primary_once() {
+    let mut world = World::new(&[]);
+    let watches: Vec<Watch> = (0..5).map(|_| world.watch(Start::Now, options())).collect();
+    world.prewrite(&["a"], 60 * SECOND, true);
+    let before = world.present();
+    world.pass(SECOND);
+    let client = world.client.clone();
+    let mut pushed = Vec::new();
+    for mut watch in watches {
+        watch.handle().want(before);
+        while world.batch(&mut watch).resolved <= Some(before) {}
+        pushed.push(world.run(client.locks(KeyRange::all(), Duration::ZERO, 1)).unwrap()[0].lock.min_commit_ts);
+    }
+    pushed.dedup();
+    assert_eq!(pushed.len(), 1);
+}
+
+#[test]
+fn a_lock_that_cannot_be_pushed_is_named_until_it_expires() {
+    let mut world = World::new(&[]);
+    let mut watch = world.watch(Start::Now, options());
+    let holder = world.prewrite(&["k"], 3 * SECOND, false);
+    world.put(&["b"], "1");
+    let batches = world.batches(&mut watch);
+    let stall = Some(Stall::Lock { key: "k".into(), holder });
+    assert!(batches.iter().any(|batch| batch.stall == stall && batch.resolved == Some(holder)));
+    assert_eq!(text(&batches.last().unwrap().changes), "b=1");
+    assert_eq!((watch.handle().status().stall, world.locks()), (None, 0));
+    assert!(world.count(|request| matches!(request, Request::CheckTxnStatus(_))) <= 14);
+}
+
+/// W12: no mark passes a region that has not answered.
+#[test]
+fn an_unavailable_region_stops_the_watch_and_is_named() {
+    let mut world = World::new(&["m"]);
+    let mut watch = world.watch(Start::Now, options().slow(true));
+    world.put(&["z"], "1");
+    world.put(&["a"], "2");
+    world.rule(
+        |request| {
+            if matches!(request, Request::Changes(it) if it.start_key == "m") { Fate::Refuse } else { Fate::Serve }
+        },
+    );
+    for _ in 0..30 {
+        let batch = world.batch(&mut watch);
+        assert!(batch.changes.is_empty() && batch.resolved.is_none());
+        assert!(matches!(batch.stall, Some(Stall::Unavailable { key, .. }) if key == "m"));
+    }
+    world.rule(|_| Fate::Serve);
+    assert_eq!(text(&world.changes(&mut watch)), "z=1 a=2");
+}
+
+#[test]
+fn a_store_of_the_last_release_stops_a_watch_until_its_timeout() {
+    let mut world = World::new(&[]);
+    let mut watches = [(); 2].map(|()| world.watch(Start::Now, options()));
+    world.put(&["a"], "1");
+    world.shared.is_released.store(true, std::sync::atomic::Ordering::SeqCst);
+    assert_eq!(world.failure(&mut watches[0]), WatchError::NeedsUpgrade { key: Bytes::new() });
+    assert!(world.batch(&mut watches[1]).stall.is_some());
+    world.shared.is_released.store(false, std::sync::atomic::Ordering::SeqCst);
+    assert_eq!(text(&world.changes(&mut watches[1])), "a=1");
+}
+
+/// W14: a sweep may remove the deletes at the safe point, so only a cursor behind all of them is valid.
+#[test]
+fn the_history_ends_exactly_at_the_safe_point() {
+    let mut world = World::new(&[]);
+    let mut watch = world.watch(Start::Now, options().limits(TINY));
+    let txn = world.begin(Protocol::OnePhase);
+    ["a", "b"].into_iter().for_each(|key| txn.delete(key));
+    let oldest = world.run(txn.commit()).unwrap();
+    let inside = Start::Resume(world.batch(&mut watch).cursor);
+    let starts = [inside, Start::After(Timestamp(oldest.0 - 1))];
+    let open = starts.clone().map(|start| [false, true].map(|slow| world.watch(start.clone(), options().slow(slow))));
+    world.end_history(oldest);
+    for (start, watches) in starts.into_iter().zip(open) {
+        assert_eq!(world.try_watch(KeyRange::all(), start, options()).unwrap_err(), WatchError::HistoryGone { oldest });
+        for mut watch in watches {
+            assert_eq!(world.failure(&mut watch), WatchError::HistoryGone { oldest });
+        }
+    }
+    world.put(&["c"], "1");
+    let mut watch = world.watch(Start::After(oldest), options());
+    assert_eq!(text(&world.changes(&mut watch)), "c=1");
+}
+
+#[test]
+fn a_hold_keeps_the_history_of_a_cursor_and_follows_the_watch() {
+    let mut world = World::new(&[]);
+    let client = world.client.clone();
+    let collect = |world: &mut World| {
+        let now = world.present();
+        world.run(client.collect(now)).unwrap().txn
+    };
+    let hold = Hold::new("jobs/1").lasting(8 * SECOND);
+    let mut watch = world.watch(Start::Now, options().hold(hold.clone()));
+    assert_eq!(collect(&mut world), watch.start());
+    let mut cursor = world.batch(&mut watch).cursor;
+    while cursor.timestamp().since(watch.start()) < 20 * SECOND {
+        cursor = world.batch(&mut watch).cursor;
+    }
+    drop(watch);
+    world.put(&["a"], "1");
+    let behind = cursor.timestamp().since(collect(&mut world));
+    assert!((2 * SECOND..7 * SECOND).contains(&behind), "{behind:?}");
+    let mut resumed = world.watch(Start::Resume(cursor.clone()), options());
+    assert_eq!(text(&world.changes(&mut resumed)), "a=1");
+
+    world.run(client.remove_hold("jobs/1")).unwrap();
+    let oldest = collect(&mut world);
+    assert_eq!(world.run(client.set_hold(&hold, cursor.timestamp())), Err(WatchError::HistoryGone { oldest }));
+    assert!(collect(&mut world) > oldest);
+}
+
+#[test]
+fn starts_and_holds_without_sense_are_refused() {
+    let mut world = World::new(&[]);
+    world.pass(SECOND);
+    let mut watch = world.watch(Start::Now, options());
+    let resume = Start::Resume(world.batch(&mut watch).cursor);
+    let client = world.client.clone();
+    let foreign = world.run(client.watch(ClusterId(8), KeyRange::all(), resume.clone(), options()));
+    assert_eq!(foreign.unwrap_err(), WatchError::OtherCluster { cursor: CLUSTER, cluster: ClusterId(8) });
+    let younger = World::new(&[]).try_watch(KeyRange::all(), resume.clone(), options());
+    assert!(younger.unwrap_err().to_string().contains("future"));
+    for (range, start, hold, words) in [
+        (KeyRange::prefix("a"), resume, None, "its own range"),
+        (KeyRange::new("b", "a"), Start::Now, None, "has no key"),
+        (KeyRange::prefix([1; 9000]), Start::Now, None, "longest key"),
+        (KeyRange::all(), Start::After(Timestamp::MAX), None, "largest timestamp"),
+        (KeyRange::all(), Start::Now, Some(Hold::new("a b")), "ASCII letters"),
+        (KeyRange::all(), Start::Now, Some(Hold::new("")), "ASCII letters"),
+        (KeyRange::all(), Start::Now, Some(Hold::new("a").lasting(Duration::MAX)), "30 days"),
+    ] {
+        let error = world.try_watch(range, start, WatchOptions { hold, ..options() }).unwrap_err();
+        assert!(matches!(&error, WatchError::Invalid { reason } if reason.contains(words)), "{error}");
+    }
+}
+
+#[test]
+fn marks_come_each_second_and_on_demand() {
+    let mut world = World::new(&[]);
+    let mut watch = world.watch(Start::Now, options());
+    let marks: Vec<Timestamp> = (0..4).map(|_| world.batch(&mut watch).resolved.unwrap()).collect();
+    assert!(marks.windows(2).all(|pair| (SECOND / 4..SECOND).contains(&pair[1].since(pair[0]))), "{marks:?}");
+
+    // The reader waits already when the wish comes.
+    assert!(watch.next().now_or_never().is_none());
+    let handle = watch.handle();
+    let wanted = world.present();
+    let asked = world.client.host().now();
+    let (batch, reached) = world.run(futures::future::join(watch.next(), handle.reached(wanted)));
+    assert!(reached >= Some(wanted) && reached == batch.unwrap().unwrap().resolved);
+    assert!(world.client.host().now().since(asked) < Duration::from_millis(20));
+    drop(watch);
+    assert_eq!(world.run(handle.reached(wanted.plus(SECOND))), None);
+}
+
+#[test]
+fn a_start_in_the_future_is_awaited() {
+    let mut world = World::new(&[]);
+    let start = world.present().plus(3 * SECOND);
+    let mut watch = world.watch(Start::After(start), options());
+    world.put(&["a"], "1");
+    let first = world.batch(&mut watch);
+    assert!(first.changes.is_empty() && first.resolved > Some(start));
+    assert!(world.shared.timestamp_questions.load(std::sync::atomic::Ordering::SeqCst) < 100);
+}
+
+/// A page ends after some thousand locks, stored keys or versions of one key.
+#[test]
+fn pages_end_inside_many_locks_and_many_keys() {
+    let mut world = World::new(&[]);
+    let mut watch = world.watch(Start::Now, options().slow(true));
+    let txn = world.begin(Protocol::TwoPhase);
+    (0..9000_u32).for_each(|key| txn.put(key.to_be_bytes().to_vec(), ""));
+    world.run(txn.commit()).unwrap();
+    world.shared.forget_new_tasks();
+    let keys = world.changes(&mut watch).into_iter().map(|change| change.key);
+    assert!(keys.eq((0..9000_u32).map(|key| types::range::copied(key.to_be_bytes()))));
+}

@@ -1,0 +1,296 @@
+//! The position of a watch, and its bytes. `docs/internals/format.md` shows them one by one.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use crc32fast::hash as checksum;
+use types::codec::{DecodeError, Reader, Writer};
+use types::range::{HexKey, copied};
+use types::{ClusterId, KeyRange, Timestamp};
+
+use super::error::WatchError;
+
+const VERSION: u8 = 1;
+/// A bound of a range may be the successor of the longest key.
+pub(super) const MAX_BOUND_BYTES: usize = mvcc::MAX_KEY_BYTES + 1;
+/// A cursor has at most four keys.
+const MAX_CURSOR_BYTES: usize = 4 * MAX_BOUND_BYTES + 64;
+
+/// Where a watch stands. [`Start::Resume`](super::Start::Resume) goes on from there, at any store of the cluster.
+///
+/// Save it as [bytes](Self::to_bytes), or as the text of `to_string`, which `parse` reads. Later releases read both.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    pub(super) cluster: ClusterId,
+    pub(super) range: KeyRange,
+    pub(super) position: Position,
+}
+
+/// A place in the order of commits. The changes up to it are done.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Point {
+    pub(super) commit: Timestamp,
+    pub(super) keys: Keys,
+}
+
+/// Which changes of one commit timestamp are done.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Keys {
+    UpTo(Bytes),
+    All,
+}
+
+/// What a watch has given out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Position {
+    /// All changes up to a point.
+    At(Point),
+    /// Those, and a part of the scan that follows.
+    Scanning(Scan),
+}
+
+/// A scan in the order of keys: a window (W15), or the snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Scan {
+    /// For a snapshot this is the mark `until`.
+    pub(super) after: Point,
+    pub(super) until: Timestamp,
+    pub(super) is_snapshot: bool,
+    /// The smaller keys are done.
+    pub(super) next_key: Bytes,
+    /// The versions of `next_key` are done up to this timestamp.
+    pub(super) next_key_done: Timestamp,
+}
+
+impl Point {
+    pub(super) const fn mark(commit: Timestamp) -> Self {
+        Self { commit, keys: Keys::All }
+    }
+
+    pub(super) fn of(change: &proto::txn::Change) -> Self {
+        Self { commit: Timestamp(change.commit_ts), keys: Keys::UpTo(change.key.clone()) }
+    }
+
+    pub(super) fn key(&self) -> Option<Bytes> {
+        if let Keys::UpTo(key) = &self.keys { Some(key.clone()) } else { None }
+    }
+
+    /// The largest timestamp whose changes are all done.
+    pub(super) fn whole(&self) -> Timestamp {
+        Timestamp(self.commit.0.saturating_sub((self.keys != Keys::All).into()))
+    }
+}
+
+impl Scan {
+    pub(super) fn window(range: &KeyRange, after: Point, until: Timestamp) -> Self {
+        Self { after, until, is_snapshot: false, next_key: range.start.clone(), next_key_done: Timestamp::ZERO }
+    }
+
+    pub(super) fn snapshot(range: &KeyRange, at: Timestamp) -> Self {
+        Self { is_snapshot: true, ..Self::window(range, Point::mark(at), at) }
+    }
+}
+
+impl Position {
+    /// The timestamp of the mark, if this position is one.
+    pub(super) fn mark(&self) -> Option<Timestamp> {
+        if let Self::At(Point { commit, keys: Keys::All }) = self { Some(*commit) } else { None }
+    }
+
+    /// The largest timestamp that the position names.
+    pub(super) fn newest(&self) -> Timestamp {
+        match self {
+            Self::At(point) => point.commit,
+            Self::Scanning(scan) => scan.until,
+        }
+    }
+
+    fn point(&self) -> &Point {
+        let (Self::At(point) | Self::Scanning(Scan { after: point, .. })) = self;
+        point
+    }
+}
+
+impl Cursor {
+    /// The cluster of the watch.
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// The range of the watch.
+    pub fn range(&self) -> &KeyRange {
+        &self.range
+    }
+
+    /// The cursor needs the history from this timestamp on. A [hold](super::Hold) at this timestamp keeps the cursor valid.
+    pub fn timestamp(&self) -> Timestamp {
+        self.position.point().whole()
+    }
+
+    /// Whether the watch has given out exactly the changes up to the [timestamp](Self::timestamp).
+    pub fn is_mark(&self) -> bool {
+        self.position.mark().is_some()
+    }
+
+    /// The cursor's bytes. They have a checksum, and show the watch's range and up to two keys.
+    pub fn to_bytes(&self) -> Bytes {
+        let Point { commit, keys } = self.position.point();
+        let writer = Writer::record(VERSION).u64(self.cluster.0).bytes(&self.range.start).bytes(&self.range.end);
+        let writer = match keys {
+            Keys::All => writer.u64(commit.0).u8(0),
+            Keys::UpTo(key) => writer.u64(commit.0).u8(1).bytes(key),
+        };
+        let writer = match &self.position {
+            Position::At(_) => writer.u8(0),
+            Position::Scanning(scan) => {
+                let writer = writer.u8(1 + u8::from(scan.is_snapshot)).u64(scan.until.0);
+                writer.bytes(&scan.next_key).u64(scan.next_key_done.0)
+            }
+        };
+        writer.seal(checksum).into()
+    }
+
+    /// Reads the result of [`to_bytes`](Self::to_bytes).
+    ///
+    /// # Errors
+    /// `Invalid`, when the bytes are damaged, or come from a later release.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, WatchError> {
+        if bytes.len() > MAX_CURSOR_BYTES {
+            return Err(damaged(format_args!("it has more than {MAX_CURSOR_BYTES} bytes")));
+        }
+        let cursor = Self::decode(bytes).map_err(damaged)?;
+        if cursor.makes_sense() { Ok(cursor) } else { Err(damaged("its fields contradict each other")) }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (_, mut reader) = Reader::open("cursor", VERSION, bytes, checksum)?;
+        let cluster = ClusterId(reader.u64()?);
+        let range = KeyRange::new(copied(reader.bytes()?), copied(reader.bytes()?));
+        let commit = Timestamp(reader.u64()?);
+        let keys = match reader.u8()? {
+            0 => Keys::All,
+            1 => Keys::UpTo(copied(reader.bytes()?)),
+            other => return Err(reader.impossible("kind of point", other.into())),
+        };
+        let after = Point { commit, keys };
+        let position = match reader.u8()? {
+            0 => Position::At(after),
+            kind @ (1 | 2) => Position::Scanning(Scan {
+                after,
+                is_snapshot: kind == 2,
+                until: Timestamp(reader.u64()?),
+                next_key: copied(reader.bytes()?),
+                next_key_done: Timestamp(reader.u64()?),
+            }),
+            other => return Err(reader.impossible("kind of position", other.into())),
+        };
+        reader.finish()?;
+        Ok(Self { cluster, range, position })
+    }
+
+    fn makes_sense(&self) -> bool {
+        let point = self.position.point();
+        let has_sound_scan = match &self.position {
+            Position::At(_) => true,
+            Position::Scanning(scan) => {
+                let end = Point::mark(scan.until);
+                let is_ordered = if scan.is_snapshot { *point == end } else { *point < end };
+                is_ordered && scan.next_key_done <= scan.until && self.range.contains(&scan.next_key)
+            }
+        };
+        let has_sound_point = point.key().is_none_or(|key| self.range.contains(&key));
+        !self.range.is_empty() && self.position.newest().is_finite() && has_sound_point && has_sound_scan
+    }
+}
+
+/// The bytes in hex.
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        HexKey(&self.to_bytes()).fmt(f)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = WatchError;
+
+    fn from_str(text: &str) -> Result<Self, WatchError> {
+        let digit = |byte: u8| char::from(byte).to_digit(16);
+        let (pairs, rest) = text.trim().as_bytes().as_chunks::<2>();
+        let bytes: Option<Vec<u8>> =
+            pairs.iter().map(|[high, low]| Some((digit(*high)? << 4 | digit(*low)?) as u8)).collect();
+        Self::from_bytes(&bytes.filter(|_| rest.is_empty()).ok_or_else(|| damaged("it is not pairs of hex digits"))?)
+    }
+}
+
+fn damaged(cause: impl fmt::Display) -> WatchError {
+    WatchError::invalid(format!(
+        "this is no cursor: {cause}; use the cursor of a batch, or begin again with a snapshot"
+    ))
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod tests {
+    use types::seed::Rng;
+
+    use super::*;
+
+    fn random_cursor(rng: &mut Rng) -> Cursor {
+        let mut key =
+            |first: u8| Bytes::from_iter([first].into_iter().chain((0..rng.below(5)).map(|_| rng.next_u64() as u8)));
+        let [start, inside, next_key, end] = [1, 2, 3, 4].map(&mut key);
+        let range = if rng.one_in(3) { KeyRange::all() } else { KeyRange::new(start, end) };
+        let commit = Timestamp(rng.next_u64() >> (2 + rng.below(62)));
+        let after = Point { commit, keys: if rng.one_in(2) { Keys::All } else { Keys::UpTo(inside) } };
+        let until = Timestamp(commit.0 + 1 + rng.below(1000));
+        let position = match rng.below(3) {
+            0 => Position::At(after),
+            1 => Position::Scanning(Scan { next_key, next_key_done: commit, ..Scan::window(&range, after, until) }),
+            _ => Position::Scanning(Scan { next_key, ..Scan::snapshot(&range, until) }),
+        };
+        Cursor { cluster: ClusterId(rng.next_u64()), range, position }
+    }
+
+    #[test]
+    fn cursors_survive_their_bytes_and_damage_is_refused() {
+        for seed in 0..2000 {
+            let rng = &mut Rng::new(seed);
+            let cursor = random_cursor(rng);
+            let bytes = cursor.to_bytes().to_vec();
+            assert_eq!(Cursor::from_bytes(&bytes).as_ref(), Ok(&cursor), "seed {seed}");
+            assert_eq!(format!("{cursor}\n").to_lowercase().parse().as_ref(), Ok(&cursor), "seed {seed}");
+
+            let at = rng.below(bytes.len() as u64 - 4) as usize;
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1 << rng.below(8);
+            for damaged in [&flipped, &bytes[..at], &[&bytes[..], &[0]].concat()] {
+                assert!(matches!(Cursor::from_bytes(damaged), Err(WatchError::Invalid { .. })), "seed {seed}");
+            }
+            // With a fitting checksum the parser sees the fields. It takes only bytes that it would write itself.
+            let body = &flipped[..flipped.len() - 4 - rng.below(2) as usize];
+            let sealed = [body, &checksum(body).to_be_bytes()].concat();
+            if let Ok(other) = Cursor::from_bytes(&sealed) {
+                assert_eq!(other.to_bytes(), sealed, "seed {seed}");
+                assert!(other.timestamp() <= other.position.newest() && !other.range.is_empty(), "seed {seed}");
+            }
+        }
+        for text in ["", "0", "zz", "+1", "é", &"00".repeat(MAX_CURSOR_BYTES + 1)] {
+            assert!(text.parse::<Cursor>().is_err());
+        }
+    }
+
+    /// Programs save cursors, so these bytes must open in each later release.
+    #[test]
+    fn the_first_format_stays() {
+        let range = KeyRange::new("a", "z");
+        let after = Point { commit: Timestamp(5), keys: Keys::UpTo("b".into()) };
+        let scan =
+            Scan { next_key: "c".into(), next_key_done: Timestamp(7), ..Scan::window(&range, after, Timestamp(9)) };
+        let cursor = Cursor { cluster: ClusterId(3), range, position: Position::Scanning(scan) };
+        let text = "0100000000000000030000000161000000017A00000000000000050100000001\
+            62010000000000000009000000016300000000000000078921BDEC";
+        assert_eq!(cursor.to_string(), text);
+        assert_eq!(text.parse::<Cursor>().unwrap().timestamp(), Timestamp(4));
+    }
+}

@@ -1,0 +1,129 @@
+//! What a watch shares with other tasks: its status, and their wishes for marks.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use futures::channel::oneshot;
+use parking_lot::Mutex;
+use types::Timestamp;
+
+use super::batch::Stall;
+
+/// Looks at a watch that another task reads, and asks it for marks. Cheap to clone. It does not keep the watch open.
+#[derive(Clone)]
+pub struct WatchHandle(Arc<Mutex<Shared>>);
+
+/// How far a watch has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WatchStatus {
+    /// The last mark that the watch has given out.
+    pub resolved: Option<Timestamp>,
+    /// Why the watch stands still, if it does.
+    pub stall: Option<Stall>,
+}
+
+#[derive(Default)]
+struct Shared {
+    status: WatchStatus,
+    wanted: Timestamp,
+    /// Wakes the reader when `wanted` rises.
+    reader: Option<Waker>,
+    /// The callers of `reached`, by their timestamps.
+    waiters: BTreeMap<Timestamp, Vec<oneshot::Sender<Timestamp>>>,
+    misses_range_deletes: bool,
+    has_ended: bool,
+}
+
+impl WatchHandle {
+    pub(super) fn new() -> Self {
+        Self(Arc::default())
+    }
+
+    /// Asks for a mark at or above a timestamp, as soon as possible. Take the timestamp from the cluster, such as that of a commit.
+    pub fn want(&self, at: Timestamp) {
+        let mut shared = self.0.lock();
+        shared.wanted = shared.wanted.max(at);
+        let reader = shared.reader.take();
+        drop(shared);
+        reader.into_iter().for_each(Waker::wake);
+    }
+
+    /// [Asks](Self::want) for a mark, and waits until the watch has given it out. Returns that mark, or `None` if the watch has ended
+    /// before. Another task must read the watch meanwhile, and may still be at work on the mark's batch.
+    pub async fn reached(&self, at: Timestamp) -> Option<Timestamp> {
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut shared = self.0.lock();
+            let mark = shared.status.resolved.filter(|mark| *mark >= at);
+            if mark.is_some() || shared.has_ended {
+                return mark;
+            }
+            // The waiters of a stuck watch time out and come again, so only those that still wait may stay.
+            if shared.waiters.len().is_power_of_two() {
+                shared.waiters.retain(|_, waiters| waiters.iter().any(|waiter| !waiter.is_canceled()));
+            }
+            let waiters = shared.waiters.entry(at).or_default();
+            waiters.retain(|waiter| !waiter.is_canceled());
+            waiters.push(sender);
+        }
+        self.want(at);
+        receiver.await.ok()
+    }
+
+    /// How far the watch has come.
+    pub fn status(&self) -> WatchStatus {
+        self.0.lock().status.clone()
+    }
+
+    pub(super) fn wanted(&self) -> Timestamp {
+        self.0.lock().wanted
+    }
+
+    /// Completes when a mark above this timestamp is wanted.
+    pub(super) async fn wanted_above(&self, done: Timestamp) {
+        poll_fn(|context| {
+            let mut shared = self.0.lock();
+            shared.reader = Some(context.waker().clone());
+            if shared.wanted > done { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    pub(super) fn set_stall(&self, stall: Option<Stall>) {
+        self.0.lock().status.stall = stall;
+    }
+
+    /// Takes the setting that a store's answer names.
+    pub(super) fn note_store(&self, keeps_range_deletes: bool) {
+        self.0.lock().misses_range_deletes |= !keeps_range_deletes;
+    }
+
+    pub(super) fn misses_range_deletes(&self) -> bool {
+        self.0.lock().misses_range_deletes
+    }
+
+    /// The watch has given out a mark.
+    pub(super) fn note_mark(&self, mark: Timestamp) {
+        let mut shared = self.0.lock();
+        shared.status.resolved = Some(mark);
+        let later = shared.waiters.split_off(&mark.next());
+        let due = std::mem::replace(&mut shared.waiters, later);
+        drop(shared);
+        for waiter in due.into_values().flatten() {
+            // A caller that has stopped waiting needs no answer.
+            let _ = waiter.send(mark);
+        }
+    }
+
+    pub(super) fn end(&self) {
+        let mut shared = self.0.lock();
+        shared.has_ended = true;
+        let waiters = std::mem::take(&mut shared.waiters);
+        // After the lock: a waiter that is woken may look at the status.
+        drop(shared);
+        drop(waiters);
+    }
+}

@@ -1,0 +1,31 @@
+//! Watches: the changes of a range of keys, exactly once and in the order of their commits.
+//!
+//! The versions on disk are the feed. A watch pulls them from the leaders of its range, so a slow watch costs the stores no buffer,
+//! and a [`Cursor`] resumes at any store. `docs/internals/design/feeds.md` has the rules.
+//!
+//! Invariants:
+//! - A mark R follows all changes up to R, and precedes all others. Marks never go back (W13).
+//! - A watch that cannot show a change ends with an error. It never skips (W14).
+//! - Nothing runs while no caller reads the watch.
+//!
+//! Reading order: `error`, `cursor`, `hold`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`, `reader`, `stream`.
+
+mod batch;
+mod cursor;
+mod error;
+mod handle;
+mod hold;
+mod locks;
+mod options;
+mod pages;
+mod reader;
+mod round;
+mod stream;
+
+pub use self::batch::{Batch, Change, Previous, Stall};
+pub use self::cursor::Cursor;
+pub use self::error::{WatchError, WatchOperation};
+pub use self::handle::{WatchHandle, WatchStatus};
+pub use self::hold::{HOLD_PREFIX, Hold};
+pub use self::options::{Limits, Order, Start, WatchOptions};
+pub use self::stream::Watch;

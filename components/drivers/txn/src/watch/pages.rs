@@ -1,0 +1,192 @@
+//! Asks the leaders of regions for their `Changes` (W11). That alone is a correct feed. Each call here waits out the errors that may pass.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{TryStreamExt, stream};
+use layer::{BoxFuture, Pauses, Retry, WireError};
+use parking_lot::Mutex;
+use proto::txn::{Change, ChangesRequest, ChangesResponse, Pushed, WaitsRequest};
+use types::range::copied;
+use types::{KeyRange, StoreId, Timestamp};
+
+use super::batch::Stall;
+use super::cursor::Point;
+use super::error::WatchError;
+use super::handle::WatchHandle;
+use super::options::{Order, WatchOptions};
+use super::round::Round;
+use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
+use crate::error::Error;
+
+/// The timeout of each request, with its repeats. A new request follows.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSES: Pauses = Pauses::growing_ms(20, 500);
+/// The watch's status names a request that has had no answer for so long.
+const LONG_WAIT: Duration = Duration::from_millis(500);
+
+/// The way of one watch to the regions and to the oracle.
+pub(super) struct Pages {
+    cluster: ClusterSession,
+    /// The client's timeout: so long the watch waits for the upgrade of a store.
+    upgrade_timeout: Duration,
+    options: WatchOptions,
+    handle: WatchHandle,
+    /// The stores with a peer of the regions that were met, until `take_stores`.
+    stores: Mutex<BTreeSet<StoreId>>,
+}
+
+/// A page, and where the next page of the range begins: the first key, and how far that key is done.
+pub(super) type Page = (ChangesResponse, Option<(Bytes, Timestamp)>);
+
+impl Pages {
+    pub(super) fn new(cluster: &ClusterSession, options: WatchOptions, handle: WatchHandle) -> Self {
+        let upgrade_timeout = cluster.deadline().since(cluster.host().now());
+        Self { cluster: cluster.with_timeout(TIMEOUT), upgrade_timeout, options, handle, stores: Mutex::default() }
+    }
+
+    /// A new timestamp.
+    pub(super) async fn timestamp(&self) -> Result<Timestamp, WatchError> {
+        self.persist(&|reason| Stall::Coordinator { reason }, &|| self.cluster.timestamp()).await
+    }
+
+    /// The request for the changes between a point and a timestamp, without its keys.
+    pub(super) fn request(&self, after: &Point, at: Timestamp, pushed: Vec<Pushed>) -> ChangesRequest {
+        ChangesRequest {
+            after_ts: after.commit.0,
+            after_key: after.key(),
+            at_ts: at.0,
+            wants_previous: self.options.previous,
+            pushed,
+            max_bytes: self.options.limits.batch_bytes as u64,
+            ..ChangesRequest::default()
+        }
+    }
+
+    /// The first page of a range. The versions of its first key are done up to `done`.
+    pub(super) async fn page(
+        &self,
+        request: &ChangesRequest,
+        range: &KeyRange,
+        done: Timestamp,
+    ) -> Result<Page, WatchError> {
+        let build = |part: KeyRange| ChangesRequest {
+            start_key: part.start,
+            end_key: part.end,
+            start_key_done_ts: done.0,
+            ..request.clone()
+        };
+        let stall = |reason| Stall::Unavailable { key: range.start.clone(), reason };
+        let ask = || -> BoxFuture<'_, _> {
+            Box::pin(self.cluster.call_range::<ChangesRequest>(range, Direction::Forward, &build))
+        };
+        let mut upgrade = None;
+        let (response, beyond) = loop {
+            match self.persist(&stall, &ask).await {
+                Err(WatchError::Failed(Error::Request(error))) if WireError::is_unknown_request(&error) => {
+                    let host = self.cluster.host();
+                    let deadline = host.now() + self.upgrade_timeout;
+                    let retry = upgrade.get_or_insert_with(|| Retry::until(&**host.executor(), PAUSES, deadline));
+                    self.handle.set_stall(Some(stall("its leader's store is of a release without watches".to_owned())));
+                    retry.pause_or(WatchError::NeedsUpgrade { key: range.start.clone() }).await?;
+                    // Such a store refuses `Changes` also when it has stopped leading. A request that it knows corrects the route.
+                    drop(self.cluster.call(&range.start, WaitsRequest {}).await);
+                }
+                answered => break answered?,
+            }
+        };
+        WatchError::check_history(response.oldest_ts)?;
+        self.handle.note_store(response.keeps_range_deletes);
+        let inside = response.next_key.clone().map(|key| (key, Timestamp(response.next_key_done_ts)));
+        Ok((response, inside.or(beyond.map(|rest| (rest.start, Timestamp::ZERO)))))
+    }
+
+    /// Adds the changes of some ranges to a round, from several regions at a time (W12).
+    pub(super) async fn fill(
+        &self,
+        round: Round,
+        ranges: Vec<KeyRange>,
+        pushed: &[Pushed],
+    ) -> Result<Round, WatchError> {
+        let round = Mutex::new(round);
+        let parts = stream::try_unfold(Vec::from_iter(ranges.into_iter().rev()), |mut ranges| async {
+            let Some(range) = ranges.pop().filter(|_| !self.is_in_vain(&round.lock())) else { return Ok(None) };
+            let (part, beyond) = self.first_part(&range).await?;
+            ranges.extend(beyond);
+            Ok(Some((part, ranges)))
+        });
+        parts.try_for_each_concurrent(MAX_PARALLEL, |part| self.fill_part(&round, part, pushed)).await?;
+        Ok(round.into_inner())
+    }
+
+    /// The first region's part of a range, as far as the regions are known, and the rest of the range.
+    pub(super) async fn first_part(&self, range: &KeyRange) -> Result<(KeyRange, Option<KeyRange>), WatchError> {
+        let stall = |reason| Stall::Unavailable { key: range.start.clone(), reason };
+        let (region, own) = self.persist(&stall, &|| Box::pin(self.cluster.locate(&range.start))).await?;
+        self.stores.lock().extend(region.peers.iter().map(|peer| peer.store_id));
+        let beyond = (!own.end.is_empty()).then(|| KeyRange::new(own.end.clone(), range.end.clone()));
+        Ok((own.intersect(range), beyond.filter(|rest| !rest.is_empty())))
+    }
+
+    /// Whether the reader will drop the round: it has no progress, or a window will replace it.
+    fn is_in_vain(&self, round: &Round) -> bool {
+        !round.has_progress() || round.is_cut && self.options.order == Order::Cheapest
+    }
+
+    async fn fill_part(&self, round: &Mutex<Round>, mut part: KeyRange, pushed: &[Pushed]) -> Result<(), WatchError> {
+        let mut done = Timestamp::ZERO;
+        loop {
+            let request = {
+                let round = round.lock();
+                // The round would drop later changes, so the store need not send them.
+                self.request(&round.from, round.until.commit, pushed.to_vec())
+            };
+            let (ChangesResponse { resolved_ts, changes, locks, .. }, next) = self.page(&request, &part, done).await?;
+            let mut round = round.lock();
+            round.add(Point::mark(Timestamp(resolved_ts)), changes.into_iter().map(detached), locks);
+            let Some(next) = next.filter(|_| !self.is_in_vain(&round)) else { return Ok(()) };
+            (part.start, done) = next;
+        }
+    }
+
+    /// Repeats a request until it has an answer, or an error that will not pass.
+    async fn persist<'a, T>(
+        &self,
+        stall: &(dyn Fn(String) -> Stall + Sync),
+        ask: &(dyn Fn() -> BoxFuture<'a, Result<T, Error>> + Sync),
+    ) -> Result<T, WatchError> {
+        let host = self.cluster.host();
+        let mut retry = Retry::endless(&**host.executor(), PAUSES);
+        let mut reason = "no answer has come yet".to_owned();
+        loop {
+            let mut asked = pin!(ask());
+            let early = host.before(host.now() + LONG_WAIT, &mut asked).await;
+            if early.is_none() {
+                self.handle.set_stall(Some(stall(reason)));
+            }
+            let answered = match early {
+                Some(answered) => answered,
+                None => asked.await,
+            };
+            reason = match answered {
+                Ok(answer) => return Ok(answer),
+                Err(error) => WatchError::passing(error)?,
+            };
+            self.handle.set_stall(Some(stall(reason.clone())));
+            retry.pause().await;
+        }
+    }
+}
+
+/// A round may keep one change of a page. That change must not keep the buffer of the whole page.
+fn detached(change: Change) -> Change {
+    let Change { key, value, previous_value, .. } = &change;
+    Change {
+        key: copied(key),
+        value: value.as_ref().map(copied),
+        previous_value: previous_value.as_ref().map(copied),
+        ..change
+    }
+}

@@ -1,0 +1,194 @@
+//! The reader of one watch: when it asks, and which batch follows.
+
+use std::time::Duration;
+
+use layer::unless;
+use proto::kvrpcpb::LockInfo;
+use proto::txn::ChangesRequest;
+use types::{Instant, KeyRange, Timestamp};
+
+use super::batch::{Batch, Change};
+use super::cursor::{Cursor, Point, Position, Scan};
+use super::error::WatchError;
+use super::handle::WatchHandle;
+use super::locks::Locks;
+use super::options::{Order, WatchOptions};
+use super::pages::Pages;
+use super::round::{Ready, Round};
+use crate::cluster::ClusterSession;
+
+/// Without changes, the reader gives out a mark when the last batch is so old.
+const MARK_PERIOD: Duration = Duration::from_millis(500);
+/// The time from one round to the next while no store can tell of news.
+const BLIND_PAUSE: Duration = Duration::from_millis(50);
+/// The longest time from one round to the next.
+const IDLE_PAUSE: Duration = Duration::from_millis(750);
+/// The bounds of the time from a try that a lock has stopped to the next try. It doubles.
+const FIRST_BACKOFF: Duration = Duration::from_millis(2);
+const LAST_BACKOFF: Duration = Duration::from_millis(25);
+
+pub(super) struct Reader {
+    cluster: ClusterSession,
+    options: WatchOptions,
+    handle: WatchHandle,
+    pages: Pages,
+    locks: Locks,
+    /// Behind the last batch, or further on if no change lies in between.
+    cursor: Cursor,
+    ready: Option<Ready>,
+    /// `None` if the next round may begin at once.
+    last: Option<Tried>,
+    backoff: Duration,
+    mark_due: Instant,
+    /// Whether the last batch had no mark. The consumer may need one before it can use the changes.
+    owes_mark: bool,
+}
+
+/// A round or a page that has got as far as it could.
+struct Tried {
+    began: Instant,
+    ended: Instant,
+    /// The timestamp that it should have reached.
+    wanted: Timestamp,
+    /// The locks in its way, and a timestamp from the oracle.
+    locks: Vec<LockInfo>,
+    now: Timestamp,
+}
+
+impl Reader {
+    pub(super) fn new(cluster: &ClusterSession, cursor: Cursor, options: WatchOptions, handle: WatchHandle) -> Self {
+        // A watch is no traffic, so quiet regions still merge (T6).
+        let background = cluster.in_background();
+        Self {
+            pages: Pages::new(&background, options.clone(), handle.clone()),
+            locks: Locks::new(&background, handle.clone()),
+            mark_due: cluster.host().now(),
+            cluster: background,
+            options,
+            handle,
+            cursor,
+            ready: None,
+            last: None,
+            owes_mark: false,
+            backoff: FIRST_BACKOFF,
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Batch, WatchError> {
+        loop {
+            let batch = match (self.ready.take(), self.cursor.position.clone()) {
+                (Some(ready), _) => Some(self.give(ready)),
+                (None, Position::Scanning(scan)) => self.scan(scan).await?,
+                (None, Position::At(from)) => self.follow(from).await.map(|()| None)?,
+            };
+            if let Some(batch) = batch.filter(|batch| self.is_worth_giving(batch)) {
+                self.mark_due = self.cluster.host().now() + MARK_PERIOD;
+                self.owes_mark = batch.resolved.is_none();
+                return Ok(batch);
+            }
+        }
+    }
+
+    fn is_worth_giving(&self, batch: &Batch) -> bool {
+        let is_wanted = self.handle.wanted() > self.handle.status().resolved.unwrap_or_default();
+        let is_awaited = batch.resolved.is_some() && (is_wanted || self.owes_mark);
+        !batch.changes.is_empty() || is_awaited || self.cluster.host().now() >= self.mark_due
+    }
+
+    fn give(&mut self, mut ready: Ready) -> Batch {
+        let (changes, point) = ready.next(self.options.limits.batch_bytes);
+        self.ready = Some(ready).filter(|ready| !ready.is_empty());
+        self.advance(Position::At(point), changes, Order::Commit)
+    }
+
+    /// Moves the cursor behind some changes.
+    fn advance(&mut self, to: Position, changes: Vec<proto::txn::Change>, order: Order) -> Batch {
+        let from = std::mem::replace(&mut self.cursor.position, to);
+        self.handle.set_stall(None);
+        Batch {
+            changes: changes.into_iter().map(Change::of).collect(),
+            resolved: self.cursor.position.mark(),
+            cursor: self.cursor.clone(),
+            order,
+            is_snapshot: matches!(from, Position::Scanning(Scan { is_snapshot: true, .. })),
+            misses_range_deletes: self.handle.misses_range_deletes(),
+            stall: None,
+        }
+    }
+
+    /// Runs one round when it is due, or begins a window.
+    async fn follow(&mut self, from: Point) -> Result<(), WatchError> {
+        let wanted = self.wait(from.whole()).await;
+        let began = self.cluster.host().now();
+        let now = self.pages.timestamp().await?;
+        let mut round = Round::new(from.clone(), now, self.options.limits.catch_up_bytes);
+        if self.options.order != Order::Key {
+            round = self.pages.fill(round, vec![self.cursor.range.clone()], &self.locks.pushed()).await?;
+        }
+        let needs_window = self.options.order == Order::Key || self.options.order == Order::Cheapest && round.is_cut;
+        if round.has_progress() && needs_window {
+            self.cursor.position = Position::Scanning(Scan::window(&self.cursor.range, from, round.now));
+        } else if round.has_progress() {
+            self.ready = Some(round.take());
+        }
+        if !round.is_cut || !round.has_progress() {
+            let ended = self.cluster.host().now();
+            self.last = Some(Tried { began, ended, wanted, locks: round.locks, now: round.now });
+        }
+        Ok(())
+    }
+
+    /// Waits until a round is due. The watch has all changes up to `done`. Returns the timestamp that the round should reach.
+    async fn wait(&mut self, done: Timestamp) -> Timestamp {
+        let Some(Tried { began, ended, wanted, locks, now }) = self.last.take() else { return self.handle.wanted() };
+        let has_moved = self.locks.clear(locks, now).await;
+        if has_moved || wanted <= done {
+            self.backoff = FIRST_BACKOFF;
+        }
+        if !has_moved && wanted > done {
+            self.back_off(began).await;
+        } else if !has_moved {
+            // A watch of many regions must not keep the stores busy.
+            let pause = (4 * ended.since(began)).clamp(BLIND_PAUSE, IDLE_PAUSE);
+            unless(self.handle.wanted_above(done), self.cluster.host().executor().sleep_until(began + pause)).await;
+        }
+        self.handle.wanted()
+    }
+
+    /// Keeps the tries that a lock stops apart. A try that has waited for the lock itself needs no pause.
+    async fn back_off(&mut self, began: Instant) {
+        let host = self.cluster.host();
+        let next = began + self.backoff;
+        self.backoff = (2 * self.backoff).min(LAST_BACKOFF);
+        if host.now() < next {
+            host.executor().sleep_until(next).await;
+        }
+    }
+
+    /// Reads the next page of a window or of the snapshot.
+    async fn scan(&mut self, scan: Scan) -> Result<Option<Batch>, WatchError> {
+        let began = self.cluster.host().now();
+        let request = ChangesRequest {
+            wants_all: true,
+            is_snapshot: scan.is_snapshot,
+            ..self.pages.request(&scan.after, scan.until, self.locks.pushed())
+        };
+        let rest = KeyRange::new(scan.next_key.clone(), self.cursor.range.end.clone());
+        let (response, next) = self.pages.page(&request, &rest, scan.next_key_done).await?;
+        // W15: earlier keys are out already, so a lock cannot lower the scan's end.
+        if response.resolved_ts < scan.until.0 {
+            let now = self.pages.timestamp().await?;
+            let has_moved = self.locks.clear(response.locks, now).await;
+            if !has_moved {
+                self.back_off(began).await;
+            }
+            return Ok(None);
+        }
+        self.backoff = FIRST_BACKOFF;
+        let to = match next {
+            Some((next_key, next_key_done)) => Position::Scanning(Scan { next_key, next_key_done, ..scan }),
+            None => Position::At(Point::mark(scan.until)),
+        };
+        Ok(Some(self.advance(to, response.changes, Order::Key)))
+    }
+}

@@ -1,0 +1,199 @@
+//! A watch as a stream: its opening, and the batch that it repeats while its reader waits.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, Stream, StreamExt};
+use layer::{BoxFuture, Host};
+use mvcc::Mvcc;
+use types::{ClusterId, KeyRange, Timestamp};
+
+use super::batch::Batch;
+use super::cursor::{Cursor, MAX_BOUND_BYTES, Point, Position, Scan};
+use super::error::WatchError;
+use super::handle::WatchHandle;
+use super::hold::{Renewal, check_history};
+use super::options::{Order, Start, WatchOptions};
+use super::reader::Reader;
+use crate::client::Client;
+
+/// A consumer waits at most so long for a batch.
+const BEAT: Duration = Duration::from_secs(1);
+
+/// The changes of a range, as [batches](Batch). It is a `Stream` of the crate `futures`, and ends only after an error.
+///
+/// A watch works only while it is read. So it may rest for any time at no cost, as long as its history lasts.
+#[must_use = "a watch does nothing until it is read"]
+pub struct Watch {
+    /// `None` after the end.
+    batches: Option<BoxStream<'static, Result<Batch, WatchError>>>,
+    host: Host<Mvcc>,
+    handle: WatchHandle,
+    start: Timestamp,
+    renewal: Option<Renewal>,
+    /// The last batch without its changes. `None` while the start lies in the future: no cursor may lie there.
+    repeat: Option<Batch>,
+    beat: Option<BoxFuture<'static, ()>>,
+}
+
+impl Client {
+    /// Opens a watch of a range. The watch's start is fixed when this returns. Its cursors name `cluster`.
+    ///
+    /// The client's timeout bounds the opening, and the wait for the upgrade of a store. All other waits of a watch have no end.
+    ///
+    /// # Errors
+    /// `HistoryGone`, `OtherCluster`, `Invalid`; `Failed` when the coordinator does not answer within the timeout.
+    pub async fn watch(
+        &self,
+        cluster: ClusterId,
+        range: KeyRange,
+        start: Start,
+        options: WatchOptions,
+    ) -> Result<Watch, WatchError> {
+        check(cluster, &range, &start)?;
+        let is_new = matches!(start, Start::Now | Start::Snapshot);
+        let now = self.timestamp().await?;
+        let position = match start {
+            Start::Now => Position::At(Point::mark(now)),
+            Start::Snapshot => Position::Scanning(Scan::snapshot(&range, now)),
+            Start::After(timestamp) => Position::At(Point::mark(timestamp)),
+            // W1: the reads of a resumed window would close the range ahead of the oracle.
+            Start::Resume(cursor) if cursor.position.newest() > now => {
+                return Err(WatchError::invalid(FROM_THE_FUTURE));
+            }
+            Start::Resume(cursor) => cursor.position,
+        };
+        let cursor = Cursor { cluster, range, position };
+        let start = cursor.timestamp();
+        let renewal = match &options.hold {
+            Some(hold) => Some(Renewal::begin(self, hold, start).await?),
+            None if is_new => None,
+            None => check_history(self.cluster(), start).await.map(|()| None)?,
+        };
+        let repeat = (start <= now).then(|| empty(&cursor, None));
+        let handle = WatchHandle::new();
+        let reader = Reader::new(self.cluster(), cursor, options, handle.clone());
+        let batches = stream::unfold(reader, |mut reader| async move { Some((reader.next().await, reader)) });
+        Ok(Watch {
+            batches: Some(batches.boxed()),
+            host: self.host().clone(),
+            handle,
+            start,
+            renewal,
+            repeat,
+            beat: None,
+        })
+    }
+}
+
+const FROM_THE_FUTURE: &str = "the cursor lies in this cluster's future, so it comes from another cluster with the same id: begin again with a snapshot";
+
+fn check(cluster: ClusterId, range: &KeyRange, start: &Start) -> Result<(), WatchError> {
+    let reason = match start {
+        _ if range.start.len().max(range.end.len()) > MAX_BOUND_BYTES => {
+            format!("a bound of the range is longer than the longest key, {} bytes", mvcc::MAX_KEY_BYTES)
+        }
+        _ if range.is_empty() => format!("the range {range} has no key: give an end above the start, or an empty end"),
+        Start::After(timestamp) if !timestamp.is_finite() => "no commit follows the largest timestamp".to_owned(),
+        Start::Resume(cursor) if cursor.cluster != cluster => {
+            return Err(WatchError::OtherCluster { cursor: cursor.cluster, cluster });
+        }
+        Start::Resume(cursor) if cursor.range != *range => {
+            format!("the cursor belongs to the range {}, and not to {range}: resume with its own range", cursor.range)
+        }
+        _ => return Ok(()),
+    };
+    Err(WatchError::Invalid { reason })
+}
+
+/// A batch without changes at a cursor.
+fn empty(cursor: &Cursor, resolved: Option<Timestamp>) -> Batch {
+    let scan = if let Position::Scanning(scan) = &cursor.position { Some(scan) } else { None };
+    Batch {
+        changes: Vec::new(),
+        resolved,
+        cursor: cursor.clone(),
+        order: if scan.is_some() { Order::Key } else { Order::Commit },
+        is_snapshot: scan.is_some_and(|scan| scan.is_snapshot),
+        misses_range_deletes: false,
+        stall: None,
+    }
+}
+
+impl Watch {
+    /// The next batch; `None` after an error. A future that is dropped loses no batch.
+    pub async fn next(&mut self) -> Option<Result<Batch, WatchError>> {
+        StreamExt::next(self).await
+    }
+
+    /// An iterator that blocks the calling thread for each batch, as a rule for at most a second.
+    ///
+    /// # Panics
+    /// Inside of another `wait`, or of another executor of the `futures` crate.
+    pub fn wait(self) -> impl Iterator<Item = Result<Batch, WatchError>> + Send {
+        futures::executor::block_on_stream(self)
+    }
+
+    /// The watch shows the changes above this timestamp. With `Start::Now` and `Start::Snapshot` it is a new one.
+    pub fn start(&self) -> Timestamp {
+        self.start
+    }
+
+    /// The cursor of the last batch, or before the first batch that of the start. `None` while the start lies in the future.
+    pub fn cursor(&self) -> Option<&Cursor> {
+        self.repeat.as_ref().map(|last| &last.cursor)
+    }
+
+    /// For other tasks: the watch's status, and marks on demand.
+    pub fn handle(&self) -> WatchHandle {
+        self.handle.clone()
+    }
+
+    /// The last batch again, when a second has passed.
+    fn poll_beat(&mut self, context: &mut Context<'_>) -> Poll<Batch> {
+        let Some(repeat) = &self.repeat else { return Poll::Pending };
+        ready!(self.beat.get_or_insert_with(|| self.host.sleep(BEAT)).poll_unpin(context));
+        let stall = self.handle.status().stall;
+        Poll::Ready(Batch { stall, misses_range_deletes: self.handle.misses_range_deletes(), ..repeat.clone() })
+    }
+}
+
+impl Stream for Watch {
+    type Item = Result<Batch, WatchError>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let watch = self.get_mut();
+        let Some(batches) = &mut watch.batches else { return Poll::Ready(None) };
+        if let Some(renewal) = &mut watch.renewal {
+            renewal.poll(watch.repeat.as_ref().map_or(watch.start, |last| last.cursor.timestamp()), context);
+        }
+        let next = match batches.poll_next_unpin(context) {
+            Poll::Ready(next) => next,
+            Poll::Pending => Some(Ok(ready!(watch.poll_beat(context)))),
+        };
+        watch.beat = None;
+        if let Some(Ok(batch)) = &next {
+            watch.repeat = Some(empty(&batch.cursor, batch.resolved));
+            batch.resolved.into_iter().for_each(|mark| watch.handle.note_mark(mark));
+        } else {
+            watch.batches = None;
+            watch.handle.end();
+        }
+        Poll::Ready(next)
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.handle.end();
+    }
+}
+
+impl fmt::Debug for Watch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("start", &self.start).field("status", &self.handle.status()).finish()
+    }
+}

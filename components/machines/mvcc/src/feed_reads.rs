@@ -1,0 +1,87 @@
+//! What the reads of watches share: which locks hold the resolved timestamp (W4), and a version as a change.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use bytes::Bytes;
+use layer::ReadError;
+use proto::kvrpcpb::LockInfo;
+use proto::txn::{Change, Pushed};
+use types::Timestamp;
+
+use crate::errors::lock_info;
+use crate::record::Lock;
+use crate::versions::{Version, Versions, plain};
+
+/// The most locks that one answer names.
+pub const MAX_HOLDERS: usize = 64;
+/// The most transactions that one request names as pushed.
+pub const MAX_PUSHED: usize = 4096;
+/// The largest `max_bytes` of a request. A larger one counts as this.
+pub const MAX_PAGE_BYTES: usize = 4 << 20;
+
+/// The largest timestamp at which a lock cannot commit (W4). `None` if the lock holds nothing: its data must still pass a prewrite.
+/// `pushed` is sorted by the start timestamps.
+pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
+    let found = pushed.binary_search_by_key(&lock.start_ts.0, |pushed| pushed.start_ts);
+    let min_commit_ts = lock.min_commit_ts.0.max(found.map_or(0, |at| pushed[at].min_commit_ts));
+    lock.kind.is_data().then(|| lock.start_ts.max(Timestamp(min_commit_ts.saturating_sub(1))))
+}
+
+/// The bytes that a change counts for in a page.
+pub fn change_bytes(change: &Change) -> usize {
+    let length = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
+    size_of::<Change>() + change.key.len() + length(&change.value) + length(&change.previous_value)
+}
+
+impl Versions<'_> {
+    /// A put or a delete with its value, and on request with the value that it has replaced.
+    pub(crate) fn change(self, row: &[u8], version: Version, wants_previous: bool) -> Result<Change, ReadError> {
+        let Version { commit_ts, record } = &version;
+        let mut change =
+            Change { key: plain(row)?, start_ts: record.start_ts.0, commit_ts: commit_ts.0, ..Change::default() };
+        let before = Timestamp(commit_ts.0.saturating_sub(1));
+        let previous = if wants_previous { self.visible(row, before)? } else { None };
+        if let Some(previous) = previous.filter(Version::has_value) {
+            change.previous_commit_ts = previous.commit_ts.0;
+            change.previous_value = Some(self.value(row, previous.record)?);
+        }
+        if version.has_value() {
+            change.value = Some(self.value(row, version.record)?);
+        }
+        Ok(change)
+    }
+}
+
+/// The oldest of the locks that hold a closed timestamp back: one for each transaction.
+pub(crate) struct Holders<'a> {
+    closed: Timestamp,
+    pushed: &'a [Pushed],
+    /// By the timestamp at which the lock holds, and its start timestamp.
+    oldest: BTreeMap<(Timestamp, Timestamp), LockInfo>,
+}
+
+impl<'a> Holders<'a> {
+    pub(crate) fn new(closed: Timestamp, pushed: &'a [Pushed]) -> Self {
+        Self { closed, pushed, oldest: BTreeMap::new() }
+    }
+
+    pub(crate) fn add(&mut self, row: &[u8], lock: &Lock) -> Result<(), ReadError> {
+        let Some(at) = holds_at(lock, self.pushed).filter(|at| *at < self.closed) else { return Ok(()) };
+        if let Entry::Vacant(place) = self.oldest.entry((at, lock.start_ts)) {
+            // The status check gets the secondaries from the primary key.
+            let info = LockInfo { secondaries: Vec::new(), ..lock_info(&plain(row)?, lock) };
+            place.insert(info);
+        }
+        if self.oldest.len() > MAX_HOLDERS {
+            self.oldest.pop_last();
+        }
+        Ok(())
+    }
+
+    /// The resolved timestamp, and the locks that hold it.
+    pub(crate) fn finish(self) -> (Timestamp, Vec<LockInfo>) {
+        let resolved = self.oldest.keys().next().map_or(self.closed, |(at, _)| *at);
+        (resolved, self.oldest.into_values().collect())
+    }
+}
