@@ -105,5 +105,5 @@ pub use transport::TcpNetwork;
 pub use transport::TcpOptions;
 pub use types::{
     ClusterId, ColumnFamily, ErrorCode, KeyRange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId,
-    RequestError, StoreId, Term,
+    RequestError, StoreId, Term, Ttl,
 };

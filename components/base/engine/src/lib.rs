@@ -17,6 +17,7 @@ pub mod change;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod disk;
+pub mod ends;
 pub mod error;
 pub mod failpoint;
 pub mod id_counter;

@@ -24,6 +24,7 @@ const END_TAG: u8 = 0x06;
 const RECORD_TAG: u8 = 0x07;
 const RECOVERY_FENCES_TAG: u8 = 0x08;
 const CLEARED_TAG: u8 = 0x09;
+const TTL_ON_TAG: u8 = 0x0a;
 
 const DESCRIPTOR_SUFFIX: u8 = 0x01;
 const APPLY_STATE_SUFFIX: u8 = 0x02;
@@ -107,6 +108,11 @@ pub fn record_keys(region: RegionId) -> KeyRange {
 /// The key of the store's recovery fences: `08`.
 pub fn recovery_fences_key() -> Bytes {
     Bytes::from_static(&[RECOVERY_FENCES_TAG])
+}
+
+/// The key of the note that TTL is on (X7): `0a`. Its value is empty.
+pub fn ttl_on_key() -> Bytes {
+    Bytes::from_static(&[TTL_ON_TAG])
 }
 
 /// Recovery fences as a record: version, the number of ranges, then the recovery fence's version, start and end of each range, checksum.

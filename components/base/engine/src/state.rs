@@ -17,10 +17,12 @@ pub enum Family {
     User(ColumnFamily),
     /// Descriptors, apply states and rounds; its keys are in [`crate::meta`].
     Meta,
+    /// The [ends](crate::ends) of keys of `default`. An engine may [lack it](StateEngine::keeps_ends).
+    Expiry,
 }
 
 impl Family {
-    /// All of them.
+    /// Those that every engine has.
     pub const ALL: [Self; 4] = [
         Self::User(ColumnFamily::Default),
         Self::User(ColumnFamily::Lock),
@@ -28,12 +30,41 @@ impl Family {
         Self::Meta,
     ];
 
+    /// Those in which a region owns its range, in the order of their numbers.
+    pub const OF_REGIONS: [Self; 4] = [
+        Self::User(ColumnFamily::Default),
+        Self::User(ColumnFamily::Lock),
+        Self::User(ColumnFamily::Write),
+        Self::Expiry,
+    ];
+
+    /// The number in snapshots and hashes.
+    pub const fn number(self) -> u8 {
+        match self {
+            Self::User(family) => family as u8,
+            Self::Expiry => 3,
+            Self::Meta => 4,
+        }
+    }
+
+    /// The family [of regions](Self::OF_REGIONS) with this number.
+    pub fn from_number(number: u32) -> Option<Self> {
+        Self::OF_REGIONS.get(number as usize).copied()
+    }
+
     /// The name on disk.
     pub const fn name(self) -> &'static str {
         match self {
             Self::User(family) => family.name(),
             Self::Meta => "meta",
+            Self::Expiry => "expiry",
         }
+    }
+}
+
+impl std::fmt::Display for Family {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
     }
 }
 
@@ -52,6 +83,14 @@ pub enum StateOp {
     Delete(Family, Bytes),
     /// Removes all keys of a range by a range tombstone (D12). An empty range is no change.
     DeleteRange(Family, KeyRange),
+}
+
+impl StateOp {
+    /// The column family that it changes.
+    pub fn family(&self) -> Family {
+        let (Self::Put(family, ..) | Self::Delete(family, _) | Self::DeleteRange(family, _)) = self;
+        *family
+    }
 }
 
 /// Changes that become visible together and are flushed together.
@@ -315,7 +354,7 @@ pub enum BlobObstacle {
     Pinned,
 }
 
-/// The data of a store: four column families, no write-ahead log, atomic flush (D2).
+/// The data of a store: four or five column families, no write-ahead log, atomic flush (D2).
 pub trait StateEngine: StateRead + 'static {
     /// Writes a batch, whole or not at all; visible when the call returns, durable with a later flush.
     fn write(&self, batch: &StateBatch) -> Result<()>;
@@ -361,6 +400,16 @@ pub trait StateEngine: StateRead + 'static {
     /// Lets the engine adapt to the amount of its data. The store calls it regularly.
     fn adapt(&self) {}
 
+    /// Whether the engine has [`Family::Expiry`] (X7). Otherwise that family reads as empty, ignores deletes, and refuses puts.
+    fn keeps_ends(&self) -> bool {
+        false
+    }
+
+    /// False if [`Family::Expiry`] is empty. True before a record of it can be read, and perhaps long after the last one. Cheap.
+    fn has_ends(&self) -> bool {
+        false
+    }
+
     /// Whether the engine has blob files (D20).
     fn has_blobs(&self) -> bool {
         false
@@ -385,7 +434,7 @@ pub trait StateEngine: StateRead + 'static {
         0
     }
 
-    /// About how many bytes the keys of a range take in all user column families, memtables included. Deleted values count until a
+    /// About how many bytes the keys of a range take in all column families of regions, memtables included. Deleted values count until a
     /// compaction, except for blobs.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 

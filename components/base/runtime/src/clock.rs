@@ -19,6 +19,11 @@ pub trait Clock: Send + Sync + 'static {
     fn uptime(&self) -> Instant {
         self.now()
     }
+
+    /// The time of day on the same machine, as a [`WallClock`] tells it. By default it follows [`now`](Self::now) from the year 2001.
+    fn wall_ms(&self) -> u64 {
+        1_000_000_000_000 + self.now().0 / 1_000_000
+    }
 }
 
 /// Tells the time of day, which may jump; for timestamps that people or other processes read, never for durations.
@@ -65,6 +70,10 @@ impl Clock for MonotonicClock {
         let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
         assert_eq!(status, 0, "the system has no CLOCK_BOOTTIME");
         Instant(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
+    }
+
+    fn wall_ms(&self) -> u64 {
+        SystemWallClock.unix_ms()
     }
 }
 

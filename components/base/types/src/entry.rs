@@ -12,8 +12,11 @@ pub const MERGE_ENTRY_VERSION: u32 = 3;
 /// The version of entries that change records of the system region (C1).
 pub const RECORDS_ENTRY_VERSION: u32 = 4;
 
-/// The version of entries with a guarded batch, and the newest that this build reads.
+/// The version of entries with a guarded batch.
 pub const GUARDED_ENTRY_VERSION: u32 = 5;
+
+/// The version of entries with a timed write or an expiry (X4), and the newest that this build reads.
+pub const TIMED_ENTRY_VERSION: u32 = 6;
 
 /// The oldest version of entries that this build reads.
 pub const OLDEST_ENTRY_VERSION: u32 = 1;

@@ -38,6 +38,7 @@ pub mod store_state;
 pub mod system;
 pub mod time;
 pub mod timestamp;
+pub mod ttl;
 pub mod units;
 pub mod utf16;
 
@@ -62,3 +63,4 @@ pub use store_state::StoreState;
 pub use system::{RecordChanges, Records};
 pub use time::Instant;
 pub use timestamp::{SafePoints, Timestamp};
+pub use ttl::Ttl;

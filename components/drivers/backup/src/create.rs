@@ -240,7 +240,7 @@ impl Copying<'_> {
             let mut series = None;
             let mut rest = Some(range.clone().unwrap_or_else(|| wanted.clone()));
             while let Some(KeyRange { start, end }) = rest {
-                let export = Export { column_family: family as u32, start, end, at };
+                let export = Export { column_family: family as u32, start, end, at, with_ends: false };
                 let ask = || self.cluster.regions.export(wanted.start.clone(), export.clone());
                 let (region, page) = retry(ask).await?;
                 if page.is_lost {

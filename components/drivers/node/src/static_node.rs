@@ -125,6 +125,9 @@ impl StaticNode {
         regions.extend(last_region(&handle)?);
         let ids = IdAllocator::new(handle.downgrade(), Arc::clone(&network), &regions, clock, logger.clone());
         handle.attach_split_ids(Arc::new(ids.clone()));
+        if let Some(coordination) = coordination.as_ref().map(Arc::downgrade) {
+            handle.attach_census(Box::new(move || Some(coordination.upgrade()?.members())));
+        }
         let routing = Routing {
             store: handle.clone(),
             network: Arc::clone(&network),

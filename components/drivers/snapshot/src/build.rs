@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{EngineError, IterRange, SstWriter, StateEngine, meta};
-use types::{ColumnFamily, ErrorCode, KeyRange, successor};
+use engine::{EngineError, Family, IterRange, SstWriter, StateEngine, meta};
+use types::{ErrorCode, KeyRange, successor};
 
 use crate::digest::FileDigest;
 use crate::files::{FilesError, SharedFiles};
@@ -97,7 +97,7 @@ pub struct Builder {
 
 /// Where in the region the next key is looked for.
 struct Cursor {
-    /// The index of the column family in [`ColumnFamily::ALL`].
+    /// The index of the column family in [`Family::OF_REGIONS`].
     family: usize,
     start: Bytes,
 }
@@ -117,7 +117,7 @@ enum Phase {
 
 /// A file that takes keys.
 struct OpenFile {
-    family: ColumnFamily,
+    family: Family,
     writer: Box<dyn SstWriter>,
     first: Bytes,
     last: Bytes,
@@ -185,8 +185,8 @@ impl Builder {
     fn read_inline(&self, limit: usize) -> Result<Option<Vec<InlinePair>>, BuildError> {
         let mut pairs = Vec::new();
         let mut bytes = 0;
-        for family in ColumnFamily::ALL {
-            let mut iter = self.source.data.iter(family.into(), long_scan(self.source.region.range.clone()))?;
+        for family in Family::OF_REGIONS {
+            let mut iter = self.source.data.iter(family, long_scan(self.source.region.range.clone()))?;
             let mut on_key = iter.seek_to_first()?;
             while on_key {
                 bytes += iter.key().len() + iter.value().len();
@@ -204,12 +204,12 @@ impl Builder {
 
     /// Writes keys until the budget is spent, the file is full or the column family ends.
     fn write(&mut self, mut at: Cursor, mut file: Option<OpenFile>, budget: usize) -> Result<Phase, BuildError> {
-        let Some(&family) = ColumnFamily::ALL.get(at.family) else {
+        let Some(&family) = Family::OF_REGIONS.get(at.family) else {
             return Ok(Phase::Seal { content: Content::Files(std::mem::take(&mut self.entries)) });
         };
         let range = KeyRange { start: at.start.clone(), end: self.source.region.range.end.clone() };
         let data = Arc::clone(&self.source.data);
-        let mut iter = data.iter(family.into(), long_scan(range))?;
+        let mut iter = data.iter(family, long_scan(range))?;
         let mut on_key = iter.seek_to_first()?;
         let mut spent = 0;
         while on_key {
@@ -240,15 +240,15 @@ impl Builder {
         }
     }
 
-    fn open_file(&mut self, family: ColumnFamily, first: &[u8]) -> Result<OpenFile, BuildError> {
+    fn open_file(&mut self, family: Family, first: &[u8]) -> Result<OpenFile, BuildError> {
         let name = self.owned.add(self.data_name(family));
-        let writer = self.engine.sst_writer(family.into(), &self.owned.files.path(&name))?;
+        let writer = self.engine.sst_writer(family, &self.owned.files.path(&name))?;
         let first = Bytes::copy_from_slice(first);
         Ok(OpenFile { family, writer, last: first.clone(), first, keys: 0, bytes: 0 })
     }
 
     /// The name of the file that is being built.
-    fn data_name(&self, family: ColumnFamily) -> FileName {
+    fn data_name(&self, family: Family) -> FileName {
         FileName::new(self.key, Part::Data(family, self.entries.len() as u32))
     }
 
@@ -275,8 +275,9 @@ impl Builder {
 
     /// Writes the manifest of a snapshot that has files. One without lives in memory alone.
     fn seal(&mut self, content: Content) -> Result<BuiltSnapshot, BuildError> {
-        let SnapshotSource { region, index, term, .. } = self.source.clone();
-        let manifest = Manifest { region, index, term, content };
+        let SnapshotSource { region, index, term, needs_expiry, .. } = self.source.clone();
+        let needs_expiry = content.has_ends() || needs_expiry && !region.is_system();
+        let manifest = Manifest { region, index, term, content, needs_expiry };
         let encoded = manifest.encode();
         // What the receiver would refuse is not offered to it.
         Manifest::decode(&encoded)?;

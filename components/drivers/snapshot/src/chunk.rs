@@ -1,7 +1,7 @@
 //! A piece of a file on its way.
 
 use bytes::Bytes;
-use types::ColumnFamily;
+use engine::Family;
 
 /// Most bytes of a file in one chunk.
 pub const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -12,7 +12,7 @@ pub struct Chunk {
     /// The file's index in the manifest.
     pub place: u32,
     /// Its column family, so that a sender and a receiver that count differently notice it.
-    pub family: ColumnFamily,
+    pub family: Family,
     /// Where in the file the bytes begin.
     pub offset: u64,
     /// How often the receiver had asked for something again on this stream: what was under way at its last request is
@@ -26,7 +26,7 @@ pub struct Chunk {
 
 impl Chunk {
     /// A chunk with the checksum that fits.
-    pub fn new(place: u32, family: ColumnFamily, offset: u64, attempt: u32, data: Bytes) -> Self {
+    pub fn new(place: u32, family: Family, offset: u64, attempt: u32, data: Bytes) -> Self {
         let mut chunk = Self { place, family, offset, attempt, data, checksum: 0 };
         chunk.checksum = chunk.computed();
         chunk
@@ -46,7 +46,7 @@ impl Chunk {
     fn computed(&self) -> u32 {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&self.place.to_be_bytes());
-        hasher.update(&[self.family as u8]);
+        hasher.update(&[self.family.number()]);
         hasher.update(&self.offset.to_be_bytes());
         hasher.update(&self.attempt.to_be_bytes());
         hasher.update(&(self.data.len() as u64).to_be_bytes());

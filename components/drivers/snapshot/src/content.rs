@@ -177,7 +177,7 @@ impl Inspection {
 
     fn open(&self, surface: &mut Surface<'_>, name: FileName, entry: &FileEntry) -> Result<KeyCheck, ContentError> {
         surface.owned.add(FileName::new(surface.key, Part::Check(entry.family, self.place as u32)));
-        let file = IngestFile { family: entry.family.into(), path: surface.owned.files.path(&name.to_string()) };
+        let file = IngestFile { family: entry.family, path: surface.owned.files.path(&name.to_string()) };
         let reader = surface.engine.read_file(&file).map_err(|source| ContentError::Engine { name, source })?;
         Ok(KeyCheck { reader, first: None, last: None, count: 0 })
     }

@@ -104,7 +104,7 @@ pub use directory::Directory;
 pub use files::{FilesError, Listed, SharedFiles, SnapshotFiles};
 pub use manifest::{
     Content, FileEntry, InlinePair, MANIFEST_FORMAT_VERSION, MAX_INLINE_BYTES, MAX_MANIFEST_BYTES, Manifest,
-    ManifestError,
+    ManifestError, needs_expiry,
 };
 pub use memory_files::MemoryFiles;
 pub use name::{Direction, FileName, ForeignName, Part, SnapshotKey};

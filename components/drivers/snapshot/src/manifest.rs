@@ -1,15 +1,19 @@
 //! What a snapshot consists of.
 
 use bytes::Bytes;
+use engine::Family;
 use types::codec::{DecodeError, Reader, Writer};
 use types::range::HexKey;
-use types::{ColumnFamily, ErrorCode, KeyRange, LogIndex, Records, RegionDescriptor, Term};
+use types::{ErrorCode, KeyRange, LogIndex, Records, RegionDescriptor, Term};
 
-/// The version of the manifest's record, unless it holds records.
+/// The version of the manifest's record, unless it holds records or needs the family `expiry`.
 pub const MANIFEST_FORMAT_VERSION: u8 = 1;
 
-/// The version of a manifest with records, and the newest that this build reads.
+/// The version of a manifest with records.
 const RECORDS_VERSION: u8 = 2;
+
+/// The version of a manifest that needs the family `expiry`, and the newest that this build reads.
+const EXPIRY_VERSION: u8 = 3;
 
 /// Largest manifest, in bytes: what one message between stores carries easily. [`MAX_INLINE_BYTES`] and the
 /// number of files of any sane region lie far below.
@@ -27,7 +31,7 @@ const RECORDS: u8 = 3;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InlinePair {
     /// Where it belongs.
-    pub family: ColumnFamily,
+    pub family: Family,
     /// The key.
     pub key: Bytes,
     /// The value.
@@ -38,7 +42,7 @@ pub struct InlinePair {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileEntry {
     /// Where its keys belong.
-    pub family: ColumnFamily,
+    pub family: Family,
     /// Its size in bytes. Never zero.
     pub bytes: u64,
     /// XXH3 (64 bits, no seed) of all its bytes.
@@ -62,6 +66,17 @@ pub enum Content {
     Records(Records),
 }
 
+impl Content {
+    /// Whether a key has an end.
+    pub(crate) fn has_ends(&self) -> bool {
+        match self {
+            Self::Inline(pairs) => pairs.iter().any(|pair| pair.family == Family::Expiry),
+            Self::Files(files) => files.iter().any(|file| file.family == Family::Expiry),
+            Self::Records(_) => false,
+        }
+    }
+}
+
 /// What a snapshot consists of: `docs/internals/format.md` shows the record byte by byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
@@ -73,6 +88,8 @@ pub struct Manifest {
     pub term: Term,
     /// The data.
     pub content: Content,
+    /// Whether only a store with the family `expiry` may take the snapshot (X7). Earlier releases cannot read such a manifest.
+    pub needs_expiry: bool,
 }
 
 /// A manifest says what cannot be.
@@ -105,7 +122,7 @@ pub enum ManifestError {
     #[error("manifest: key {key} of {family} is not above the one before it")]
     Order {
         /// Its column family.
-        family: ColumnFamily,
+        family: Family,
         /// The key, in hex.
         key: String,
     },
@@ -113,7 +130,7 @@ pub enum ManifestError {
     #[error("manifest: key {key} of {family} is outside of the region's range {range}")]
     Outside {
         /// Its column family.
-        family: ColumnFamily,
+        family: Family,
         /// The key, in hex.
         key: String,
         /// The region's range.
@@ -159,8 +176,11 @@ impl Manifest {
 
     /// The record: version, descriptor, index, term, kind of content, number of files or pairs, these, checksum.
     pub fn encode(&self) -> Bytes {
-        let version =
-            if matches!(self.content, Content::Records(_)) { RECORDS_VERSION } else { MANIFEST_FORMAT_VERSION };
+        let version = match self.content {
+            Content::Records(_) => RECORDS_VERSION,
+            _ if self.needs_expiry => EXPIRY_VERSION,
+            _ => MANIFEST_FORMAT_VERSION,
+        };
         let head = Writer::record(version).descriptor(&self.region).u64(self.index.0).u64(self.term.0);
         let whole = match &self.content {
             Content::Inline(pairs) => pairs.iter().fold(head.u8(INLINE).u32(pairs.len() as u32), write_pair),
@@ -176,20 +196,24 @@ impl Manifest {
         if bytes.len() > MAX_MANIFEST_BYTES {
             return Err(ManifestError::TooLong { bytes: bytes.len() });
         }
-        let (version, mut reader) = Reader::open(RECORD, RECORDS_VERSION, bytes, crc32fast::hash)?;
+        let (version, mut reader) = Reader::open(RECORD, EXPIRY_VERSION, bytes, crc32fast::hash)?;
         let region = reader.descriptor()?;
         let index = reader.u64()?.into();
         let term = reader.u64()?.into();
         let kind = reader.u8()?;
         let count = reader.u32()?;
         let content = match (version, kind) {
-            (MANIFEST_FORMAT_VERSION, INLINE) => Content::Inline(read_many(count, || read_pair(&mut reader))?),
-            (MANIFEST_FORMAT_VERSION, FILES) => Content::Files(read_many(count, || read_file(&mut reader))?),
+            (MANIFEST_FORMAT_VERSION | EXPIRY_VERSION, INLINE) => {
+                Content::Inline(read_many(count, || read_pair(&mut reader))?)
+            }
+            (MANIFEST_FORMAT_VERSION | EXPIRY_VERSION, FILES) => {
+                Content::Files(read_many(count, || read_file(&mut reader))?)
+            }
             (RECORDS_VERSION, RECORDS) => Content::Records(read_many(count, || read_record(&mut reader))?),
             _ => return Err(reader.impossible("content", kind.into()).into()),
         };
         reader.finish()?;
-        let manifest = Self { region, index, term, content };
+        let manifest = Self { region, index, term, content, needs_expiry: version == EXPIRY_VERSION };
         manifest.check()?;
         Ok(manifest)
     }
@@ -199,6 +223,7 @@ impl Manifest {
             ("region", self.region.id.0 == 0),
             ("range", !self.region.range.fits_a_region()),
             ("content", self.region.is_system() != matches!(self.content, Content::Records(_))),
+            ("column family", self.content.has_ends() && !self.needs_expiry),
             ("list of members", !self.region.has_sound_members()),
             ("index", self.index.0 == 0),
             ("term", self.term.0 == 0),
@@ -256,7 +281,7 @@ impl Manifest {
         Ok(())
     }
 
-    fn check_key(&self, family: ColumnFamily, key: &[u8]) -> Result<(), ManifestError> {
+    fn check_key(&self, family: Family, key: &[u8]) -> Result<(), ManifestError> {
         if self.region.range.contains(key) {
             return Ok(());
         }
@@ -264,12 +289,17 @@ impl Manifest {
     }
 }
 
-fn unordered(family: ColumnFamily, key: &[u8]) -> ManifestError {
+/// Whether an encoded manifest [needs the family `expiry`](Manifest::needs_expiry). Checks nothing else.
+pub fn needs_expiry(manifest: &[u8]) -> bool {
+    manifest.first() == Some(&EXPIRY_VERSION)
+}
+
+fn unordered(family: Family, key: &[u8]) -> ManifestError {
     ManifestError::Order { family, key: HexKey(key).to_string() }
 }
 
 fn write_pair(record: Writer, pair: &InlinePair) -> Writer {
-    record.u8(pair.family as u8).bytes(&pair.key).bytes(&pair.value)
+    record.u8(pair.family.number()).bytes(&pair.key).bytes(&pair.value)
 }
 
 fn write_record(record: Writer, (key, value): &(Bytes, Bytes)) -> Writer {
@@ -277,7 +307,7 @@ fn write_record(record: Writer, (key, value): &(Bytes, Bytes)) -> Writer {
 }
 
 fn write_file(record: Writer, file: &FileEntry) -> Writer {
-    let record = record.u8(file.family as u8).u64(file.bytes).u64(file.checksum);
+    let record = record.u8(file.family.number()).u64(file.bytes).u64(file.checksum);
     record.bytes(&file.first).bytes(&file.last).u64(file.keys)
 }
 
@@ -290,9 +320,9 @@ fn read_many<T>(count: u32, mut read: impl FnMut() -> Result<T, DecodeError>) ->
     Ok(all)
 }
 
-fn read_family(reader: &mut Reader<'_>) -> Result<ColumnFamily, DecodeError> {
+fn read_family(reader: &mut Reader<'_>) -> Result<Family, DecodeError> {
     let number = reader.u8()?.into();
-    ColumnFamily::from_number(number).ok_or_else(|| reader.impossible("column family", number.into()))
+    Family::from_number(number).ok_or_else(|| reader.impossible("column family", number.into()))
 }
 
 fn read_pair(reader: &mut Reader<'_>) -> Result<InlinePair, DecodeError> {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use types::{ColumnFamily, LogIndex, RegionId};
+use engine::Family;
+use types::{LogIndex, RegionId};
 
 /// Which way a snapshot goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,11 +55,11 @@ pub enum Part {
     /// The manifest while it is being written.
     ManifestDraft,
     /// A sorted file, by its index in the manifest.
-    Data(ColumnFamily, u32),
+    Data(Family, u32),
     /// A second name of a sorted file, which the state engine may take away.
-    Ingest(ColumnFamily, u32),
+    Ingest(Family, u32),
     /// What the state engine made to look into a sorted file.
-    Check(ColumnFamily, u32),
+    Check(Family, u32),
 }
 
 const MANIFEST: &str = "manifest";
@@ -134,7 +135,7 @@ fn parse_part(part: &str) -> Option<Part> {
         _ => {}
     }
     let (family, rest) = part.split_once('-')?;
-    let family = ColumnFamily::ALL.into_iter().find(|known| known.name() == family)?;
+    let family = Family::OF_REGIONS.into_iter().find(|known| known.name() == family)?;
     let digits = rest.find('.')?;
     let place = rest[..digits].parse().ok()?;
     match &rest[digits..] {
@@ -158,9 +159,9 @@ mod tests {
         let parts = [
             (Part::Manifest, "in-7-1042-3.manifest"),
             (Part::ManifestDraft, "in-7-1042-3.manifest.tmp"),
-            (Part::Data(ColumnFamily::Default, 0), "in-7-1042-3.default-0.sst"),
-            (Part::Ingest(ColumnFamily::Lock, 12), "in-7-1042-3.lock-12.sst.ingest"),
-            (Part::Check(ColumnFamily::Write, 2), "in-7-1042-3.write-2.sst.check"),
+            (Part::Data(types::ColumnFamily::Default.into(), 0), "in-7-1042-3.default-0.sst"),
+            (Part::Ingest(types::ColumnFamily::Lock.into(), 12), "in-7-1042-3.lock-12.sst.ingest"),
+            (Part::Check(types::ColumnFamily::Write.into(), 2), "in-7-1042-3.write-2.sst.check"),
         ];
         for (part, name) in parts {
             let parsed = FileName::new(key(Direction::Incoming), part);

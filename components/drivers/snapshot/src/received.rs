@@ -53,7 +53,7 @@ impl Received {
             let second = self.owned.add(FileName::new(self.key, Part::Ingest(entry.family, place)));
             self.owned.files.remove(&second)?;
             self.owned.files.link(&data, &second)?;
-            files.push(IngestFile { family: entry.family.into(), path: self.owned.files.path(&second) });
+            files.push(IngestFile { family: entry.family, path: self.owned.files.path(&second) });
         }
         Ok(files)
     }

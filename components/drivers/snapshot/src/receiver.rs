@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{EngineError, StateEngine};
-use types::{ColumnFamily, ErrorCode, LogIndex, PeerId, RegionId, StoreId, Term};
+use engine::{EngineError, Family, StateEngine};
+use types::{ErrorCode, LogIndex, PeerId, RegionId, StoreId, Term};
 
 use crate::answer::{Answer, Refusal, RefusalKind};
 use crate::chunk::{Chunk, MAX_CHUNK_BYTES};
@@ -310,7 +310,7 @@ impl Receiver {
     }
 
     /// The name of the file that is being received.
-    fn data_name(&self, family: ColumnFamily) -> FileName {
+    fn data_name(&self, family: Family) -> FileName {
         FileName::new(self.key, Part::Data(family, self.current as u32))
     }
 

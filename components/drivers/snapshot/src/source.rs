@@ -20,6 +20,8 @@ pub struct SnapshotSource {
     pub range_changes: RangeChanges,
     /// The moment. It shows the whole store; only the region's range is read.
     pub data: Arc<dyn StateRead>,
+    /// Whether only a store with the family `expiry` may take the snapshot, even if no key has an end (X7).
+    pub needs_expiry: bool,
 }
 
 /// There is nothing to build a snapshot from.
@@ -80,6 +82,13 @@ impl SnapshotSource {
             return Err(SourceError::Frozen { region, target: freeze.target });
         }
         let range_changes = meta::read_range_changes(&*data, region)?;
-        Ok(Self { region: descriptor, index: applied.applied, term: applied.applied_term, range_changes, data })
+        Ok(Self {
+            region: descriptor,
+            index: applied.applied,
+            term: applied.applied_term,
+            range_changes,
+            data,
+            needs_expiry: false,
+        })
     }
 }

@@ -1,8 +1,9 @@
 //! Chunks and answers as they travel between stores.
 
+use engine::Family;
 use proto::transport as message;
 use proto::transport::snapshot_answer::Kind;
-use types::{ColumnFamily, ErrorCode};
+use types::ErrorCode;
 
 use crate::answer::{Answer, Refusal, RefusalKind};
 use crate::chunk::Chunk;
@@ -39,7 +40,7 @@ impl WireError {
 impl From<Chunk> for message::SnapshotChunk {
     fn from(chunk: Chunk) -> Self {
         let Chunk { place, family, offset, attempt, data, checksum } = chunk;
-        Self { place, family: family as u32, offset, attempt, data, checksum }
+        Self { place, family: family.number().into(), offset, attempt, data, checksum }
     }
 }
 
@@ -49,7 +50,7 @@ impl TryFrom<message::SnapshotChunk> for Chunk {
     fn try_from(chunk: message::SnapshotChunk) -> Result<Self, WireError> {
         let message::SnapshotChunk { place, family, offset, attempt, data, checksum } = chunk;
         let unknown = WireError::Impossible { field: "family", value: family.into() };
-        let family = ColumnFamily::from_number(family).ok_or(unknown)?;
+        let family = Family::from_number(family).ok_or(unknown)?;
         Ok(Self { place, family, offset, attempt, data, checksum })
     }
 }
@@ -107,7 +108,7 @@ mod tests {
 
     #[test]
     fn chunks_and_answers_survive_the_way() {
-        let chunk = Chunk::new(3, ColumnFamily::Write, 1 << 40, 2, "data".into());
+        let chunk = Chunk::new(3, types::ColumnFamily::Write.into(), 1 << 40, 2, "data".into());
         assert_eq!(Chunk::try_from(message::SnapshotChunk::from(chunk.clone())), Ok(chunk));
         let refused = |kind| Answer::Refused(Refusal { kind, reason: "because".to_owned() });
         let answers = [
@@ -126,8 +127,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_is_refused() {
-        let chunk = message::SnapshotChunk { family: 3, ..Default::default() };
-        assert_eq!(Chunk::try_from(chunk), Err(WireError::Impossible { field: "family", value: 3 }));
+        let chunk = message::SnapshotChunk { family: 4, ..Default::default() };
+        assert_eq!(Chunk::try_from(chunk), Err(WireError::Impossible { field: "family", value: 4 }));
         assert_eq!(Answer::try_from(message::SnapshotAnswer { kind: None }), Err(WireError::NoAnswer));
         let refused = |kind, reason: String| Kind::Refused(message::SnapshotRefused { kind, reason });
         let unknown = message::SnapshotAnswer { kind: Some(refused(4, String::new())) };

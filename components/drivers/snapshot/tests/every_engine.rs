@@ -48,7 +48,7 @@ fn empty_and_tiny_regions_travel_in_the_manifest() {
     host.put(ColumnFamily::Default, "q", "behind the end");
     let tiny = host.build(BuildConfig::default());
     let pairs: Vec<_> = tiny.manifest().inline().iter().map(|pair| (pair.family, &pair.key[..])).collect();
-    let (default, write) = (ColumnFamily::Default, ColumnFamily::Write);
+    let [default, write] = [ColumnFamily::Default, ColumnFamily::Write].map(engine::Family::from);
     assert_eq!(pairs, [(default, &b"b"[..]), (default, b"d"), (write, b"c")]);
     assert_eq!(host.names(), [""; 0], "nothing is written");
 
@@ -82,8 +82,8 @@ fn a_sweep_keeps_what_a_marker_names() {
     let host = host();
     let (needed, other) = (key(Direction::Incoming, 4), key(Direction::Incoming, 9));
     let name = |key, part| FileName::new(key, part).to_string();
-    let data = Part::Data(ColumnFamily::Write, 0);
-    let all = [Part::Manifest, Part::ManifestDraft, data, Part::Ingest(ColumnFamily::Write, 0)];
+    let data = Part::Data(ColumnFamily::Write.into(), 0);
+    let all = [Part::Manifest, Part::ManifestDraft, data, Part::Ingest(ColumnFamily::Write.into(), 0)];
     for key in [needed, other] {
         for part in all {
             host.files.append(&name(key, part), 0, b"12345").unwrap();

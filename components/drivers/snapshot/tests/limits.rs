@@ -224,7 +224,7 @@ fn what_is_cancelled_stops_on_both_sides_and_leaves_nothing() {
         assert_eq!(from.host.names(), [""; 0]);
 
         to.transfers.cancel(|flight| flight.region == REGION, reason);
-        let chunk = Chunk::new(0, types::ColumnFamily::Default, 3000, 0, vec![0; 10].into());
+        let chunk = Chunk::new(0, types::ColumnFamily::Default.into(), 3000, 0, vec![0; 10].into());
         let error = reception.take(&chunk, at(0)).unwrap_err();
         assert_eq!(error.refusal().kind, RefusalKind::Unwanted, "{error}");
         assert_eq!((to.host.names(), to.ended(SnapshotOutcome::Cancelled)), (vec![], 1));
@@ -319,7 +319,7 @@ fn a_newer_stream_takes_over_from_one_that_hangs() {
     let Err(error) = connect(&mut delivery, &to, at(0)) else { panic!("the old stream is not over") };
     assert!(matches!(error, ReceptionError::Refused(Refused::SameRegion { .. })));
     assert_eq!(error.refusal().kind, RefusalKind::Later);
-    let late = Chunk::new(0, types::ColumnFamily::Default, 7000, 0, vec![0; 10].into());
+    let late = Chunk::new(0, types::ColumnFamily::Default.into(), 7000, 0, vec![0; 10].into());
     let error = hanging.take(&late, at(0)).unwrap_err();
     assert!(matches!(error, ReceptionError::Cancelled(CancelReason::Superseded)), "{error}");
     hanging.interrupted(at(0));

@@ -26,16 +26,23 @@ fn manifest(content: Content) -> Manifest {
         epoch: RegionEpoch { conf_ver: 3, version: 9 },
         peers: vec![Peer::voter(71.into(), 1.into()), learner],
     };
-    Manifest { region, index: 1042.into(), term: 6.into(), content }
+    Manifest { region, index: 1042.into(), term: 6.into(), content, needs_expiry: false }
 }
 
 fn pair(family: ColumnFamily, key: &'static str, value: &'static str) -> InlinePair {
-    InlinePair { family, key: key.into(), value: value.into() }
+    InlinePair { family: family.into(), key: key.into(), value: value.into() }
 }
 
 fn file(family: ColumnFamily, first: &'static str, last: &'static str) -> FileEntry {
     let keys = if first == last { 1 } else { 12 };
-    FileEntry { family, bytes: 4096, checksum: 0x0123_4567_89ab_cdef, first: first.into(), last: last.into(), keys }
+    FileEntry {
+        family: family.into(),
+        bytes: 4096,
+        checksum: 0x0123_4567_89ab_cdef,
+        first: first.into(),
+        last: last.into(),
+        keys,
+    }
 }
 
 fn inline() -> Manifest {
@@ -111,8 +118,8 @@ fn no_sealed_bytes_make_it_panic() {
                 }
             }
         }
-        let newer = Manifest::decode(&resealed(&bytes, 0, 3));
-        assert!(matches!(newer, Err(ManifestError::Record(DecodeError::Version { version: 3, .. }))));
+        let newer = Manifest::decode(&resealed(&bytes, 0, 4));
+        assert!(matches!(newer, Err(ManifestError::Record(DecodeError::Version { version: 4, .. }))));
     }
 }
 
@@ -158,7 +165,10 @@ fn files_that_cannot_be_are_refused() {
     let second = file(ColumnFamily::Lock, "e", "f");
     assert_eq!(refused(vec![huge, second]), ManifestError::File { place: 1, field: "size" });
     for outside in [file(ColumnFamily::Lock, "a", "d"), file(ColumnFamily::Lock, "c", "q")] {
-        assert!(matches!(refused(vec![outside]), ManifestError::Outside { family: ColumnFamily::Lock, .. }));
+        assert!(matches!(
+            refused(vec![outside]),
+            ManifestError::Outside { family: engine::Family::User(ColumnFamily::Lock), .. }
+        ));
     }
     let orders = [
         [good(), good()],
@@ -182,7 +192,7 @@ fn pairs_that_cannot_be_are_refused() {
         assert!(matches!(refused(pairs), ManifestError::Order { .. }));
     }
     assert!(matches!(refused(vec![pair(write, "c", "1"), pair(default, "d", "1")]), ManifestError::Order { .. }));
-    let large = InlinePair { family: default, key: "c".into(), value: Bytes::from(vec![0; MAX_INLINE_BYTES]) };
+    let large = InlinePair { family: default.into(), key: "c".into(), value: Bytes::from(vec![0; MAX_INLINE_BYTES]) };
     assert_eq!(refused(vec![large]), ManifestError::Impossible { field: "amount of inline data" });
 }
 

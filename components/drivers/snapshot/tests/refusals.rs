@@ -82,7 +82,7 @@ fn what_is_too_large_is_not_taken() {
 #[test]
 fn chunks_that_cannot_be_are_refused() {
     let to = Host::memory();
-    let family = Chunk::new(0, ColumnFamily::Lock, 0, 0, vec![0; 10].into());
+    let family = Chunk::new(0, ColumnFamily::Lock.into(), 0, 0, vec![0; 10].into());
     let attempt = Chunk::new(0, FAMILY, 0, 1, vec![0; 10].into());
     let impossible = [
         ("file", chunk(1, 0, 10)),

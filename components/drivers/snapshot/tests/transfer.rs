@@ -145,11 +145,11 @@ fn every_byte_of_a_chunk_that_is_damaged_on_its_way_is_noticed_and_sent_again() 
 
 #[test]
 fn a_damaged_head_of_a_chunk_is_noticed() {
-    let chunk = Chunk::new(1, ColumnFamily::Lock, 1000, 0, "data".into());
+    let chunk = Chunk::new(1, ColumnFamily::Lock.into(), 1000, 0, "data".into());
     assert!(chunk.is_intact());
     let damages = [
         Chunk { place: 2, ..chunk.clone() },
-        Chunk { family: ColumnFamily::Write, ..chunk.clone() },
+        Chunk { family: ColumnFamily::Write.into(), ..chunk.clone() },
         Chunk { offset: 1001, ..chunk.clone() },
         Chunk { attempt: 1, ..chunk.clone() },
         Chunk { data: "dat".into(), ..chunk.clone() },
@@ -247,7 +247,7 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
 fn a_sender_whose_file_is_cut_off_says_so() {
     let from = sending(Host::memory, 10);
     let built = Arc::new(from.build(small_files()));
-    let name = FileName::new(built.key(), Part::Data(ColumnFamily::Default, 0)).to_string();
+    let name = FileName::new(built.key(), Part::Data(ColumnFamily::Default.into(), 0)).to_string();
     let bytes = from.read(&name);
     from.overwrite(&name, &bytes[..bytes.len() - 1]);
     let to = Host::memory();

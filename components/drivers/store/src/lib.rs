@@ -30,10 +30,12 @@
 //! | `env` | `Env` | identity, engines, the store's state, interfaces to the outside | `Send`, `Answer` |
 //! | `regions` | `Regions` | the table of regions, their load, sums | `Members` |
 //! | `peer` | `Router` | mailboxes; a peer between two machines | `Apply` |
+//! | `expiry` | `Expiry` | whether TTL is on; the time by several clocks | |
 //! | `liveness` | `Liveness` | ticks, liveness heartbeats, threads that hang | `Lease` |
 //! | `disk` | `DiskWatch`, `Watermark`, `Instances` | free space, flush watermark, instance ids | |
 //! | `snapshots` | `Snapshots` | building, sending and receiving snapshots | `Snapshot` |
 //! | [`reads`] | `Reads` | reads of user data and of logs | `ReadLog` |
+//! | `passes` | `Passes` | deletes the expired keys that no client reads | |
 //! | `layers` | `Layers` | a layer's requests: tenures, latches and waits; the cover | |
 //! | `lifecycle` | `Lifecycle` | creating, replacing and removing peers | `Range`, `Consistency` |
 //! | [`mod@bootstrap`], `restart` | | the first start; every later start | |
@@ -55,11 +57,13 @@ mod disk;
 pub mod drive;
 mod env;
 pub mod error;
+mod expiry;
 pub mod handle;
 mod layers;
 mod lifecycle;
 mod liveness;
 mod parts;
+mod passes;
 mod peer;
 mod pollers;
 pub mod reads;
@@ -78,8 +82,10 @@ pub use env::carrier::{self, DeliveryResponder, NoCarrier, Shipment, SnapshotCar
 pub use env::ids::{SplitIds, SplitIdsAnswer};
 pub use env::{Engines, Outbox, RegionView, StoreEnv, StoreObserver, StoreState};
 pub use error::StoreError;
+pub use expiry::{Census, TtlState};
 pub use handle::{
-    Backlog, CatchUp, LayerHandle, RegionEvent, RegionWatch, StoreCounts, StoreHandle, Vitals, WeakStoreHandle,
+    Backlog, CatchUp, ExpiryStatus, LayerHandle, RegionEvent, RegionWatch, StoreCounts, StoreHandle, Vitals,
+    WeakStoreHandle,
 };
 pub use lease::Signal;
 pub use peer::RebuildResponder;

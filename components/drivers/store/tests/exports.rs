@@ -20,7 +20,7 @@ fn cluster() -> Cluster {
 fn ask(cluster: &mut Cluster, family: ColumnFamily, at: Option<Moment>) -> Result<Page, RequestError> {
     let (answer, header) = (Answer::default(), cluster.header("key0000"));
     let (slot, leader) = (Arc::clone(&answer), cluster.leader(header.region_id).unwrap());
-    let export = Export { column_family: family as u32, start: Bytes::new(), end: Bytes::new(), at };
+    let export = Export { column_family: family as u32, start: Bytes::new(), end: Bytes::new(), at, with_ends: false };
     let responder = Responder::new(move |read| *slot.lock().unwrap() = Some(read));
     cluster.handle(leader).query(ReadRequest::new(header, Query::Export(export)), responder);
     cluster.settle();

@@ -26,6 +26,7 @@ pub struct Config {
     pub(crate) groups: KeyGroups,
     pub(crate) replicas: Option<usize>,
     pub(crate) transactions: bool,
+    pub(crate) has_expiry: bool,
     pub(crate) life_time: Duration,
     pub(crate) has_locks_in_memory: bool,
     pub(crate) timeout: Duration,
@@ -59,6 +60,7 @@ impl Config {
             groups: KeyGroups::NONE,
             replicas: None,
             transactions: false,
+            has_expiry: false,
             life_time: txn::GcConfig::default().life_time,
             has_locks_in_memory: false,
             timeout: Duration::from_secs(10),
@@ -132,6 +134,16 @@ impl Config {
     #[must_use]
     pub fn layer<L: Layer + Clone>(mut self, layer: L) -> Self {
         self.member.layer = Some(AnyLayer::new(move || layer.clone()));
+        self
+    }
+
+    /// Makes the member ready for raw keys that expire: [`put_for`](crate::RawKv::put_for) works as soon as all members are. A cluster
+    /// with data can open its members with this one by one.
+    ///
+    /// That cannot be undone: the data directory stays ready, and earlier releases cannot open it.
+    #[must_use]
+    pub fn expiry(mut self) -> Self {
+        self.has_expiry = true;
         self
     }
 

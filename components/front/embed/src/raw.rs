@@ -3,14 +3,17 @@
 //! The older methods of [`Store`] take `impl Into<Bytes>`, and released programs rely on that bound. One parameter cannot take all such types
 //! and a borrowed `&str` too, so the methods for `impl AsRef<[u8]>` have a type of their own.
 
+use std::time::Duration;
+
 use apply::build;
 use bytes::Bytes;
 use node::Error;
 use node::route::{Feed, Operation, Reader, ScanOptions, ScanPage};
 use node::serve::request::Pair;
-use proto::log::{Guard, Operation as KeyOperation};
+use proto::log::{Guard, Operation as KeyOperation, operation};
 use types::range::copied;
-use types::{ColumnFamily, KeyRange};
+use types::ttl::ttl_ms;
+use types::{ColumnFamily, KeyRange, RequestError, Ttl};
 
 use crate::store::Store;
 
@@ -65,9 +68,29 @@ impl RawKv {
         }
     }
 
-    /// Sets a key's value.
+    /// Sets a key's value. The key has no end afterwards.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Operation<()> {
         self.batch().put(key, value).commit()
+    }
+
+    /// Sets a key's value, and has the key deleted after a time. The time is rounded up to milliseconds, and to one at least.
+    ///
+    /// # Errors
+    /// `Refused` unless all members run with [`Config::expiry`](crate::Config::expiry), and in another family than `default`.
+    pub fn put_for(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Operation<()> {
+        self.batch().put_for(key, value, ttl).commit()
+    }
+
+    /// How long a key still lives.
+    ///
+    /// # Errors
+    /// As [`put_for`](Self::put_for).
+    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Operation<Ttl> {
+        if self.family != ColumnFamily::Default {
+            let reason = format!("keys of column family {} cannot have a TTL: use default", self.family);
+            return Operation::new(std::future::ready(Err(Error::Refused(RequestError::Invalid { reason }))));
+        }
+        self.reader().ttl(copied(key))
     }
 
     /// Removes a key.
@@ -82,7 +105,13 @@ impl RawKv {
 
     /// An empty batch.
     pub fn batch(&self) -> RawBatch {
-        RawBatch { store: self.store.clone(), family: self.family, guards: Vec::new(), operations: Vec::new() }
+        RawBatch {
+            store: self.store.clone(),
+            family: self.family,
+            guards: Vec::new(),
+            operations: Vec::new(),
+            ttls_ms: Vec::new(),
+        }
     }
 
     fn reader(&self) -> &Reader {
@@ -140,6 +169,8 @@ pub struct RawBatch {
     family: ColumnFamily,
     guards: Vec<Guard>,
     operations: Vec<KeyOperation>,
+    /// One for each put from the first `put_for` on; empty before.
+    ttls_ms: Vec<u64>,
 }
 
 impl RawBatch {
@@ -162,6 +193,20 @@ impl RawBatch {
     /// Sets a key's value.
     pub fn put(mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.operations.push(build::put(self.family, copied(key), copied(value)));
+        if !self.ttls_ms.is_empty() {
+            self.ttls_ms.push(0);
+        }
+        self
+    }
+
+    /// Sets a key's value for a time, as [`RawKv::put_for`] does. Guards take an expired key as absent.
+    pub fn put_for(mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Self {
+        if self.ttls_ms.is_empty() {
+            let puts = self.operations.iter().filter(|one| matches!(one.kind, Some(operation::Kind::Put(_))));
+            self.ttls_ms = vec![0; puts.count()];
+        }
+        self.operations.push(build::put(self.family, copied(key), copied(value)));
+        self.ttls_ms.push(ttl_ms(ttl));
         self
     }
 
@@ -188,6 +233,6 @@ impl RawBatch {
     /// [`Error::GuardFailed`], [`Error::AcrossRegions`], and `Refused` for a batch without a write or beyond a limit. With a guard,
     /// [`Error::NeedsUpgrade`] beside a member of an earlier release. Only [`Error::Undetermined`] leaves the outcome open.
     pub fn commit(self) -> Operation<()> {
-        self.store.0.node.writer().guarded(self.guards, self.operations)
+        self.store.0.node.writer().guarded(self.guards, self.operations, self.ttls_ms)
     }
 }

@@ -121,6 +121,12 @@ impl Store {
         if let Some(count) = config.replicas {
             Replicas::check(count, &config.member, &*config.network)?;
         }
+        if config.has_expiry && config.member.layer.is_some() {
+            return Err(Error::Config(
+                "Config::expiry is for raw keys: leave it out, and let transactions use leases".to_owned(),
+            ));
+        }
+        config.state_engine = config.state_engine.with_expiry(config.has_expiry);
         let Config { member, log_engine, state_engine, mut store_config, logger, metrics, .. } = config;
         let engines =
             engines::open_for(member.kind()?, &member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;

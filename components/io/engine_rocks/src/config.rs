@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::{FIRST_FORMAT, STATE_ENGINE_FORMAT};
+use crate::format::{EXPIRY_FORMAT, FIRST_FORMAT, STATE_ENGINE_FORMAT};
 
 /// A setting that the engines cannot run with.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -160,6 +160,12 @@ impl LogEngineConfig {
 }
 
 impl StateEngineConfig {
+    /// The same for an engine that gets the family `expiry`, if `is_wanted` (X7). Its format also allows blob files.
+    #[must_use]
+    pub fn with_expiry(&self, is_wanted: bool) -> Self {
+        Self { format_version: if is_wanted { EXPIRY_FORMAT } else { self.format_version }, ..self.clone() }
+    }
+
     /// What the compactions of more than the usual jobs may write (D18). Subcompactions share the input of their compaction, but each
     /// takes the space of a whole file in advance.
     pub(crate) fn further_compaction_bytes(&self) -> u64 {

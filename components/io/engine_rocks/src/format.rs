@@ -14,9 +14,11 @@ use crate::error::Engine;
 /// has it (C1).
 pub const LOG_ENGINE_FORMAT: u8 = 2;
 
-/// The newest version of the state engine's keys and records that this build reads. A directory gets it only from the
-/// [setting](crate::StateEngineConfig::format_version) (D20).
+/// The newest version of the state engine that users give as the [setting](crate::StateEngineConfig::format_version) (D20).
 pub const STATE_ENGINE_FORMAT: u8 = 2;
+
+/// The version of a state engine with the family `expiry` (X7), and the newest that this build reads.
+pub(crate) const EXPIRY_FORMAT: u8 = 3;
 
 /// The version of a new directory.
 pub(crate) const FIRST_FORMAT: u8 = 1;
@@ -27,7 +29,7 @@ impl Engine {
     const fn format(self) -> u8 {
         match self {
             Self::Log => LOG_ENGINE_FORMAT,
-            Self::State => STATE_ENGINE_FORMAT,
+            Self::State => EXPIRY_FORMAT,
         }
     }
 
@@ -65,10 +67,10 @@ pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<u8> {
     }
 }
 
-/// Gives a claimed directory the newest version, durably.
-pub(crate) fn raise(engine: Engine, directory: &Path) -> Result<()> {
+/// Gives a claimed directory a newer version, durably.
+pub(crate) fn raise(engine: Engine, directory: &Path, version: u8) -> Result<()> {
     let path = directory.join(FILE);
-    let newest = encode(engine, engine.format());
+    let newest = encode(engine, version);
     let raised = fs::read(&path).and_then(|found| if found == newest { Ok(()) } else { write(directory, &newest) });
     raised.map_err(|error| engine.file_error("write", &path, error))
 }
@@ -141,7 +143,7 @@ mod tests {
         let claimed = || claim(Engine::Log, directory.path()).map(|_| fs::read(directory.path().join(FILE)).unwrap());
         assert_eq!(claimed().unwrap(), encode(Engine::Log, 1));
         for _ in 0..2 {
-            raise(Engine::Log, directory.path()).unwrap();
+            raise(Engine::Log, directory.path(), LOG_ENGINE_FORMAT).unwrap();
             assert_eq!(claimed().unwrap(), [2, 1, 0x04, 0xe8, 0x40, 0xeb]);
         }
     }

@@ -56,7 +56,7 @@ fn a_snapshot_shows_the_moment_that_it_was_taken_at() {
 #[test]
 fn a_sweep_removes_what_an_engine_left_behind() {
     let host = host();
-    let check = FileName::new(key(Direction::Incoming, 1), Part::Check(ColumnFamily::Write, 0)).to_string();
+    let check = FileName::new(key(Direction::Incoming, 1), Part::Check(ColumnFamily::Write.into(), 0)).to_string();
     std::fs::create_dir(host.files.path(&check)).unwrap();
     std::fs::write(host.files.path(&check).join("file"), "1").unwrap();
     sweep(&*Arc::clone(&host.files), &BTreeSet::new()).unwrap();

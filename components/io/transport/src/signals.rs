@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use lease::{Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, PromiseNumber, Question, SignalKind};
+use lease::{
+    Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, PromiseNumber, Question, Readiness, SignalKind,
+};
 use proto::transport as wire;
 use types::Instant;
 
@@ -19,12 +21,22 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
             let questions = questions.into_iter().map(encode).collect();
             batch.beat = Some(wire::Beat { life: life.0, sent: sent.0, hears_you, needs_you, questions });
         }
-        SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials }) => {
+        SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness }) => {
             let encode =
                 |Denial { region, term, still_leads }| wire::Denial { region_id: region.0, term: term.0, still_leads };
             let lasts_nanos = lasts.as_nanos() as u64;
             let denials = denials.into_iter().map(encode).collect();
-            batch.echo = Some(wire::Echo { life: life.0, sent: sent.0, number: number.get(), lasts_nanos, denials });
+            let wall_ms = readiness.map(|ready| ready.wall_ms);
+            let is_ttl_on = readiness.is_some_and(|ready| ready.is_ttl_on);
+            batch.echo = Some(wire::Echo {
+                life: life.0,
+                sent: sent.0,
+                number: number.get(),
+                lasts_nanos,
+                denials,
+                wall_ms,
+                is_ttl_on,
+            });
         }
     }
 }
@@ -51,7 +63,8 @@ fn decode_heartbeat(wire::Beat { life, sent, hears_you, needs_you, questions }: 
     }))
 }
 
-fn decode_response(wire::Echo { life, sent, number, lasts_nanos, denials }: wire::Echo) -> Option<SignalKind> {
+fn decode_response(echo: wire::Echo) -> Option<SignalKind> {
+    let wire::Echo { life, sent, number, lasts_nanos, denials, wall_ms, is_ttl_on } = echo;
     let decode = |wire::Denial { region_id, term, still_leads }| Denial {
         region: region_id.into(),
         term: term.into(),
@@ -60,7 +73,15 @@ fn decode_response(wire::Echo { life, sent, number, lasts_nanos, denials }: wire
     let denials = (denials.len() <= MAX_QUESTIONS).then(|| denials.into_iter().map(decode).collect())?;
     let number = PromiseNumber::new(number)?;
     let lasts = Duration::from_nanos(lasts_nanos);
-    Some(SignalKind::Response(LivenessResponse { life: Life(life), sent: Instant(sent), number, lasts, denials }))
+    let readiness = wall_ms.map(|wall_ms| Readiness { wall_ms, is_ttl_on });
+    Some(SignalKind::Response(LivenessResponse {
+        life: Life(life),
+        sent: Instant(sent),
+        number,
+        lasts,
+        denials,
+        readiness,
+    }))
 }
 
 #[cfg(test)]
@@ -81,6 +102,7 @@ mod tests {
         let denials = vec![Denial { region, term, still_leads: rng.one_in(2) }; count];
         let number = PromiseNumber::MIN | rng.next_u64();
         let lasts = Duration::from_nanos(rng.next_u64());
+        let readiness = rng.one_in(2).then(|| Readiness { wall_ms: rng.next_u64(), is_ttl_on: rng.one_in(2) });
         [
             SignalKind::Heartbeat(LivenessHeartbeat {
                 life,
@@ -89,7 +111,7 @@ mod tests {
                 needs_you: rng.one_in(2),
                 questions,
             }),
-            SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials }),
+            SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness }),
         ]
     }
 

@@ -386,7 +386,7 @@ async fn what_is_no_manifest_or_chunk_is_refused_by_an_answer() {
         let kind = SnapshotOffer { message: Some(message.clone()), manifest: manifest.clone() };
         stream.say(snapshot_frame::Kind::Offer(kind)).await;
         let chunk = SnapshotChunk { family, data: vec![0; data].into(), ..SnapshotChunk::default() };
-        let checksum = snapshot::Chunk::new(0, ColumnFamily::Default, 0, 0, chunk.data.clone()).checksum;
+        let checksum = snapshot::Chunk::new(0, ColumnFamily::Default.into(), 0, 0, chunk.data.clone()).checksum;
         stream.say(snapshot_frame::Kind::Chunk(SnapshotChunk { checksum, ..chunk })).await;
         let (last, _) = stream.end().await;
         assert!(matches!(last, Some(snapshot_answer::Kind::Refused(_))), "{last:?}");

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use proto::log::{
-    Command, CompareAndSwap, Delete, DeleteRange, Guard, GuardedBatch, Operation, Put, RecordChange, WriteBatch,
-    WriteRecords, command, operation,
+    Command, CompareAndSwap, Delete, DeleteRange, Expire, Guard, GuardedBatch, Operation, Put, RecordChange,
+    TimedWrite, WriteBatch, WriteRecords, command, operation,
 };
 use types::{ColumnFamily, KeyRange, RecordChanges};
 
@@ -54,6 +54,29 @@ pub fn compare_and_swap(
 ) -> Command {
     let swap = CompareAndSwap { column_family: number(family), key: key.into(), expected, value };
     Command { kind: Some(command::Kind::CompareAndSwap(swap)) }
+}
+
+/// A batch or a swap whose puts live for so many milliseconds: one number for each put, and 0 for no end. Without any end it stays the
+/// plain write, which every release knows.
+pub fn with_ttls(write: Command, ttls_ms: Vec<u64>) -> Command {
+    if ttls_ms.iter().all(|ttl| *ttl == 0) {
+        return write;
+    }
+    timed(TimedWrite { write: Some(Box::new(write)), ttls_ms, ..TimedWrite::default() })
+}
+
+/// A batch or a swap whose puts end at these times, in Unix milliseconds: one number for each put, or none at all.
+pub fn with_ends(write: Command, ends_ms: Vec<u64>) -> Command {
+    timed(TimedWrite { write: Some(Box::new(write)), ends_ms, ..TimedWrite::default() })
+}
+
+fn timed(write: TimedWrite) -> Command {
+    Command { kind: Some(command::Kind::Timed(Box::new(write))) }
+}
+
+/// Deletes those of the keys whose ends are at or below a time (X3).
+pub fn expire(keys: Vec<Bytes>, now_ms: u64) -> Command {
+    Command { kind: Some(command::Kind::Expire(Expire { now_ms, keys })) }
 }
 
 /// Changes records of the system region: all in this order, or none (C1).

@@ -1,7 +1,7 @@
 //! Checking commands before they are proposed, and the rules of form that apply shares.
 
 use bytes::Bytes;
-use proto::log::{Command, Guard, Operation, command, operation};
+use proto::log::{Command, Guard, Operation, TimedWrite, command, operation};
 use types::limits::{MAX_BATCH_GUARDS, MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use types::reserved::{BEHIND_RESERVED, RESERVED_FAMILY, RESERVED_KEY, is_reserved};
 use types::{ColumnFamily, KeyRange, RequestError, successor};
@@ -39,10 +39,36 @@ pub fn check_command(command: &Command) -> Result<KeyRange, CommandError> {
             swap.expected.iter().chain(&swap.value).try_for_each(|value| check_value(value))?;
             keys.add_key(&swap.key);
         }
+        Some(command::Kind::Timed(timed)) => return check_timed(timed),
+        Some(command::Kind::Expire(_)) => return Err(CommandError("only a region's leader expires keys".to_owned())),
         Some(command::Kind::Records(_)) => return Err(misplaced_records()),
         None => return Err(empty_command()),
     }
     Ok(keys.into_range())
+}
+
+fn check_timed(timed: &TimedWrite) -> Result<KeyRange, CommandError> {
+    let write = timed.write.as_deref().ok_or_else(empty_command)?;
+    let family = |operation: &Operation| match &operation.kind {
+        Some(operation::Kind::Put(put)) => Some(put.column_family),
+        _ => None,
+    };
+    let puts: Vec<u32> = match &write.kind {
+        Some(command::Kind::Write(batch)) => batch.operations.iter().filter_map(family).collect(),
+        Some(command::Kind::Guarded(batch)) => batch.operations.iter().filter_map(family).collect(),
+        Some(command::Kind::CompareAndSwap(swap)) => swap.value.iter().map(|_| swap.column_family).collect(),
+        _ => return Err(empty_command()),
+    };
+    for times in [&timed.ends_ms, &timed.ttls_ms].into_iter().filter(|times| !times.is_empty()) {
+        if times.len() != puts.len() {
+            return Err(CommandError(format!("{} TTLs came for {} puts: give one for each", times.len(), puts.len())));
+        }
+        if let Some((family, _)) = puts.iter().zip(times).find(|(family, time)| **family != 0 && **time != 0) {
+            let family = known_family(*family)?;
+            return Err(CommandError(format!("keys of column family {family} cannot have a TTL: use default")));
+        }
+    }
+    check_command(write)
 }
 
 fn check_guards<'a>(guards: &'a [Guard], keys: &mut Enclosing<'a>) -> Result<(), CommandError> {
@@ -98,6 +124,7 @@ pub fn spare_reserved(command: &mut Command) {
     let operations = match &mut command.kind {
         Some(command::Kind::Write(batch)) => &mut batch.operations,
         Some(command::Kind::Guarded(batch)) => &mut batch.operations,
+        Some(command::Kind::Timed(timed)) => return timed.write.iter_mut().for_each(|write| spare_reserved(write)),
         _ => return,
     };
     for operation in operations {

@@ -10,7 +10,8 @@ use proto::convert::ConvertError;
 use proto::log::{Admin, ChangeMembers, Command, CompactLog, EntryBatch, VerifyHash, admin, command};
 use raft_proto::eraftpb::EntryType;
 use types::entry::{
-    ENTRY_VERSION, GUARDED_ENTRY_VERSION, MERGE_ENTRY_VERSION, OLDEST_ENTRY_VERSION, RECORDS_ENTRY_VERSION, context_of,
+    ENTRY_VERSION, GUARDED_ENTRY_VERSION, MERGE_ENTRY_VERSION, OLDEST_ENTRY_VERSION, RECORDS_ENTRY_VERSION,
+    TIMED_ENTRY_VERSION, context_of,
 };
 use types::{CommandKind, FrozenRegion, LogIndex, MemberChange, RegionEpoch, RegionId, SplitPlan};
 
@@ -113,11 +114,13 @@ fn check_version(version: u32, newest: u32) -> Result<(), String> {
 fn read_batch(data: Bytes, context: &[u8]) -> Result<Content, String> {
     let batch = EntryBatch::decode(data).map_err(|error| error.to_string())?;
     let Some(admin) = batch.admin else {
-        let newer = batch.commands.iter().find_map(|one| match one.kind {
+        let newer = batch.commands.iter().filter_map(|one| match one.kind {
             Some(command::Kind::Records(_)) => Some((RECORDS_ENTRY_VERSION, "changes of records")),
             Some(command::Kind::Guarded(_)) => Some((GUARDED_ENTRY_VERSION, "a guarded batch")),
+            Some(command::Kind::Timed(_) | command::Kind::Expire(_)) => Some((TIMED_ENTRY_VERSION, "a time")),
             _ => None,
         });
+        let newer = newer.max();
         check_version(batch.version, newer.map_or(ENTRY_VERSION, |(version, _)| version))?;
         if let Some((_, what)) = newer.filter(|(version, _)| *version != batch.version) {
             return Err(format!("it holds {what}, which version {} does not have", batch.version));

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use engine::meta::record_key;
 use engine::{Family, StateBatch, StateRead};
-use proto::log::{Command, CompareAndSwap, GuardedBatch, Operation, RecordChange, command, operation};
-use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RequestError, WriteResult};
+use proto::log::{Command, CompareAndSwap, GuardedBatch, Operation, RecordChange, TimedWrite, command, operation};
+use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RequestError, WriteResult, planted};
 
 use crate::command::{check_order, empty_batch, empty_command, empty_operation, known_family, misplaced_records};
 use crate::pending::PendingBatch;
 
-/// Executes a command into the batch. A refused command leaves no trace there.
+/// Executes a command into the batch. A refused command leaves no trace there, but may have expired the keys that it compares.
 ///
 /// # Errors
 /// Only when the engine cannot be read. A refusal is an answer, the same on every replica.
@@ -20,12 +20,72 @@ pub(crate) fn execute(
     command: Command,
 ) -> engine::Result<WriteResult> {
     match command.kind {
-        Some(command::Kind::Write(write)) => Ok(write_all(&mut pending.batch, region, write.operations)),
-        Some(command::Kind::CompareAndSwap(swap)) => compare_and_swap(pending, engine, region, swap),
-        Some(command::Kind::Guarded(batch)) => write_guarded(pending, engine, region, batch),
-        Some(command::Kind::Records(write)) => Ok(write_records(&mut pending.batch, region, write.changes)),
-        None => Ok(Err(empty_command().into())),
+        Some(command::Kind::Timed(timed)) => write_timed(pending, engine, region, *timed),
+        Some(command::Kind::Expire(expire)) => {
+            let now_ms = expire.now_ms;
+            planted!("expire-unconditional", now_ms = u64::MAX);
+            expire_all(pending, engine, region, &expire.keys, now_ms).map(|()| Ok(CommandOutput::Written))
+        }
+        kind => write(pending, engine, region, kind, &[]),
     }
+}
+
+/// Executes a command whose puts get these ends.
+fn write(
+    pending: &mut PendingBatch,
+    engine: &dyn StateRead,
+    region: &RegionDescriptor,
+    kind: Option<command::Kind>,
+    ends_ms: &[u64],
+) -> engine::Result<WriteResult> {
+    let start = pending.batch.save_point();
+    let result = match kind {
+        Some(command::Kind::Write(write)) => write_all(&mut pending.batch, region, write.operations),
+        Some(command::Kind::CompareAndSwap(swap)) => compare_and_swap(pending, engine, region, swap)?,
+        Some(command::Kind::Guarded(batch)) => write_guarded(pending, engine, region, batch)?,
+        Some(command::Kind::Records(write)) => write_records(&mut pending.batch, region, write.changes),
+        Some(command::Kind::Timed(_) | command::Kind::Expire(_)) | None => Err(empty_command().into()),
+    };
+    // After the command's last check: the changes of ends cannot be rolled back (X2).
+    pending.ends.follow(&mut pending.batch, engine, start, ends_ms)?;
+    Ok(result)
+}
+
+fn write_timed(
+    pending: &mut PendingBatch,
+    engine: &dyn StateRead,
+    region: &RegionDescriptor,
+    timed: TimedWrite,
+) -> engine::Result<WriteResult> {
+    let kind = timed.write.and_then(|write| write.kind);
+    let compared: Vec<&Bytes> = match &kind {
+        Some(command::Kind::CompareAndSwap(swap)) if swap.column_family == 0 => vec![&swap.key],
+        Some(command::Kind::Guarded(batch)) => {
+            batch.guards.iter().filter(|guard| guard.column_family == 0).map(|guard| &guard.key).collect()
+        }
+        _ => Vec::new(),
+    };
+    if planted!("failed-swap-keeps-key")
+        && let Some(command::Kind::CompareAndSwap(swap @ CompareAndSwap { expected: Some(_), .. })) = &kind
+        && engine::ends::is_due(engine, &swap.key, timed.now_ms)?
+    {
+        return Ok(Ok(CommandOutput::Compared { swapped: false, previous: None }));
+    }
+    // Before the comparison, and also if it fails: its answer says that the key is gone (X4).
+    expire_all(pending, engine, region, compared, timed.now_ms)?;
+    write(pending, engine, region, kind, &timed.ends_ms)
+}
+
+/// Deletes those keys of the region that are due.
+fn expire_all<'a>(
+    pending: &mut PendingBatch,
+    engine: &dyn StateRead,
+    region: &RegionDescriptor,
+    keys: impl IntoIterator<Item = &'a Bytes>,
+    now_ms: u64,
+) -> engine::Result<()> {
+    let mut own = keys.into_iter().filter(|key| region.range.contains(key));
+    own.try_for_each(|key| pending.ends.expire(&mut pending.batch, engine, key, now_ms))
 }
 
 fn write_all(batch: &mut StateBatch, region: &RegionDescriptor, operations: Vec<Operation>) -> WriteResult {

@@ -1,7 +1,6 @@
 //! Hashing a region, so that replicas can be compared.
 
 use engine::{Family, HashTask, IterRange, meta};
-use types::ColumnFamily;
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// The hash of a region at one index: of its descriptor, and of every key and value of its range in all column families. The
@@ -20,12 +19,12 @@ pub fn hash_region(task: &HashTask) -> engine::Result<u64> {
         }
         return Ok(hash.digest());
     }
-    for family in ColumnFamily::ALL {
+    for family in Family::OF_REGIONS {
         let range = IterRange { skip_cache: true, ..IterRange::new(task.descriptor.range.clone()) };
-        let mut iter = task.data.iter(Family::User(family), range)?;
+        let mut iter = task.data.iter(family, range)?;
         let mut valid = iter.seek_to_first()?;
         while valid {
-            hash.update(&[family as u8]);
+            hash.update(&[family.number()]);
             add_pair(&mut hash, iter.key(), iter.value());
             valid = iter.next()?;
         }

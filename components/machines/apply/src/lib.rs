@@ -63,13 +63,14 @@
 //! releases may have different limits.
 //!
 //! Reading order: [`build`], [`command`], [`applier`], [`round`], [`arbiter`]; inside, `entry`, `execute`, `admin`,
-//! `overlay`, `pending`, `plain`.
+//! `overlay`, `ends`, `pending`, `plain`.
 
 mod admin;
 pub mod applier;
 pub mod arbiter;
 pub mod build;
 pub mod command;
+mod ends;
 mod entry;
 mod execute;
 pub mod hash;

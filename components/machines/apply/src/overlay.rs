@@ -55,10 +55,8 @@ impl Overlay {
             StateOp::DeleteRange(Family::User(family), range) => {
                 self.families[*family as usize].delete_range(range.clone());
             }
-            // No command reads the records of the store itself.
-            StateOp::Put(Family::Meta, ..)
-            | StateOp::Delete(Family::Meta, ..)
-            | StateOp::DeleteRange(Family::Meta, ..) => {}
+            // No command reads the records of the store itself, and the ends have an index of their own.
+            _ => {}
         }
     }
 }
@@ -66,14 +64,18 @@ impl Overlay {
 /// One column family's part. A point is newer than any deleted range that holds it: deleting a range removes the
 /// points in it.
 #[derive(Debug, Default)]
-struct FamilyOverlay {
+pub(crate) struct FamilyOverlay {
     points: BTreeMap<Bytes, Pending>,
     /// Start and end (empty: no upper bound) of deleted ranges that neither touch nor overlap.
     deleted: BTreeMap<Bytes, Bytes>,
 }
 
 impl FamilyOverlay {
-    fn look_up(&self, key: &[u8]) -> Option<Pending> {
+    pub fn set(&mut self, key: Bytes, pending: Pending) {
+        self.points.insert(key, pending);
+    }
+
+    pub fn look_up(&self, key: &[u8]) -> Option<Pending> {
         if let Some(pending) = self.points.get(key) {
             return Some(pending.clone());
         }
@@ -81,7 +83,7 @@ impl FamilyOverlay {
         is_before(key, end).then_some(Pending::Deleted)
     }
 
-    fn delete_range(&mut self, range: KeyRange) {
+    pub fn delete_range(&mut self, range: KeyRange) {
         let end_bound = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
         let inside = self.points.range::<[u8], _>((Bound::Included(&range.start[..]), end_bound));
         let doomed: Vec<Bytes> = inside.map(|(key, _)| key.clone()).collect();

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use engine::{StateBatch, StateRead};
 use types::{Capacities, ColumnFamily, planted};
 
+use crate::ends::PendingEnds;
 use crate::overlay::{Overlay, Pending};
 
 /// A batch that holds this many bytes of keys and values is written at the next entry's end. One entry more may be in
@@ -18,6 +19,7 @@ pub const MAX_BATCH_CHANGES: usize = Capacities::DEFAULT.batch_changes;
 #[derive(Debug, Default)]
 pub(crate) struct PendingBatch {
     pub batch: StateBatch,
+    pub ends: PendingEnds,
     overlay: Overlay,
 }
 
@@ -45,6 +47,7 @@ impl PendingBatch {
     /// Forgets the changes, keeping their memory.
     pub fn clear(&mut self) {
         self.batch.clear();
+        self.ends.clear();
         self.overlay.clear();
     }
 }

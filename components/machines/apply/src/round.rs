@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use engine::meta::apply_state_key;
 use engine::{ApplyState, Change, Entry, Family, SavePoint, StateEngine, StateOp, WriterId};
-use proto::log::Command;
+use proto::log::{Command, command};
+use types::ttl::TTL_SETTING;
 use types::{
     Capacities, ColumnFamily, CommandOutput, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError,
     Round, WriteResponder, WriteResult, planted, prefetch,
@@ -71,6 +72,8 @@ pub struct Written {
     pub deleted_keys: u64,
     /// How many of the deleted keys lay in `default`, where a layer keeps its long values.
     pub deleted_values: u64,
+    /// The earliest end that a key has got (X6).
+    pub earliest_end_ms: Option<u64>,
 }
 
 impl Written {
@@ -108,6 +111,8 @@ pub struct RoundOutcome {
     pub written: BTreeMap<RegionId, Written>,
     /// Commands that were applied; refused ones do not count, a comparison that failed does.
     pub commands: u64,
+    /// Keys that were deleted at their ends.
+    pub expired: u64,
 }
 
 /// One round of an apply poller, and after it the next one: a poller keeps one of these for as long as it lives.
@@ -212,6 +217,7 @@ impl ApplyRound {
     fn apply_entries(&mut self, applier: &mut RegionApplier, task: ApplyTask) -> Result<(), ApplyError> {
         // A follower's entries have waited for long, and have left the processor's caches.
         task.entries.iter().take(self.capacities.deferred_entries).for_each(|entry| prefetch::value(&*entry.data));
+        self.pending.ends.may_exist |= self.engine.has_ends();
         let mut waiting = task.waiting.into_iter().peekable();
         for entry in task.entries {
             if applier.is_removed() {
@@ -272,6 +278,7 @@ impl ApplyRound {
             applier.freeze.is_none().then(|| plain::execute(&mut self.pending.batch, &applier.descriptor, &entry));
         if let Some(commands) = plain.flatten() {
             assert_number(applier.descriptor.id, &state, &responders, commands);
+            self.pending.ends.follow(&mut self.pending.batch, &*self.engine, before, &[])?;
             self.outcome.commands += commands as u64;
             let answers =
                 responders.unwrap_or_default().into_iter().map(|responder| (responder, Ok(CommandOutput::Written)));
@@ -287,6 +294,7 @@ impl ApplyRound {
             }
             Content::Commands { region_version, commands } => {
                 assert_number(region.id, &state, &responders, commands.len());
+                self.check_ready(region.id, state.applied, &commands)?;
                 let responders = responders.unwrap_or_default();
                 if region_version == region.epoch.version && applier.freeze.is_none() {
                     self.execute_all(&region, commands, responders)?;
@@ -303,6 +311,16 @@ impl ApplyRound {
             }
         };
         Ok((state, change))
+    }
+
+    /// A store without the family `expiry` stops at an entry with a time, and so misreads nothing (X7).
+    fn check_ready(&self, region: RegionId, index: LogIndex, commands: &[Command]) -> Result<(), ApplyError> {
+        let has_time = |one: &Command| matches!(one.kind, Some(command::Kind::Timed(_) | command::Kind::Expire(_)));
+        if commands.iter().any(has_time) && !self.engine.keeps_ends() {
+            let cause = format!("the cluster has keys that expire: start this store with {TTL_SETTING}");
+            return Err(ApplyError::Entry { region, index, cause });
+        }
+        Ok(())
     }
 
     fn execute_all(
@@ -336,6 +354,16 @@ impl ApplyRound {
         let is_value = |change: &&StateOp| matches!(change, StateOp::Delete(Family::User(ColumnFamily::Default), _));
         written.deleted_values += changes.iter().filter(is_value).count() as u64;
         written.bytes += bytes as u64;
+        if self.pending.ends.may_exist {
+            // An end is no key of its own.
+            for change in changes.iter().filter(|change| change.family() == Family::Expiry) {
+                written.keys -= 1;
+                written.deleted_keys -= deleted_keys(change);
+            }
+            written.earliest_end_ms =
+                written.earliest_end_ms.into_iter().chain(self.pending.ends.earliest_ms.take()).min();
+            self.outcome.expired += std::mem::take(&mut self.pending.ends.expired);
+        }
     }
 
     /// The range changed between proposing and applying.

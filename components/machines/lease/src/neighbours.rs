@@ -100,6 +100,11 @@ impl Neighbours {
         Self { most_questions: questions.min(MAX_QUESTIONS), ..self }
     }
 
+    /// This process.
+    pub fn life(&self) -> Life {
+        self.life
+    }
+
     /// The times of the protocol.
     pub fn timing(&self) -> Timing {
         self.timing
@@ -163,7 +168,7 @@ impl Neighbours {
         }
     }
 
-    /// Takes a heartbeat, and gives or renews the promise if the rules allow that. The caller adds the denials.
+    /// Takes a heartbeat, and gives or renews the promise if the rules allow that. The caller adds the denials and its readiness.
     pub fn on_heartbeat(&self, from: StoreId, heartbeat: &LivenessHeartbeat) -> Option<LivenessResponse> {
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
@@ -182,7 +187,14 @@ impl Neighbours {
         neighbour.silent_ticks = 0;
         let number = promise.number;
         let lasts = self.timing.promise();
-        Some(LivenessResponse { life: heartbeat.life, sent: heartbeat.sent, number, lasts, denials: Vec::new() })
+        Some(LivenessResponse {
+            life: heartbeat.life,
+            sent: heartbeat.sent,
+            number,
+            lasts,
+            denials: Vec::new(),
+            readiness: None,
+        })
     }
 
     /// Takes the answer to a heartbeat (P3).

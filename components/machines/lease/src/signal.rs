@@ -57,6 +57,17 @@ pub struct LivenessResponse {
     pub lasts: Duration,
     /// The questions to which the answer is no.
     pub denials: Vec<Denial>,
+    /// Only from a store that is ready for keys that expire (X7).
+    pub readiness: Option<Readiness>,
+}
+
+/// What a store says that is ready for keys that expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Readiness {
+    /// Its time of day, in Unix milliseconds (X5).
+    pub wall_ms: u64,
+    /// Whether it knows that all stores are ready.
+    pub is_ttl_on: bool,
 }
 
 /// "Does your peer still lead this region in this term, and am I a member?" (Q4)

@@ -74,6 +74,7 @@ pub(super) struct DiskContents {
     pub(super) faults: Faults,
     pub(super) space: Space,
     pub(super) is_crowded: AtomicBool,
+    pub(super) keeps_ends: AtomicBool,
     pub(super) compaction_bytes: AtomicU64,
     pub(super) start_compaction_bytes: AtomicU64,
 }
@@ -96,6 +97,7 @@ impl MemDisk {
             faults: Faults::default(),
             space: Space::default(),
             is_crowded: AtomicBool::new(false),
+            keeps_ends: AtomicBool::new(false),
             compaction_bytes: AtomicU64::new(0),
             start_compaction_bytes: AtomicU64::new(0),
         };
@@ -116,6 +118,11 @@ impl MemDisk {
     /// `Locked` while it is open already.
     pub fn open_state(&self) -> Result<MemStateEngine> {
         MemStateEngine::open(self.process())
+    }
+
+    /// Gives the state engine the family `expiry`, for good (X7). Call it before the engine is opened.
+    pub fn keep_ends(&self) {
+        self.shared.keeps_ends.store(true, Ordering::Release);
     }
 
     /// Opens a folder for ordinary files.

@@ -18,7 +18,7 @@ use crate::polling::refuse_on_poller;
 use crate::state::VERSION_BYTES;
 use crate::{
     EngineError, Family, FileReader, IngestFile, IterRange, Result, SstWriter, StateBatch, StateEngine, StateIterator,
-    StateRead, StateStatistics, WriterId,
+    StateOp, StateRead, StateStatistics, WriterId, ends,
 };
 
 /// A state engine that lives in memory, on a [`MemDisk`](super::MemDisk).
@@ -78,6 +78,9 @@ impl StateRead for MemStateEngine {
 impl StateEngine for MemStateEngine {
     fn write(&self, batch: &StateBatch) -> Result<()> {
         self.process.reach(FaultPoint::StateWrite)?;
+        if !self.keeps_ends() && batch.ops().iter().any(|op| matches!(op, StateOp::Put(Family::Expiry, ..))) {
+            return Err(ends::not_kept());
+        }
         let limit = self.process.shared.options.write_buffer_bytes;
         let unflushed = self.lock(FaultPoint::StateWrite)?.unflushed_bytes();
         if unflushed > 0 && unflushed.saturating_add(batch.bytes() as u64) > limit {
@@ -127,6 +130,9 @@ impl StateEngine for MemStateEngine {
     /// The files are copied: they stay until [`MemDisk::remove_file`](super::MemDisk::remove_file).
     fn ingest(&self, files: &[IngestFile]) -> Result<()> {
         self.process.reach(FaultPoint::Ingest)?;
+        if !self.keeps_ends() && files.iter().any(|file| file.family == Family::Expiry) {
+            return Err(ends::not_kept());
+        }
         let read = self.read_files(files)?;
         let mut content = self.lock(FaultPoint::Ingest)?;
         let space = &self.process.shared.space;
@@ -140,12 +146,21 @@ impl StateEngine for MemStateEngine {
 
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(ColumnFamily::Default.into());
-        Ok(self.lock(FaultPoint::StateRead)?.current.user_amount_in(range).bytes)
+        let current = &self.lock(FaultPoint::StateRead)?.current;
+        Ok(current.user_amount_in(range).bytes + current.family(Family::Expiry).amount_in(range).bytes)
     }
 
     fn approximate_bytes_in(&self, family: ColumnFamily, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(family.into());
         Ok(self.lock(FaultPoint::StateRead)?.current.family(family.into()).amount_in(range).bytes)
+    }
+
+    fn keeps_ends(&self) -> bool {
+        self.process.shared.keeps_ends.load(Ordering::Acquire)
+    }
+
+    fn has_ends(&self) -> bool {
+        self.keeps_ends() && self.process.shared.state.lock().current.family(Family::Expiry).bytes() > 0
     }
 
     fn is_crowded(&self) -> bool {

@@ -14,14 +14,7 @@ use crate::{Family, StateBatch, StateOp, StateStatistics};
 /// One moment of all column families. Cloning it costs nothing.
 #[derive(Clone, Default)]
 pub(super) struct Moment {
-    families: [Tree; Family::ALL.len()],
-}
-
-const fn place(family: Family) -> usize {
-    match family {
-        Family::User(family) => family as usize,
-        Family::Meta => ColumnFamily::ALL.len(),
-    }
+    families: [Tree; Family::ALL.len() + 1],
 }
 
 fn user_families() -> impl Iterator<Item = Family> {
@@ -30,17 +23,17 @@ fn user_families() -> impl Iterator<Item = Family> {
 
 impl Moment {
     pub(super) fn family(&self, family: Family) -> &Tree {
-        &self.families[place(family)]
+        &self.families[usize::from(family.number())]
     }
 
     fn family_mut(&mut self, family: Family) -> &mut Tree {
-        &mut self.families[place(family)]
+        &mut self.families[usize::from(family.number())]
     }
 
     /// Everything, ordered by family and key.
     pub(super) fn pairs(&self) -> Vec<(Family, Bytes, Bytes)> {
         let mut pairs = Vec::new();
-        for family in Family::ALL {
+        for family in Family::ALL.into_iter().chain([Family::Expiry]) {
             let tree = self.family(family);
             let mut next = tree.first_from(Bound::Unbounded);
             while let Some(node) = next {

@@ -230,6 +230,14 @@ metric_set! {
         pub log_compacted_entries: IntCounter =
             counter("raft_log_gc_entries_total", "Raft entries that compactions removed.");
 
+        pub ttl_on: IntGauge = gauge("ttl_on", "One if the store takes keys with a time to live.");
+        pub expired_keys: IntCounter =
+            counter("ttl_expired_keys_total", "Keys that this store's replicas have deleted at their ends.");
+        pub expiry_lag: Gauge = seconds_gauge("ttl_lag_seconds",
+            "The longest time for which a region led by the store has waited for the deletion of its expired keys.");
+        pub clock_offset: Gauge = seconds_gauge("ttl_clock_offset_seconds",
+            "How far the store's time of day is from the time by which its keys expire.");
+
         /// One for the present state, zero for the others; see [`StoreMetrics::set_state`].
         pub state: ByLabel<StoreStateLabel, IntGauge> =
             gauges("store_state", "One for the state that the store is in, zero for the others.");

@@ -32,6 +32,9 @@ pub struct Export {
     /// Absent in the first request: the store then takes the present moment.
     #[prost(message, optional, tag = "4")]
     pub at: ::core::option::Option<Moment>,
+    /// Whether the caller keeps the ends of keys. Otherwise a region with such keys refuses (X8).
+    #[prost(bool, tag = "5")]
+    pub with_ends: bool,
 }
 /// The data of a region after an entry of its log. They are the same on all stores.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -53,6 +56,12 @@ pub struct Page {
     /// The store does not have the moment. The export of the region must begin again.
     #[prost(bool, tag = "4")]
     pub is_lost: bool,
+    /// The end of each pair, in Unix milliseconds; 0 for none. Empty if no pair has an end.
+    #[prost(uint64, repeated, tag = "5")]
+    pub ends_ms: ::prost::alloc::vec::Vec<u64>,
+    /// The time by which the store expires keys; 0 if it has none.
+    #[prost(uint64, tag = "6")]
+    pub now_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pair {
@@ -60,6 +69,26 @@ pub struct Pair {
     pub key: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
+}
+/// Sets keys of `default` together with their ends, atomically (X8).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<super::super::kvrpcpb::Context>,
+    #[prost(message, repeated, tag = "2")]
+    pub pairs: ::prost::alloc::vec::Vec<Pair>,
+    /// One for each pair, as in a page.
+    #[prost(uint64, repeated, tag = "3")]
+    pub ends_ms: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportResponse {
+    #[prost(message, optional, boxed, tag = "1")]
+    pub region_error: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::super::errorpb::Error>,
+    >,
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 #[cfg(feature = "services")]
@@ -174,6 +203,27 @@ pub mod exports_client {
                 .insert(GrpcMethod::new("raftyard.backup.Exports", "Export"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn import(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImportResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftyard.backup.Exports/Import",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftyard.backup.Exports", "Import"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -194,6 +244,12 @@ pub mod exports_server {
             &self,
             request: tonic::Request<super::ExportRequest>,
         ) -> std::result::Result<tonic::Response<super::ExportResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn import(
+            &self,
+            request: tonic::Request<super::ImportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImportResponse>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
@@ -301,6 +357,49 @@ pub mod exports_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftyard.backup.Exports/Import" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportSvc<T: Exports>(pub Arc<T>);
+                    impl<T: Exports> tonic::server::UnaryService<super::ImportRequest>
+                    for ImportSvc<T> {
+                        type Response = super::ImportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exports>::import(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

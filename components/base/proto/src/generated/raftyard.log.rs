@@ -2,7 +2,7 @@
 /// The data of one normal raft entry: everything that was proposed to a region in one round.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EntryBatch {
-    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of records alone; 5 with a guarded batch. A store refuses to apply a version that it does not know.
+    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of records alone; 5 with a guarded batch; 6 with a timed write or an expiry. A store refuses to apply a version that it does not know.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The region's epoch version when the entry was proposed; commands apply only while it is the region's own.
@@ -18,7 +18,7 @@ pub struct EntryBatch {
 /// One atomic change: all of its operations or none.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
-    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4, 5, 6")]
     pub kind: ::core::option::Option<command::Kind>,
 }
 /// Nested message and enum types in `Command`.
@@ -33,7 +33,35 @@ pub mod command {
         Records(super::WriteRecords),
         #[prost(message, tag = "4")]
         Guarded(super::GuardedBatch),
+        #[prost(message, tag = "5")]
+        Timed(::prost::alloc::boxed::Box<super::TimedWrite>),
+        #[prost(message, tag = "6")]
+        Expire(super::Expire),
     }
+}
+/// A write that knows the time (X4). All times are Unix milliseconds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TimedWrite {
+    /// A batch, a guarded batch or a compare-and-swap.
+    #[prost(message, optional, boxed, tag = "1")]
+    pub write: ::core::option::Option<::prost::alloc::boxed::Box<Command>>,
+    /// The write first deletes the keys that it compares, if their ends are at or below this time.
+    #[prost(uint64, tag = "2")]
+    pub now_ms: u64,
+    /// The end of each put of the write, in order; 0 for none. Empty if no put has an end.
+    #[prost(uint64, repeated, tag = "3")]
+    pub ends_ms: ::prost::alloc::vec::Vec<u64>,
+    /// Only on the way to the leader, which turns these times to live into ends.
+    #[prost(uint64, repeated, tag = "4")]
+    pub ttls_ms: ::prost::alloc::vec::Vec<u64>,
+}
+/// Deletes those of the keys of `default` whose stored ends are at or below the time (X3).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Expire {
+    #[prost(uint64, tag = "1")]
+    pub now_ms: u64,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Changes records of the system region, in order. Other regions refuse it.
 #[derive(Clone, PartialEq, ::prost::Message)]

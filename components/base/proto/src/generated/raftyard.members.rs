@@ -108,7 +108,7 @@ pub struct RegionCall {
     pub peer_id: u64,
     #[prost(message, optional, tag = "3")]
     pub epoch: ::core::option::Option<super::super::metapb::RegionEpoch>,
-    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 20")]
     pub request: ::core::option::Option<region_call::Request>,
 }
 /// Nested message and enum types in `RegionCall`.
@@ -133,6 +133,9 @@ pub mod region_call {
         Export(super::super::backup::Export),
         #[prost(message, tag = "12")]
         GetMany(super::GetMany),
+        /// The key whose time to live is wanted.
+        #[prost(bytes, tag = "20")]
+        GetTtl(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -198,7 +201,7 @@ pub struct Scan {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 20")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -231,7 +234,15 @@ pub mod answer {
         TurnedAway(::prost::alloc::string::String),
         #[prost(message, tag = "11")]
         Page(super::super::backup::Page),
+        #[prost(message, tag = "20")]
+        Ttl(super::Ttl),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Ttl {
+    /// Absent without the key; 0 for a key without an end.
+    #[prost(uint64, optional, tag = "1")]
+    pub left_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Written {

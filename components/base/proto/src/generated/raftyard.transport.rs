@@ -103,6 +103,12 @@ pub struct Echo {
     /// 2,048 at the most.
     #[prost(message, repeated, tag = "5")]
     pub denials: ::prost::alloc::vec::Vec<Denial>,
+    /// The sender's time of day, in Unix milliseconds. Only from a store that is ready for keys that expire (X5, X7).
+    #[prost(uint64, optional, tag = "6")]
+    pub wall_ms: ::core::option::Option<u64>,
+    /// Whether the sender knows that all stores are ready.
+    #[prost(bool, tag = "7")]
+    pub is_ttl_on: bool,
 }
 /// Does the receiver's peer still lead the region in this term, and is the asker a member?
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

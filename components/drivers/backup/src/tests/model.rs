@@ -155,7 +155,7 @@ impl Regions for Model {
             let pairs = page(data, family, &range.intersect(&KeyRange::new(export.start, export.end)));
             let has_more = pairs.len() == PAGE_PAIRS;
             let pairs = pairs.into_iter().map(|(key, value)| backup::Pair { key, value });
-            let mut page = Page { at: Some(at), pairs: pairs.collect(), has_more, is_lost: false };
+            let mut page = Page { at: Some(at), pairs: pairs.collect(), has_more, ..Page::default() };
             state.spoil.iter().for_each(|spoil| spoil(&mut page));
             Ok((region, page))
         })

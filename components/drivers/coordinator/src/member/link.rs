@@ -1,6 +1,7 @@
 //! A member's link to its coordinator and to the other members: the calls that it makes, and the questions that it answers.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -175,6 +176,10 @@ impl Coordination for Link {
 
     fn has_membership_list(&self) -> bool {
         self.hosted.membership_list().is_some()
+    }
+
+    fn members(&self) -> BTreeSet<StoreId> {
+        self.hosted.membership_list().iter().flat_map(|list| list.live()).map(|(store, _)| store).collect()
     }
 
     fn address_of(&self, store: StoreId) -> Option<String> {

@@ -1,5 +1,7 @@
 //! The coordinator of a cluster with replicas, as the parts of a member see it.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use engine::StoreIdent;
 use layer::Reply;
@@ -17,6 +19,9 @@ pub trait Coordination: Send + Sync + 'static {
 
     /// Whether the member has a membership list. Until then, its cluster works as a static one.
     fn has_membership_list(&self) -> bool;
+
+    /// The members in that list that were not removed. None without a list.
+    fn members(&self) -> BTreeSet<StoreId>;
 
     /// The address of another member, by the membership list.
     fn address_of(&self, store: StoreId) -> Option<String>;

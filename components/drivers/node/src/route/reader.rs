@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use routes::{RangeWalk, Seek};
 use types::limits::{MAX_ENTRY_BYTES, MAX_SCAN_PAIRS};
-use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor};
+use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, Ttl};
 
 use super::feed::Feed;
 use super::operation::Operation;
@@ -77,6 +77,19 @@ impl Reader {
             // In a box of its own, so that a read under a lease does not pay for this large future.
             match Box::pin(routing.request(Seek::At(&key), routing.deadline(), OnUnknown::RetryRead, build)).await? {
                 (_, RegionResponse::Value(value)) => Ok(value),
+                (_, other) => Err(unexpected(&other)),
+            }
+        })
+    }
+
+    /// The time to live of a key of column family `default`.
+    #[doc(hidden)]
+    pub fn ttl(&self, key: Bytes) -> Operation<Ttl> {
+        let routing = self.routing.clone();
+        Operation::new(async move {
+            let build = |_: &RegionDescriptor| Ok(RegionRequest::Ttl { key: key.clone() });
+            match routing.request(Seek::At(&key), routing.deadline(), OnUnknown::RetryRead, build).await? {
+                (_, RegionResponse::Ttl(ttl)) => Ok(ttl),
                 (_, other) => Err(unexpected(&other)),
             }
         })

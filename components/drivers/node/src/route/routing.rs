@@ -18,7 +18,7 @@ use types::{Instant, RegionDescriptor, RequestError, Responder};
 use super::timers::{RESOLUTION, Timers};
 use crate::error::Error;
 use crate::members::{Coordination, MemberStatus, Network, Sealed};
-use crate::serve::request::{RegionRequest, RegionResponse, execute_call};
+use crate::serve::request::{RegionRequest, RegionResponder, RegionResponse, execute_call};
 use crate::serve::{Call, Request, serve};
 
 /// How long a request waits before it is tried again.
@@ -85,7 +85,7 @@ impl Routing {
         unknown: OnUnknown,
         build: impl Fn(&RegionDescriptor) -> Result<RegionRequest, Error>,
     ) -> Result<(Arc<RegionDescriptor>, RegionResponse), Error> {
-        let ask = |route: &Route, responder| {
+        let ask = |route: &Route, responder: RegionResponder| {
             let leader = route.peer;
             let header = route.header();
             let request = build(&route.region)?;
@@ -97,6 +97,9 @@ impl Routing {
                     call.deadline = Some(self.store.now() + deadline.since(self.timers.now()));
                 }
                 execute_call(&self.store, call, responder);
+            } else if let Some(Err(refusal)) = request.needs_ttl().then(|| self.store.check_ttl()) {
+                // A leader of an earlier release would not know the request, and could not name the setting.
+                responder.respond(Err(refusal));
             } else {
                 self.network.call(leader.store_id, self.seal((header, request)), responder);
             }

@@ -91,9 +91,10 @@ impl Writer {
         Operation::new(async move { propose(&routing, apply::build::batch(batch.operations)).await.map(drop) })
     }
 
-    /// Applies operations atomically if all guards hold. All keys must lie in one region.
-    pub fn guarded(&self, guards: Vec<Guard>, operations: Vec<KeyOperation>) -> Operation<()> {
-        let applied = self.command(apply::build::guarded(guards.clone(), operations));
+    /// Applies operations atomically if all guards hold. All keys must lie in one region. `ttls_ms` is empty, or has the
+    /// time to live of each put.
+    pub fn guarded(&self, guards: Vec<Guard>, operations: Vec<KeyOperation>, ttls_ms: Vec<u64>) -> Operation<()> {
+        let applied = self.command(apply::build::with_ttls(apply::build::guarded(guards.clone(), operations), ttls_ms));
         Operation::new(async move {
             match applied.await? {
                 CommandOutput::Written => Ok(()),

@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
 use proto::backup::{Export, Page};
-use proto::log::Command;
+use proto::log::{Command, command};
 use store::{Found, Query, RegionView, Scan, StoreHandle};
 use types::{
-    ColumnFamily, CommandOutput, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId,
+    ColumnFamily, CommandOutput, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId, Ttl,
 };
 
 use super::{Admin, Call, Request, Response, serve};
@@ -78,12 +78,22 @@ pub enum RegionRequest {
         /// The keys.
         keys: Vec<Bytes>,
     },
+    /// Read the time to live of a key of `default`.
+    Ttl {
+        /// The key.
+        key: Bytes,
+    },
 }
 
 impl RegionRequest {
     /// Whether the request is sure to change nothing.
     pub fn is_read(&self) -> bool {
-        matches!(self, Self::Get { .. } | Self::GetMany { .. } | Self::Scan { .. } | Self::Export(_))
+        matches!(self, Self::Get { .. } | Self::GetMany { .. } | Self::Scan { .. } | Self::Export(_) | Self::Ttl { .. })
+    }
+
+    /// Whether only a cluster with TTL on knows the request.
+    pub(crate) fn needs_ttl(&self) -> bool {
+        matches!(self, Self::Write(Command { kind: Some(command::Kind::Timed(_)) }) | Self::Ttl { .. })
     }
 }
 
@@ -109,6 +119,8 @@ pub enum RegionResponse {
     Layer(Bytes),
     /// A page of a backup.
     Page(Page),
+    /// A key's time to live.
+    Ttl(Ttl),
 }
 
 /// Bytes of keys and values with which the answer to a [`RegionRequest::Scan`] ends; one pair comes at least.
@@ -148,6 +160,7 @@ impl From<RegionRequest> for Request {
                 Self::Read(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
             }
             RegionRequest::GetMany { family, keys } => Self::Read(Query::MultiGet { family, keys }),
+            RegionRequest::Ttl { key } => Self::Read(Query::Ttl { key }),
             RegionRequest::Export(export) => Self::Read(Query::Export(export)),
             RegionRequest::Split { keys } => Self::Admin(Admin::Split { keys }),
             RegionRequest::Replace { from, to } => Self::Admin(Admin::Replace { from, to }),
@@ -163,6 +176,7 @@ fn region_response(response: Response) -> RegionResponse {
         Response::Read(read) => match read.found {
             Found::Value(value) => RegionResponse::Value(value),
             Found::Pairs { pairs, exhausted } => RegionResponse::Pairs { pairs, exhausted },
+            Found::Ttl(ttl) => RegionResponse::Ttl(ttl),
             Found::Page(page) => RegionResponse::Page(page),
             Found::Encoded(_) | Found::Checksum(_) | Found::Snapshot(_) => {
                 unreachable!("a `RegionRequest` reads only values and pairs")

@@ -272,7 +272,7 @@ pub fn deliver(built: BuiltSnapshot, to: &Host) -> Received {
 }
 
 /// The family of files that are made by hand.
-pub const FAMILY: ColumnFamily = ColumnFamily::Write;
+pub const FAMILY: engine::Family = engine::Family::User(ColumnFamily::Write);
 
 /// Ingests what a build made into another store, as its receiver will.
 pub fn ingest(from: &Host, built: &snapshot::BuiltSnapshot, to: &dyn StateEngine) {
@@ -280,7 +280,7 @@ pub fn ingest(from: &Host, built: &snapshot::BuiltSnapshot, to: &dyn StateEngine
     let files: Vec<IngestFile> = places
         .map(|(host, file)| {
             let name = FileName::new(built.key(), Part::Data(file.family, host as u32)).to_string();
-            IngestFile { family: file.family.into(), path: from.files.path(&name) }
+            IngestFile { family: file.family, path: from.files.path(&name) }
         })
         .collect();
     to.ingest(&files).unwrap();
@@ -289,7 +289,7 @@ pub fn ingest(from: &Host, built: &snapshot::BuiltSnapshot, to: &dyn StateEngine
 /// A file of these keys as the engine writes it.
 pub fn file(host: &Host, keys: &[&str]) -> Bytes {
     let name = "hostile";
-    let mut writer = host.engine.sst_writer(FAMILY.into(), &host.files.path(name)).unwrap();
+    let mut writer = host.engine.sst_writer(FAMILY, &host.files.path(name)).unwrap();
     keys.iter().for_each(|key| writer.put(key.as_bytes(), b"value").unwrap());
     writer.finish().unwrap();
     let bytes = host.read(name).into();
@@ -304,7 +304,13 @@ pub fn entry(bytes: &Bytes, first: &'static str, last: &'static str, keys: u64) 
 }
 
 pub fn manifest(files: Vec<FileEntry>) -> Manifest {
-    Manifest { region: region(), index: INDEX.into(), term: TERM.into(), content: Content::Files(files) }
+    Manifest {
+        region: region(),
+        index: INDEX.into(),
+        term: TERM.into(),
+        content: Content::Files(files),
+        needs_expiry: false,
+    }
 }
 
 /// Hands a file in, chunk by chunk, and looks through it.

@@ -68,6 +68,7 @@ impl Stepper {
     pub fn tick(&mut self) {
         self.parts.liveness.tick();
         self.parts.layers.tick();
+        self.parts.passes.tick();
     }
 
     /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.

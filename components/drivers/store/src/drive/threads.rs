@@ -80,10 +80,11 @@ impl Store {
             others.push(spawn(spawner, &format!("scan-{store}-{number}"), run)?);
         }
         others.push(spawn_periodic(spawner, format!("tick-{store}"), config.tick, stopped.clone(), {
-            let StoreParts { liveness, layers, supervisor, .. } = StoreParts::clone(&parts);
+            let StoreParts { liveness, layers, passes, supervisor, .. } = StoreParts::clone(&parts);
             let tick = move || {
                 liveness.tick();
                 layers.tick();
+                passes.tick();
             };
             move || _ = supervisor.check(catch(&tick).map(Ok), RegionId(0))
         })?);

@@ -5,6 +5,7 @@
 //! Invariant: each responder gets exactly one answer, also when the store is busy, stops or has failed.
 
 mod catch_up;
+mod expiry;
 mod layers;
 mod network;
 mod reads;
@@ -38,6 +39,7 @@ use crate::peer::{RaftMessage, RebuildResponder};
 use crate::regions::{RequestKind, Served};
 
 pub use self::catch_up::{Backlog, CatchUp};
+pub use self::expiry::ExpiryStatus;
 pub use self::layers::LayerHandle;
 pub use self::vitals::Vitals;
 pub use self::watch::{RegionEvent, RegionWatch};
@@ -163,6 +165,9 @@ impl StoreHandle {
             Ok(keys) => keys,
             Err(error) => return responder.respond(Err(RequestError::Invalid { reason: error.to_string() })),
         };
+        if let Err(error) = self.parts.expiry.stamp(&mut command) {
+            return responder.respond(Err(error));
+        }
         self.propose(header, command, keys, deadline, responder);
     }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use engine::{EngineError, meta};
 use region::{MessageType, RegionMessage};
 use snapshot::{Announced, Reception, Refusal, RefusalKind};
+use types::ttl::TTL_SETTING;
 use types::{LogIndex, RegionId, StoreId, planted};
 
 use super::{Lifecycle, PeerState};
@@ -30,6 +31,10 @@ impl Lifecycle {
         }
         if !self.env.status.is_running() {
             return Err(refusal(RefusalKind::Later, "the store is stopping"));
+        }
+        if snapshot::needs_expiry(&manifest) && !self.env.engines.state.keeps_ends() {
+            let reason = format!("the cluster has TTL on: start store {store} with {TTL_SETTING}");
+            return Err(refusal(RefusalKind::Unwanted, &reason));
         }
         let descriptor = meta::decode_descriptor(&snapshot.data)
             .map_err(|_| refusal(RefusalKind::Damaged, "its head does not say where the region lies"))?;

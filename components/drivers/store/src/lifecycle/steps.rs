@@ -75,7 +75,7 @@ pub(crate) fn birth_records(descriptor: &RegionDescriptor, peer: PeerId) -> [Log
 
 /// Adds range tombstones to a batch. A crash may undo them like any other write (D6).
 pub(crate) fn clear(batch: &mut StateBatch, range: &KeyRange) {
-    for family in ColumnFamily::ALL {
+    for family in Family::OF_REGIONS {
         batch.delete_range(family, range.clone());
     }
 }
@@ -84,7 +84,7 @@ pub(crate) fn clear(batch: &mut StateBatch, range: &KeyRange) {
 /// meanwhile. An uninitialized peer's range is usually empty: an unnecessary tombstone would need a flush, and RocksDB would then
 /// put the ingested files into its first level.
 fn clear_keys(state: &dyn StateEngine, batch: &mut StateBatch, range: &KeyRange) -> Result<(), StoreError> {
-    for family in ColumnFamily::ALL {
+    for family in Family::OF_REGIONS {
         if holds_keys_of(state, family, range)? {
             batch.delete_range(family, range.clone());
         }
@@ -94,7 +94,7 @@ fn clear_keys(state: &dyn StateEngine, batch: &mut StateBatch, range: &KeyRange)
 
 /// Whether a range has any key.
 pub(crate) fn holds_keys(state: &dyn StateEngine, range: &KeyRange) -> Result<bool, StoreError> {
-    for family in ColumnFamily::ALL {
+    for family in Family::OF_REGIONS {
         if holds_keys_of(state, family, range)? {
             return Ok(true);
         }
@@ -102,9 +102,9 @@ pub(crate) fn holds_keys(state: &dyn StateEngine, range: &KeyRange) -> Result<bo
     Ok(false)
 }
 
-fn holds_keys_of(state: &dyn StateEngine, family: ColumnFamily, range: &KeyRange) -> Result<bool, StoreError> {
+fn holds_keys_of(state: &dyn StateEngine, family: Family, range: &KeyRange) -> Result<bool, StoreError> {
     let keys = IterRange { key_only: true, ..IterRange::new(range.clone()) };
-    Ok(state.iter(Family::User(family), keys)?.seek_to_first()?)
+    Ok(state.iter(family, keys)?.seek_to_first()?)
 }
 
 /// Installs a snapshot (D10): clears the ranges of the marker, ingests the files, then writes the region's records and

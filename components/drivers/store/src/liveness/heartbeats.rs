@@ -42,6 +42,7 @@ impl Liveness {
     fn send_heartbeats(&self) {
         let from = self.env.ident.store;
         let mut needed = self.regions.table().hosts();
+        needed.extend(self.expiry.switch.missing());
         needed.remove(&from);
         // The clock is read before any heartbeat leaves (P3).
         for (to, heartbeat) in self.neighbours.heartbeats(&needed, self.env.clock.uptime()) {
@@ -80,11 +81,15 @@ impl Liveness {
                 if let Some(mut response) = self.neighbours.on_heartbeat(from, &heartbeat) {
                     response.denials =
                         heartbeat.questions.iter().filter_map(|question| self.answer(question)).collect();
+                    response.readiness = self.expiry.readiness();
                     self.env.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Response(response) });
                 }
             }
             SignalKind::Response(response) => {
                 self.neighbours.on_response(from, &response, self.env.clock.uptime());
+                if let Some(readiness) = response.readiness.filter(|_| response.life == self.neighbours.life()) {
+                    self.expiry.hear(from, readiness, response.sent);
+                }
                 for denial in response.denials {
                     // If the mailbox is full, the follower asks again.
                     self.router.send(denial.region, Input::Lease(LeaseInput::Denied(from, denial)));

@@ -20,6 +20,7 @@ use types::RegionId;
 use self::delays::Delays;
 use self::ticks::Ticks;
 use crate::env::Env;
+use crate::expiry::Expiry;
 use crate::peer::Router;
 use crate::regions::Regions;
 
@@ -30,6 +31,7 @@ pub(crate) struct Liveness {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    expiry: Arc<Expiry>,
     neighbours: Arc<Neighbours>,
     ticks: Ticks,
     delays: Delays,
@@ -38,7 +40,7 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
+    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>, expiry: &Arc<Expiry>) -> Self {
         let config = &env.config.region;
         let now = env.clock.uptime();
         // The time is for drivers that give each start the same seed.
@@ -48,6 +50,7 @@ impl Liveness {
             env: Arc::clone(env),
             regions: Arc::clone(regions),
             router: Arc::clone(router),
+            expiry: Arc::clone(expiry),
             neighbours: Arc::new(Neighbours::new(life, timing).asking_at_most(config.capacities.liveness_questions)),
             ticks: Ticks::new(&config.capacities),
             delays: Delays::default(),

@@ -10,9 +10,11 @@ use std::sync::Arc;
 use crate::disk::{DiskWatch, Instances, Watermark};
 use crate::env::Env;
 use crate::error::StoreError;
+use crate::expiry::Expiry;
 use crate::layers::Layers;
 use crate::lifecycle::{Claims, Lifecycle};
 use crate::liveness::Liveness;
+use crate::passes::Passes;
 use crate::peer::Router;
 use crate::reads::Reads;
 use crate::regions::Regions;
@@ -26,12 +28,14 @@ pub(crate) struct StoreParts {
     pub(crate) env: Arc<Env>,
     pub(crate) regions: Arc<Regions>,
     pub(crate) router: Arc<Router>,
+    pub(crate) expiry: Arc<Expiry>,
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) disk: Arc<DiskWatch>,
     pub(crate) watermark: Arc<Watermark>,
     pub(crate) instances: Arc<Instances>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) reads: Arc<Reads>,
+    pub(crate) passes: Arc<Passes>,
     pub(crate) layers: Arc<Layers>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) supervisor: Arc<Supervisor>,
@@ -43,12 +47,14 @@ impl StoreParts {
         let env = Arc::new(env);
         let regions = Arc::new(Regions::new(&env));
         let router = Arc::new(Router::new(&env));
-        let liveness = Arc::new(Liveness::new(&env, &regions, &router));
+        let expiry = Arc::new(Expiry::new(&env, &regions)?);
+        let liveness = Arc::new(Liveness::new(&env, &regions, &router, &expiry));
         let disk = Arc::new(DiskWatch::new(&env, &liveness));
         let watermark = Arc::new(Watermark::new(env.config.max_deferred_deletions));
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));
-        let snapshots = Arc::new(Snapshots::new(&env, &router, &disk, next_snapshot));
-        let reads = Arc::new(Reads::new(&env, &regions, &router, &watermark));
+        let snapshots = Arc::new(Snapshots::new(&env, &router, &expiry, &disk, next_snapshot));
+        let reads = Arc::new(Reads::new(&env, &regions, &router, &expiry, &watermark));
+        let passes = Passes::new(&env, &regions, &router, &expiry, &reads);
         let layers = Layers::new(&env, &regions, &router, &reads);
         let lifecycle = Arc::new(Lifecycle::new(&env, &regions, &router, &liveness, &watermark, &snapshots, claims)?);
         let supervisor = Arc::new(Supervisor::new(&env, &router, &reads, &layers));
@@ -56,12 +62,14 @@ impl StoreParts {
             env,
             regions,
             router,
+            expiry,
             liveness,
             disk,
             watermark,
             instances,
             snapshots,
             reads,
+            passes,
             layers,
             lifecycle,
             supervisor,

@@ -114,7 +114,7 @@ impl ApplyPoller {
 
     fn report(&self, outcome: RoundOutcome) {
         let clock = &self.env.clock;
-        let RoundOutcome { answers, applied, truncations, round, commands, written, .. } = outcome;
+        let RoundOutcome { answers, applied, truncations, round, commands, written, expired, .. } = outcome;
         let metrics = &self.env.metrics;
         metrics.apply_commands.inc_by(commands);
         let ended = clock.now();
@@ -122,6 +122,9 @@ impl ApplyPoller {
         self.liveness.note_wait(ended.since(self.waits_since));
         if commands > 0 {
             self.liveness.note_writes();
+        }
+        if expired > 0 {
+            metrics.expired_keys.inc_by(expired);
         }
         if written.values().any(apply::Written::has_deleted_range) {
             self.watermark.deleted_range(self.writer, round);

@@ -1,16 +1,18 @@
 //! A query that runs on one snapshot of a region.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
-use engine::{IterRange, RegionSnapshot};
+use engine::{IterRange, RegionSnapshot, ends};
 use layer::ReadError;
-use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, successor};
+use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Ttl, successor};
 
 use super::checksum::Checksum;
 use super::pairs::{AnswerBudget, EncodedAnswer, Pairs};
 use super::query::{Found, Scan};
 use super::scanner::{Scanner, Slice};
+use crate::expiry::NO_TIME;
 
 /// The keys and bytes of a read, for the region's load.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub(super) enum Cursor {
     Scan { scanner: Scanner, max_bytes: usize, span: KeyRange, found: Pairs },
     EncodedScan { scanner: Scanner, max_bytes: usize, span: KeyRange, found: EncodedAnswer },
     Checksum { scanner: Scanner, span: KeyRange, sum: Checksum },
+    Get { family: ColumnFamily, key: Bytes, found: Option<Bytes> },
+    Ttl { key: Bytes, now_ms: Option<u64>, found: Ttl },
 }
 
 impl Cursor {
@@ -79,6 +83,14 @@ impl Cursor {
                 sum.add(key, value);
                 Ok(ControlFlow::Continue(()))
             }),
+            Self::Get { family, key, found } => {
+                *found = value(region, *family, key)?;
+                Ok(true)
+            }
+            Self::Ttl { key, now_ms, found } => {
+                *found = ttl(region, key, *now_ms)?;
+                Ok(true)
+            }
         }
     }
 
@@ -103,6 +115,16 @@ impl Cursor {
             }
             Self::Checksum { span, sum, .. } => {
                 (Found::Checksum(sum), ReadStats { range: span, keys: sum.pairs, bytes: sum.bytes })
+            }
+            Self::Get { key, found, .. } => {
+                let bytes = found.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
+                let range = KeyRange { end: successor(&key), start: key };
+                let stats = ReadStats { range, keys: found.is_some().into(), bytes };
+                (Found::Value(found), stats)
+            }
+            Self::Ttl { key, found, .. } => {
+                let range = KeyRange { end: successor(&key), start: key };
+                (Found::Ttl(found), ReadStats { range, keys: (found != Ttl::Absent).into(), bytes: 0 })
             }
         }
     }
@@ -149,6 +171,14 @@ pub(super) fn check_key(region: &RegionDescriptor, key: &Bytes) -> Result<(), Re
 pub(super) fn value(region: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result<Option<Bytes>, ReadError> {
     check_key(&region.descriptor, key)?;
     Ok(region.user_value(family, key)?)
+}
+
+fn ttl(region: &RegionSnapshot, key: &Bytes, now_ms: Option<u64>) -> Result<Ttl, ReadError> {
+    if value(region, ColumnFamily::Default, key)?.is_none() {
+        return Ok(Ttl::Absent);
+    }
+    let Some(end_ms) = ends::read(&*region.data, key)? else { return Ok(Ttl::Forever) };
+    Ok(Ttl::Left(Duration::from_millis(end_ms.saturating_sub(now_ms.ok_or(NO_TIME)?).max(1))))
 }
 
 #[cfg(test)]

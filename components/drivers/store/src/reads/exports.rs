@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::{RegionSnapshot, meta};
+use engine::{Family, IterRange, RegionSnapshot, ends, meta};
 use layer::ReadError;
 use parking_lot::Mutex;
 use proto::backup::{Export, Moment, Page, Pair};
-use types::{ColumnFamily, Instant, KeyRange, RequestError};
+use types::{ColumnFamily, Instant, KeyRange, RequestError, successor};
 
 use super::query::{Found, Scan};
 
@@ -51,12 +51,22 @@ impl Exports {
         let region = present.descriptor.id;
         let state = meta::read_region(&*present.data, region)?.ok_or(RequestError::RegionNotFound { region })?;
         let present_moment = Moment { region_id: region.0, index: state.apply_state.applied.0 };
+        let range = KeyRange::new(export.start, export.end);
         let at = export.at.unwrap_or(present_moment);
         let is_present = at == present_moment;
+        // Before a snapshot is kept for the caller. A later page comes from the same moment, which has no ends then.
+        if !export.with_ends && is_present {
+            let own = IterRange::new(range.intersect(&present.descriptor.range));
+            if present.data.iter(Family::Expiry, own)?.seek_to_first()? {
+                let reason =
+                    "keys of this region expire, and this program would not save their ends: use a newer raftyard";
+                return Err(invalid(reason.to_owned()).into());
+            }
+        }
         let Some(snapshot) = self.keep(at, is_present.then_some(present), now)? else { return Ok(None) };
         let scan = Scan {
             family,
-            ranges: vec![KeyRange::new(export.start, export.end)],
+            ranges: vec![range],
             limit: PAGE_PAIRS,
             max_bytes: PAGE_BYTES,
             reverse: false,
@@ -89,20 +99,40 @@ impl Exports {
         Ok(Some(new))
     }
 
-    /// The page with the result of its scan.
-    pub(super) fn close(&self, OpenPage { at, family }: OpenPage, found: Found) -> Page {
+    /// The page with the result of its scan of `region`.
+    pub(super) fn close(&self, page: OpenPage, region: &RegionSnapshot, found: Found) -> Result<Page, ReadError> {
+        let OpenPage { at, family } = page;
         let (pairs, exhausted) = found.into_pairs();
         if exhausted && ColumnFamily::ALL.last() == Some(&family) {
             self.0.lock().remove(&name(at));
         }
-        let pairs = pairs.into_iter().map(|(key, value)| Pair { key, value }).collect();
-        Page { at: Some(at), pairs, has_more: !exhausted, is_lost: false }
+        let pairs: Vec<Pair> = pairs.into_iter().map(|(key, value)| Pair { key, value }).collect();
+        let ends_ms = if family == ColumnFamily::Default { ends_of(region, &pairs)? } else { Vec::new() };
+        Ok(Page { at: Some(at), pairs, has_more: !exhausted, ends_ms, ..Page::default() })
     }
 
     /// Ends the snapshots that no backup reads.
     pub(super) fn expire(&self, now: Instant) {
         self.0.lock().retain(|_, (_, asked)| now.since(*asked) < IDLE_TIMEOUT);
     }
+}
+
+/// The end of each of some sorted pairs, and 0 for none. Empty if no pair has an end (X8).
+fn ends_of(region: &RegionSnapshot, pairs: &[Pair]) -> engine::Result<Vec<u64>> {
+    let mut ends_ms = Vec::new();
+    let Some((first, last)) = pairs.first().zip(pairs.last()) else { return Ok(ends_ms) };
+    let range =
+        IterRange { skip_cache: true, ..IterRange::new(KeyRange::new(first.key.clone(), successor(&last.key))) };
+    let mut iter = region.data.iter(Family::Expiry, range)?;
+    let mut is_valid = iter.seek_to_first()?;
+    while is_valid {
+        if let Ok(place) = pairs.binary_search_by(|pair| pair.key[..].cmp(iter.key())) {
+            ends_ms.resize(pairs.len(), 0);
+            ends_ms[place] = ends::decode(iter.value())?;
+        }
+        is_valid = iter.next()?;
+    }
+    Ok(ends_ms)
 }
 
 fn name(at: Moment) -> (u64, u64) {

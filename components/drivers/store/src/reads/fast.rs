@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use engine::ends;
 use region::ReadLease;
 use types::{ColumnFamily, KeyRange, successor};
 
@@ -41,6 +42,11 @@ impl Reads {
             return None;
         }
         let leased = read_leases::of_key(&self.regions, key.borrow()).filter(|leased| self.holds(leased))?;
+        // The end before the value: a value that is written in between is not due yet. A due key needs an entry (X3).
+        let is_due = |now_ms| ends::is_due(&*self.env.engines.state, key.borrow(), now_ms).unwrap_or(true);
+        if self.due_time(&leased).is_some_and(is_due) {
+            return None;
+        }
         Some(FastRead { leased, family, key })
     }
 

@@ -40,11 +40,14 @@ impl Reads {
     }
 
     /// Whether a query is short enough for the calling thread.
-    pub(super) fn is_short(&self, query: &Query) -> bool {
+    pub(super) fn is_short(&self, query: &Query, leased: &Leased) -> bool {
         match query {
-            Query::Get { .. } => self.may_read_here(1),
+            Query::Get { .. } | Query::Ttl { .. } => self.may_read_here(1),
             Query::MultiGet { keys, .. } => self.may_read_here(keys.len()),
-            Query::Scan(scan) | Query::EncodedScan(scan) => self.has_short_slice(scan),
+            // One move may pass a thousand due keys.
+            Query::Scan(scan) | Query::EncodedScan(scan) => {
+                self.has_short_slice(scan) && self.due_time(leased).is_none()
+            }
             // The responder of a snapshot may read for as long as it likes.
             Query::Checksum { .. } | Query::Export(_) | Query::Snapshot => false,
         }
@@ -55,6 +58,12 @@ impl Reads {
     fn has_short_slice(&self, scan: &Scan) -> bool {
         let is_bounded = scan.ranges.len() == 1 && !scan.reverse && !self.watermark.has_unflushed_range_delete();
         is_bounded && self.may_read_here(scan.limit.clamp(1, Slice::QUICK.pairs))
+    }
+
+    /// The present time, if a key of a leased region may be due.
+    #[inline]
+    pub(super) fn due_time(&self, leased: &Leased) -> Option<u64> {
+        if self.expiry.has_ends() { self.expiry.due_time(&leased.counters) } else { None }
     }
 
     /// The caller may be a responder or an observer on a raft poller (V5).

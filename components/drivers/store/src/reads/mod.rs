@@ -19,7 +19,8 @@
 //! - Both kinds of workers have a bounded queue. When it is full, the answer is "busy".
 //!
 //! Reading order: [`query`], `unchecked`, `local` with `read_leases` and `detour`, `fast`, `worker`, `cursor` with `pairs`,
-//! `scanner`. The reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`.
+//! `scanner`. The reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`. `unexpired`
+//! finds the keys that are due.
 
 mod checksum;
 mod cursor;
@@ -33,6 +34,7 @@ mod read_leases;
 mod scanner;
 mod system;
 mod unchecked;
+mod unexpired;
 mod worker;
 
 use std::sync::Arc;
@@ -55,6 +57,7 @@ use self::worker::{Granted, Meter, PendingRead, Unfinished};
 use crate::disk::Watermark;
 use crate::env::{Env, catch};
 use crate::error::StoreError;
+use crate::expiry::Expiry;
 use crate::peer::Router;
 use crate::regions::Regions;
 
@@ -96,6 +99,7 @@ pub(crate) struct Reads {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    expiry: Arc<Expiry>,
     watermark: Arc<Watermark>,
     /// A read in a mailbox holds the queues alone, so it does not keep the store open.
     queues: Arc<Queues>,
@@ -108,6 +112,7 @@ impl Reads {
         env: &Arc<Env>,
         regions: &Arc<Regions>,
         router: &Arc<Router>,
+        expiry: &Arc<Expiry>,
         watermark: &Arc<Watermark>,
     ) -> Self {
         let metrics = |queue| QueueMetrics {
@@ -124,6 +129,7 @@ impl Reads {
             env,
             regions,
             router,
+            expiry: Arc::clone(expiry),
             watermark: Arc::clone(watermark),
             queues: Arc::new(Queues { quick, long, meter }),
             detours: Detours::default(),
@@ -148,11 +154,12 @@ impl Reads {
         let mut pending = PendingRead::new(self.meter(), header, deadline, budget, replica_read, responder);
         let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(pending, query) };
         let grant = leased.read_lease.grant();
+        let is_short = self.is_short(&query, &leased);
         pending.leased = Some(leased);
         self.env.metrics.lease_reads.inc();
         let detour = self.detours.of_this_thread();
         let began = pending.since;
-        if self.is_short(&query) && detour.is_over(began) {
+        if is_short && detour.is_over(began) {
             Granted { pending, query, grant }.begin(self);
             detour.note_read(began, self.env.clock.now());
         } else {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use proto::backup::{Export, Page};
 use proto::scan::EncodedPairs;
-use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder};
+use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder, Ttl};
 
 use super::checksum::Checksum;
 use crate::regions::RequestKind;
@@ -55,6 +55,11 @@ pub enum Query {
         /// The key.
         key: Bytes,
     },
+    /// The time to live of a key of `default`.
+    Ttl {
+        /// The key.
+        key: Bytes,
+    },
     /// The pairs of those of the keys that have a value, in the order of the keys.
     MultiGet {
         /// Where to look.
@@ -81,7 +86,7 @@ impl Query {
     /// The kind under which the query is counted. `None` for a snapshot, because the caller reads it, and for a backup.
     pub(super) fn kind(&self) -> Option<RequestKind> {
         match self {
-            Self::Get { .. } | Self::MultiGet { .. } => Some(RequestKind::Get),
+            Self::Get { .. } | Self::Ttl { .. } | Self::MultiGet { .. } => Some(RequestKind::Get),
             Self::Scan(_) | Self::EncodedScan(_) | Self::Checksum { .. } => Some(RequestKind::Scan),
             Self::Export(_) | Self::Snapshot => None,
         }
@@ -121,6 +126,8 @@ pub struct ReadAnswer {
 pub enum Found {
     /// By [`Query::Get`].
     Value(Option<Bytes>),
+    /// By [`Query::Ttl`].
+    Ttl(Ttl),
     /// By [`Query::MultiGet`] and [`Query::Scan`].
     Pairs {
         /// In the order asked for.
@@ -153,6 +160,17 @@ impl Found {
         match self {
             Self::Value(value) => value,
             other => other.confused("a value"),
+        }
+    }
+
+    /// A time to live.
+    ///
+    /// # Panics
+    /// See [`into_value`](Self::into_value).
+    pub fn into_ttl(self) -> Ttl {
+        match self {
+            Self::Ttl(ttl) => ttl,
+            other => other.confused("a time to live"),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::RegionSnapshot;
+use engine::{RegionSnapshot, ends};
 use layer::ReadError;
 use observe::StoreMetrics;
 use observe::metrics::store::ProposalKind;
@@ -12,7 +12,9 @@ use region::{GrantResponder, Input, Read, ReadGrant, Request};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
 use slog::error;
-use types::{Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, successor};
+use types::{
+    Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder, Ttl, WriteResult, planted, successor,
+};
 
 use super::cursor::{Cursor, ReadStats, check_key};
 use super::exports::OpenPage;
@@ -20,9 +22,14 @@ use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::scanner::Slice;
 use super::unchecked::{self, Value};
+use super::unexpired::Unexpired;
 use super::{Long, Queues, Quick, Reads};
 use crate::env::{Env, metrics};
+use crate::expiry::DueKeys;
 use crate::regions::{Leased, RequestKind};
+
+/// Most entries that one read waits for, to delete the due keys in its way. Then it is refused as busy, and its next try goes on.
+const MAX_EXPIRIES: u8 = 64;
 
 /// The clock and the metrics of reads. A read borrows them: all threads would contend for their reference counts.
 pub(super) struct Meter {
@@ -49,6 +56,9 @@ pub(super) struct PendingRead {
     pub(super) leased: Option<Arc<Leased>>,
     /// Whether a range guard has ended under the read.
     is_repeated: bool,
+    /// How many entries have deleted due keys for the read, and the time of the first one.
+    expiries: u8,
+    expiry_ms: u64,
     responder: AnswerResponder,
 }
 
@@ -64,7 +74,19 @@ impl PendingRead {
         meter.metrics.proposals[ProposalKind::Read].inc();
         let since = meter.clock.now();
         let budget = budget.map_or(AnswerBudget::Own, AnswerBudget::Shared);
-        Self { header, deadline, budget, replica_read, kind: None, since, leased: None, is_repeated: false, responder }
+        Self {
+            header,
+            deadline,
+            budget,
+            replica_read,
+            kind: None,
+            since,
+            leased: None,
+            is_repeated: false,
+            expiries: 0,
+            expiry_ms: 0,
+            responder,
+        }
     }
 
     /// Whether the client waits no more.
@@ -133,6 +155,36 @@ impl PendingRead {
         self.refuse(reads.meter(), error.into());
     }
 
+    /// The time at which the read must meet no due key, if its region may have one. A repeated read keeps its time: otherwise further
+    /// keys would be due at each try.
+    fn due_time(&self, reads: &Reads, query: &Query) -> Option<u64> {
+        if matches!(query, Query::Export(_) | Query::Snapshot) {
+            return None;
+        }
+        match &self.leased {
+            _ if self.expiries > 0 => Some(self.expiry_ms),
+            Some(leased) => reads.expiry.due_time(&leased.counters),
+            None => reads.expiry.due_time(&reads.regions.flows().open(self.header.region_id)),
+        }
+    }
+
+    /// Has due keys deleted, and then reads again under the same grant: the data only get newer (X3).
+    fn expire(mut self, reads: &Reads, query: Query, grant: ReadGrant, due: &mut DueKeys) {
+        if self.expiries == MAX_EXPIRIES {
+            return self.refuse_as_busy(reads.meter(), "the read has met many expired keys, which are being deleted");
+        }
+        self.expiries += 1;
+        self.expiry_ms = due.now_ms;
+        let header = self.header;
+        let queues = Arc::clone(&reads.queues);
+        let go_on = move |result: WriteResult| match result {
+            Ok(_) => Granted { pending: self, query, grant }.queue(&queues),
+            Err(RequestError::Undetermined { reason }) => self.refuse_as_busy(&queues.meter, reason),
+            Err(error) => self.refuse(&queues.meter, error),
+        };
+        due.propose(&reads.router, header, Responder::new(go_on));
+    }
+
     /// The region has changed under the read: its machine knows what it is now, or soon will.
     fn ask_again(mut self, reads: &Reads, query: Query) {
         let was_repeated = std::mem::replace(&mut self.is_repeated, true);
@@ -172,7 +224,12 @@ impl Granted {
             return pending.refuse_as_busy(meter, LATE);
         }
         let state = &*reads.env.engines.state;
-        if let Query::Get { family, key } = &query {
+        let now_ms = if reads.expiry.has_ends() { pending.due_time(reads, &query) } else { None };
+        // The end before the value: a value that is written in between is not due yet. A due key takes the way of the other queries.
+        let is_due = |key| now_ms.is_some_and(|now_ms| ends::is_due(state, key, now_ms).unwrap_or(true));
+        if let Query::Get { family, key } = &query
+            && !is_due(key)
+        {
             return match unchecked::get(grant, state, *family, key).check() {
                 Some((grant, value)) => pending.answer_get(reads, grant.range_guard.descriptor, key, value),
                 None => pending.ask_again(reads, query),
@@ -181,10 +238,19 @@ impl Granted {
         let Some((grant, data)) = unchecked::snapshot(grant, state).check() else {
             return pending.ask_again(reads, query);
         };
+        let expiring = now_ms.map(|now_ms| {
+            let snapshot = Arc::new(Unexpired::new(Arc::clone(&data), DueKeys::new(&reads.env, now_ms)));
+            Box::new(Expiring { snapshot, query: query.clone(), grant: grant.clone() })
+        });
+        let data = expiring.as_ref().map_or(data, |expiring| expiring.snapshot.clone());
         let mut region = RegionSnapshot { descriptor: grant.range_guard.descriptor, applied: grant.applied, data };
         let mut page = None;
         let cursor = match query {
-            Query::Get { .. } => unreachable!("a get is answered above"),
+            Query::Get { family, key } => Cursor::Get { family, key, found: None },
+            Query::Ttl { key } => match reads.expiry.switch.check() {
+                Ok(()) => Cursor::Ttl { key, now_ms: reads.expiry.time().map(|time| time.now_ms), found: Ttl::Absent },
+                Err(error) => return pending.refuse(meter, error),
+            },
             Query::Snapshot => {
                 let descriptor = Arc::clone(&region.descriptor);
                 // What the caller reads is unknown. But the region is in use, and must not count as quiet.
@@ -206,7 +272,8 @@ impl Granted {
                 Err(error) => return pending.fail(reads, error),
             },
         };
-        let Some(unfinished) = (Unfinished { pending, region, cursor, page }).advance(reads, Slice::QUICK) else {
+        let Some(unfinished) = (Unfinished { pending, region, cursor, page, expiring }).advance(reads, Slice::QUICK)
+        else {
             return;
         };
         match reads.queues.long.push(Long::Data(unfinished)) {
@@ -224,6 +291,15 @@ pub(super) struct Unfinished {
     cursor: Cursor,
     /// Only for a backup.
     page: Option<OpenPage>,
+    /// Only in a region that may have a due key.
+    expiring: Option<Box<Expiring>>,
+}
+
+/// The due keys that a read has met, and all that its next try needs.
+struct Expiring {
+    snapshot: Arc<Unexpired>,
+    query: Query,
+    grant: ReadGrant,
 }
 
 impl Unfinished {
@@ -232,13 +308,21 @@ impl Unfinished {
         match self.cursor.advance(&self.region, slice) {
             Ok(false) => return Some(self),
             Ok(true) => {
+                let expiring = self.expiring.filter(|expiring| !expiring.snapshot.due.lock().is_empty());
+                planted!("read-hides-key", expiring = None);
+                if let Some(expiring) = expiring {
+                    let Expiring { snapshot, query, grant } = *expiring;
+                    self.pending.expire(reads, query, grant, &mut snapshot.due.lock());
+                    return None;
+                }
                 let (found, stats) = self.cursor.end();
-                match self.page {
-                    Some(page) => self.pending.answer_page(
-                        reads.meter(),
-                        self.region.descriptor,
-                        reads.exports.close(page, found),
-                    ),
+                match self.page.map(|page| (page, reads.expiry.time().map_or(0, |time| time.now_ms))) {
+                    Some((page, now_ms)) => match reads.exports.close(page, &self.region, found) {
+                        Ok(page) => {
+                            self.pending.answer_page(reads.meter(), self.region.descriptor, Page { now_ms, ..page })
+                        }
+                        Err(error) => self.pending.fail(reads, error),
+                    },
                     None => self.pending.answer(reads, self.region.descriptor, found, stats),
                 }
             }

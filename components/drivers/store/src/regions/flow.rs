@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use types::seed::Seed;
 use types::{Instant, KeyRange, RegionId};
 
+use super::ends::EndBound;
 use super::samples::Samples;
 use super::served::{RequestKind, Served, ServedRequests};
 
@@ -121,6 +122,7 @@ pub(crate) struct Counters {
     /// Those of them that lay in `default`, where a layer keeps its long values.
     pub(crate) deleted_values: Deletes,
     has_new_deletes: AtomicBool,
+    pub(crate) ends: EndBound,
     samples: Mutex<Samples>,
     size: Mutex<Option<RegionSize>>,
     /// The part of the size that lies in `default`.
@@ -146,6 +148,7 @@ impl Counters {
             deleted_keys: Deletes::default(),
             deleted_values: Deletes::default(),
             has_new_deletes: AtomicBool::default(),
+            ends: EndBound::default(),
             samples: Mutex::new(Samples::new(seed)),
             size: Mutex::new(None),
             value_bytes: AtomicU64::default(),
@@ -310,6 +313,13 @@ impl Flows {
         news
     }
 
+    /// A region may have got ends that apply has not written.
+    pub(super) fn forget_ends(&self, region: RegionId) {
+        if let Some(counters) = self.get(region) {
+            counters.ends.forget();
+        }
+    }
+
     /// Counts what a round of apply wrote.
     pub(crate) fn wrote(&self, written: BTreeMap<RegionId, Written>) {
         for (region, written) in written {
@@ -318,6 +328,9 @@ impl Flows {
             counters.written_bytes.fetch_add(written.bytes, Ordering::Relaxed);
             counters.deleted_values.add(written.deleted_values);
             counters.note_deleted(written.deleted_keys);
+            if let Some(end_ms) = written.earliest_end_ms {
+                counters.ends.lower(end_ms);
+            }
             counters.announce();
         }
     }
@@ -346,8 +359,10 @@ mod tests {
     #[test]
     fn what_passes_is_counted_by_region() {
         let flows = Flows::new(Seed(1));
-        flows
-            .wrote(BTreeMap::from([(RegionId(1), Written { keys: 2, bytes: 30, deleted_keys: 1, deleted_values: 0 })]));
+        flows.wrote(BTreeMap::from([(
+            RegionId(1),
+            Written { keys: 2, bytes: 30, deleted_keys: 1, ..Written::default() },
+        )]));
         flows.note_write(RegionId(1), None, &KeyRange::new("a", "b"));
         flows.note_read(RegionId(1), &KeyRange::new("c", "d"), 5, 70);
         let counters = flows.get(RegionId(1)).unwrap();

@@ -5,6 +5,7 @@
 //! - A peer is in the table only while it is a member that serves.
 //! - A split or a merge changes the table in one step, so a request never finds a key in two regions.
 
+mod ends;
 pub mod flow;
 mod notices;
 mod problem;
@@ -91,6 +92,7 @@ impl Regions {
 
     /// Shows a region whose peer has a new machine.
     pub(crate) fn show(&self, view: &RegionView) {
+        self.flows.forget_ends(view.descriptor.id);
         self.table.insert(view.clone());
         self.report_changed(view);
     }
@@ -116,6 +118,8 @@ impl Regions {
     /// Hides the source of a merge, and shows the target with its larger range.
     pub(crate) fn merge(&self, source: RegionId, merged: &Arc<RegionDescriptor>) {
         let (gone, target) = self.table.merge(source, merged);
+        // After the table has the larger range: a pass that begins later reads all of it (X6).
+        self.flows.forget_ends(merged.id);
         if let Some(view) = gone {
             self.report_gone(&view);
         }

@@ -46,7 +46,8 @@ impl RequestKind {
     pub(crate) fn of_write(command: &Command) -> Option<Self> {
         let operations = match command.kind.as_ref()? {
             command::Kind::CompareAndSwap(_) => return Some(Self::Put),
-            command::Kind::Records(_) => return None,
+            command::Kind::Records(_) | command::Kind::Expire(_) => return None,
+            command::Kind::Timed(timed) => return Self::of_write(timed.write.as_ref()?),
             command::Kind::Write(batch) => &batch.operations,
             command::Kind::Guarded(batch) => &batch.operations,
         };

@@ -23,6 +23,7 @@ use self::incoming::Incoming;
 use self::outgoing::Outgoing;
 use crate::disk::DiskWatch;
 use crate::env::Env;
+use crate::expiry::Expiry;
 use crate::peer::Router;
 
 pub(crate) use self::worker::SnapshotWorker;
@@ -37,6 +38,7 @@ pub(crate) struct HashJob {
 pub(crate) struct Snapshots {
     env: Arc<Env>,
     router: Arc<Router>,
+    expiry: Arc<Expiry>,
     disk: Arc<DiskWatch>,
     transfers: Transfers,
     numbers: SnapshotNumbers,
@@ -49,7 +51,13 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     /// The numbers of new snapshots begin at `next`.
-    pub(crate) fn new(env: &Arc<Env>, router: &Arc<Router>, disk: &Arc<DiskWatch>, next: u64) -> Self {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        router: &Arc<Router>,
+        expiry: &Arc<Expiry>,
+        disk: &Arc<DiskWatch>,
+        next: u64,
+    ) -> Self {
         let config = env.config.snapshots;
         let transfers = Transfers::new(config.limits, env.metrics.snapshots.clone());
         let numbers = SnapshotNumbers::new(next);
@@ -60,6 +68,7 @@ impl Snapshots {
         Self {
             env: Arc::clone(env),
             router: Arc::clone(router),
+            expiry: Arc::clone(expiry),
             disk: Arc::clone(disk),
             transfers,
             numbers,

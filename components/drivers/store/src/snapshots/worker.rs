@@ -96,7 +96,9 @@ impl SnapshotWorker {
         };
         // Batches are whole, so any moment will do; what it holds is applied, hence durable in a quorum's logs.
         let source = match SnapshotSource::read(request.region, env.engines.state.snapshot()) {
-            Ok(source) if source.index >= request.at_least => source,
+            Ok(source) if source.index >= request.at_least => {
+                SnapshotSource { needs_expiry: snapshots.expiry.switch.is_on(), ..source }
+            }
             Ok(_) => return self.give_up(&request, &"not enough is applied yet"),
             Err(error) => return self.give_up(&request, &error),
         };

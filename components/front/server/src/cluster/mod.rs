@@ -11,6 +11,7 @@
 pub(crate) mod address_cache;
 pub(crate) mod agent;
 mod calls;
+pub(crate) mod census;
 mod founder;
 pub(crate) mod hosting;
 pub(crate) mod join;

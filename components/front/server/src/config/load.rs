@@ -658,12 +658,11 @@ log-writer-thread = true
         let refused = load(file.as_bytes(), &[]).unwrap_err();
         for part in [
             "raftyard.toml:2: storage.api-version is 2, which has no equal here: remove the key",
-            "raftyard.toml:3: storage.enable-ttl is true, which has no equal here: remove the key",
             "raftyard.toml:4: storage.data-dri does not exist; did you mean \"storage.data-dir\"?",
             "raftyard.toml:6: security.encryption.data-encryption-method is \"aes128-ctr\", which has no equal here",
         ] {
             assert!(refused.contains(part), "{part}: {refused}");
         }
-        assert_eq!(refused.matches("raftyard.toml").count(), 4, "{refused}");
+        assert_eq!(refused.matches("raftyard.toml").count(), 3, "{refused}");
     }
 }

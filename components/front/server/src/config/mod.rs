@@ -131,6 +131,7 @@ impl Config {
         ConfigError::all([
             self.server.validate(),
             self.coordinator.validate(),
+            self.storage.validate(),
             self.gc.validate(),
             self.log.validate(),
             self.security.validate(),

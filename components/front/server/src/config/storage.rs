@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use types::ClusterKind;
 
+use super::error::ConfigError;
+
 /// What a store holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
@@ -11,11 +13,23 @@ pub struct StorageConfig {
     pub api: Api,
     /// Whether a leader may keep pessimistic locks in its memory, without the log (T30).
     pub in_memory_locks: bool,
+    /// Whether a start makes the store ready for raw keys that expire, for good (X7).
+    pub enable_ttl: bool,
 }
 
 impl Default for StorageConfig {
     fn default() -> Self {
-        Self { api: Api::default(), in_memory_locks: true }
+        Self { api: Api::default(), in_memory_locks: true, enable_ttl: false }
+    }
+}
+
+impl StorageConfig {
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        if self.enable_ttl && self.api == Api::Txn {
+            let problem = "is for raw keys, and storage.api is \"txn\": remove the key".to_owned();
+            return Err(ConfigError::Value { key: "storage.enable-ttl".to_owned(), problem });
+        }
+        Ok(())
     }
 }
 

@@ -75,7 +75,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("security.encryption.master-key.type", "plaintext"),
     ("security.redact-info-log", "false"),
     ("storage.api-version", "1"),
-    ("storage.enable-ttl", "false"),
 ];
 
 /// Sections that tune what does not exist here, with all that is in them.

@@ -23,7 +23,9 @@ impl EntryKey {
         let (ranges, reverse) = match query {
             Query::Scan(scan) | Query::EncodedScan(scan) => (&scan.ranges, scan.reverse),
             Query::Checksum { ranges } => (ranges, false),
-            Query::Get { .. } | Query::MultiGet { .. } | Query::Export(_) | Query::Snapshot => return None,
+            Query::Get { .. } | Query::Ttl { .. } | Query::MultiGet { .. } | Query::Export(_) | Query::Snapshot => {
+                return None;
+            }
         };
         let ranges = ranges.iter().filter(|range| !range.is_empty());
         let keys = ranges.map(|range| if reverse { &range.end } else { &range.start }).filter(|key| !key.is_empty());

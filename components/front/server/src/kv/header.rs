@@ -43,7 +43,7 @@ pub(super) fn request_header(context: Option<&Context>, store: StoreId) -> Resul
 
 fn check_api_version(version: i32) -> Result<(), RequestError> {
     match ApiVersion::try_from(version) {
-        Ok(ApiVersion::V1) => Ok(()),
+        Ok(ApiVersion::V1 | ApiVersion::V1ttl) => Ok(()),
         Ok(other) => {
             let reason = format!("API version {other:?} is not served: this store holds keys of API V1");
             Err(RequestError::Invalid { reason })

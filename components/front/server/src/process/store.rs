@@ -31,8 +31,8 @@ use crate::cluster::agent::drive;
 use crate::cluster::hosting::{Hosting, Parts, follow_leaders};
 use crate::cluster::join::Joiner;
 use crate::cluster::peers::PdResolver;
-use crate::cluster::standing;
 use crate::cluster::survey::SurveyService;
+use crate::cluster::{census, standing};
 use crate::config::{Config, RaftstoreConfig};
 use crate::data_dir::role::NodeRole;
 use crate::error::NodeError;
@@ -226,6 +226,7 @@ async fn start(
         let lock_bounds = mvcc::LockBounds::new(config.storage.in_memory_locks);
         Attachment { runtime, clock, observer, registry, logger: &logger, lock_bounds }.attach(&handle, &pd, config.gc)
     });
+    runtime.spawn(census::attach(handle.clone(), pd.clone()));
     local.set(&handle);
     hosted.attach(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.

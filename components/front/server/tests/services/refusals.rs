@@ -53,7 +53,7 @@ async fn each_part_of_the_header_is_checked() {
         ("none", Context { region_epoch: epoch(9, 1), ..good.clone() }),
         ("none", Context { keyspace_id: Some(u32::MAX), ..good.clone() }),
         ("store_not_match", Context { peer: peer(own + 1, id), ..good.clone() }),
-        ("text", Context { api_version: ApiVersion::V1ttl as i32, ..good.clone() }),
+        ("text", Context { api_version: ApiVersion::V3 as i32, ..good.clone() }),
         ("text", Context { api_version: ApiVersion::V2 as i32, ..good.clone() }),
         ("text", Context { api_version: -5, ..good.clone() }),
         ("region_not_found", Context { region_id: 5, ..good.clone() }),

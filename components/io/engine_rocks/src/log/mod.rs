@@ -225,7 +225,7 @@ impl LogEngine for RocksLogEngine {
 
     fn raise_format(&self) -> Result<()> {
         let _one_writer = self.format.lock();
-        format::raise(Engine::Log, self.db.path())
+        format::raise(Engine::Log, self.db.path(), format::LOG_ENGINE_FORMAT)
     }
 
     fn markers(&self) -> Result<Vec<SnapshotMarker>> {

@@ -4,7 +4,7 @@ use engine::{Family, Result, StateBatch, StateOp};
 use rocksdb::{DB, WriteBatch};
 use types::KeyRange;
 
-use super::{family, options, read_error};
+use super::{FAMILIES, family, options, read_error};
 
 /// Tag, column family and lengths of a record; only a wrong guess of the batch's size.
 const OVERHEAD_BYTES: usize = 16;
@@ -29,12 +29,15 @@ pub(super) fn write_batch(db: &DB, batch: &StateBatch) -> Result<WriteBatch> {
 }
 
 fn put_run(out: &mut WriteBatch, db: &DB, run: &[StateOp]) {
-    let families = Family::ALL.map(|of| (of, family(db, of)));
-    let handle = |wanted: Family| families.iter().find(|(of, _)| *of == wanted).expect("all families are listed").1;
+    let mut handles = [None; FAMILIES.len()];
     for op in sorted(run) {
+        let of = op.family();
+        let handle = handles[usize::from(of.number())].get_or_insert_with(|| db.cf_handle(of.name()));
+        // A family that the database lacks gets only deletes.
+        let Some(handle) = *handle else { continue };
         match op {
-            StateOp::Put(of, key, value) => out.put_cf(handle(*of), key, value),
-            StateOp::Delete(of, key) => out.delete_cf(handle(*of), key),
+            StateOp::Put(_, key, value) => out.put_cf(handle, key, value),
+            StateOp::Delete(_, key) => out.delete_cf(handle, key),
             StateOp::DeleteRange(..) => unreachable!("a range tombstone ends a run"),
         }
     }
@@ -53,7 +56,7 @@ fn sorted(run: &[StateOp]) -> impl Iterator<Item = &StateOp> {
 fn rank_of(op: &StateOp) -> u128 {
     let (of, key) = place_of(op);
     let mut rank = [0; 16];
-    rank[0] = Family::ALL.iter().position(|family| *family == of).expect("all families are listed") as u8;
+    rank[0] = of.number();
     let head = key.len().min(rank.len() - 1);
     rank[1..=head].copy_from_slice(&key[..head]);
     u128::from_be_bytes(rank)
@@ -69,7 +72,7 @@ fn place_of(op: &StateOp) -> (Family, &[u8]) {
 /// RocksDB fails a whole batch over a reversed range, and knows no range without an end: it ends behind the last key
 /// that is there, in the engine or in the batch so far.
 fn delete_range(out: &mut WriteBatch, db: &DB, of: Family, range: &KeyRange, earlier: &[StateOp]) -> Result<()> {
-    if range.is_empty() {
+    if range.is_empty() || db.cf_handle(of.name()).is_none() {
         return Ok(());
     }
     if let Some(end) = range.end_bound() {

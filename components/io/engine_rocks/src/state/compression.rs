@@ -29,7 +29,7 @@ const KEY_TRAILER: [u8; 8] = [1, 0, 0, 0, 0, 0, 0, 0];
 /// Which families go without Zstandard.
 #[derive(Debug, Default)]
 pub(super) struct Compressions {
-    skips: [bool; Family::ALL.len()],
+    skips: [bool; super::FAMILIES.len()],
     /// The bytes of all flushes and compactions at the last samples.
     sampled_at: u64,
 }
@@ -43,7 +43,7 @@ impl Compressions {
         }
         self.sampled_at = written_bytes;
         let files = db.live_files().unwrap_or_default();
-        for (of, skips) in Family::ALL.into_iter().zip(&mut self.skips) {
+        for (of, skips) in super::present(db, super::FAMILIES).zip(&mut self.skips) {
             let files: Vec<&LiveFile> = files.iter().filter(|file| file.column_family_name == of.name()).collect();
             let starts =
                 files.iter().step_by(files.len().div_ceil(SAMPLES).max(1)).filter_map(|file| file.start_key.as_ref());

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rocksdb::{DB, LiveFile, Range, ReadTier, properties};
 use types::{ColumnFamily, KeyRange};
 
-use super::{blobs, family, options, read_error};
+use super::{FAMILIES, blobs, family, options, present, read_error};
 use crate::config::StateEngineConfig;
 use crate::error::Engine;
 use crate::gauges::family_property;
@@ -22,7 +22,7 @@ use crate::gauges::family_property;
 pub(super) fn ingest(db: &DB, files: &[IngestFile], flush: impl Fn() -> Result<()>) -> Result<usize> {
     let mut is_flushed = false;
     let mut held_up = 0;
-    for of in Family::ALL {
+    for of in FAMILIES {
         let paths: Vec<_> = files.iter().filter(|file| file.family == of).map(|file| &file.path).collect();
         if paths.is_empty() {
             continue;
@@ -52,8 +52,8 @@ pub(super) fn compact(db: &DB, range: &KeyRange) {
     if range.is_empty() {
         return;
     }
-    for of in ColumnFamily::ALL {
-        db.compact_range_cf_opt(family(db, of.into()), Some(&range.start[..]), range.end_bound(), &options::compact());
+    for of in present(db, Family::OF_REGIONS) {
+        db.compact_range_cf_opt(family(db, of), Some(&range.start[..]), range.end_bound(), &options::compact());
     }
 }
 

@@ -25,6 +25,43 @@ pub(super) fn read_options(range: &IterRange) -> ReadOptions {
     options
 }
 
+/// The iterator of a column family that the database lacks.
+pub(super) struct NoKeys;
+
+impl StateIterator for NoKeys {
+    fn seek_to_first(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn seek_to_last(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn seek(&mut self, _: &[u8]) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn seek_for_prev(&mut self, _: &[u8]) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn next(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn prev(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn key(&self) -> &[u8] {
+        &[]
+    }
+
+    fn value(&self) -> &[u8] {
+        &[]
+    }
+}
+
 /// RocksDB's iterator behind the engine's trait. RocksDB keeps it within its bounds.
 pub(super) struct RocksIterator<'a> {
     /// The key on which `iter` stands, because each question to RocksDB costs two calls. Valid only until `iter` moves.

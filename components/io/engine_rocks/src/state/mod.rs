@@ -1,4 +1,4 @@
-//! The state engine: one RocksDB with four column families, no write-ahead log, atomic flush (D2).
+//! The state engine: one RocksDB with four or five column families, no write-ahead log, atomic flush (D2).
 //!
 //! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], [`blobs`], then [`snapshot`] and
 //! [`iterator`], [`sst`] and [`reader`].
@@ -17,11 +17,12 @@ mod sst;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use engine::{
     BlobGarbage, EngineError, Family, FileReader, IngestFile, IterRange, Result, SstWriter, StateBatch, StateEngine,
-    StateIterator, StateRead, StateStatistics, WriterId,
+    StateIterator, StateOp, StateRead, StateStatistics, WriterId, ends,
 };
 use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
@@ -32,7 +33,7 @@ use types::{KeyRange, Round};
 use self::blobs::{BlobFiles, Collector};
 use self::compression::Compressions;
 use self::files::FileList;
-use self::iterator::{RocksIterator, read_options};
+use self::iterator::{NoKeys, RocksIterator, read_options};
 pub use self::options::Keys;
 use self::pace::Pace;
 use self::reader::RocksFileReader;
@@ -65,13 +66,14 @@ pub struct RocksStateEngine {
     persisted: ReadOptions,
     snapshots: SharedSnapshot,
     /// For each column family, the options of a file that is written to be ingested.
-    file_options: [(Family, Arc<Options>); 4],
+    file_options: [(Family, Arc<Options>); FAMILIES.len()],
     file_list: FileList,
     manifest: ManifestNotes,
     flushing: Mutex<()>,
     config: StateEngineConfig,
     /// The version in the directory's `FORMAT` file.
     format: u8,
+    has_ends: AtomicBool,
     collector: Collector,
     shapes: Mutex<Shapes>,
     compressions: Mutex<Compressions>,
@@ -97,10 +99,10 @@ impl RocksStateEngine {
         let found = format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
         Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.repair(&logger))?;
-        let format = found.max(config.format_version.min(format::STATE_ENGINE_FORMAT));
+        let format = found.max(config.format_version.min(format::EXPIRY_FORMAT));
         if format > found {
-            // Before RocksDB may write a blob: an earlier release would take the manifest's record of it for damage (D20).
-            format::raise(Engine::State, path)?;
+            // Before RocksDB may write a blob or add a family: an earlier release would take their records for damage (D20, X7).
+            format::raise(Engine::State, path, format)?;
             info!(logger, "the state engine's format is raised: earlier releases refuse this directory"; "version" => format);
         }
         let options = options::database(config, path, &logger);
@@ -116,18 +118,21 @@ impl RocksStateEngine {
             read_options: ReadOptions::default(),
             persisted: options::persisted(),
             snapshots: SharedSnapshot::default(),
-            file_options: Family::ALL.map(|of| (of, Arc::new(options::file(keys, of, config)))),
+            file_options: FAMILIES.map(|of| (of, Arc::new(options::file(keys, of, config)))),
             file_list: FileList::default(),
             manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
             config: config.clone(),
             format,
+            has_ends: AtomicBool::new(false),
             collector: Collector::default(),
             shapes: Mutex::default(),
             compressions: Mutex::default(),
             pace: Pace::default(),
             logger,
         };
+        let has_ends = engine.iter(Family::Expiry, IterRange::default())?.seek_to_first()?;
+        engine.has_ends.store(has_ends, Ordering::Release);
         engine.adapt();
         Ok(engine)
     }
@@ -149,15 +154,32 @@ impl RocksStateEngine {
 
     /// The files in level 0 of the column family that has most.
     fn level0_files(&self) -> u64 {
-        self.families().into_iter().map(|family| level0_files(&self.db, family)).max().unwrap_or(0)
+        self.families().map(|family| level0_files(&self.db, family)).max().unwrap_or(0)
     }
 
-    fn families(&self) -> [&ColumnFamily; 4] {
-        Family::ALL.map(|of| family(&self.db, of))
+    fn families(&self) -> impl Iterator<Item = &ColumnFamily> {
+        FAMILIES.into_iter().filter_map(|of| self.db.cf_handle(of.name()))
+    }
+
+    /// Must come before a record of `expiry` becomes visible.
+    fn note_ends(&self) -> Result<()> {
+        if !self.keeps_ends() {
+            return Err(ends::not_kept());
+        }
+        self.has_ends.store(true, Ordering::Release);
+        Ok(())
     }
 }
 
-/// The handle of a column family.
+/// All column families. The last one exists only in the newest format.
+const FAMILIES: [Family; 5] = [Family::ALL[0], Family::ALL[1], Family::ALL[2], Family::ALL[3], Family::Expiry];
+
+/// Those of some column families that a database has.
+fn present<const N: usize>(db: &DB, families: [Family; N]) -> impl Iterator<Item = Family> {
+    families.into_iter().filter(|of| db.cf_handle(of.name()).is_some())
+}
+
+/// The handle of a column family that is [`present`].
 fn family(db: &DB, of: Family) -> &ColumnFamily {
     db.cf_handle(of.name()).expect("the database was opened with all column families")
 }
@@ -176,13 +198,15 @@ fn read_error(error: rocksdb::Error) -> EngineError {
 impl StateRead for RocksStateEngine {
     fn get(&self, of: Family, key: &[u8]) -> Result<Option<Bytes>> {
         user_read(of);
-        let value = self.db.get_cf_opt(family(&self.db, of), key, &self.read_options).map_err(read_error)?;
+        let Some(family) = self.db.cf_handle(of.name()) else { return Ok(None) };
+        let value = self.db.get_cf_opt(family, key, &self.read_options).map_err(read_error)?;
         Ok(value.map(Bytes::from))
     }
 
     fn iter(&self, of: Family, range: IterRange) -> Result<Box<dyn StateIterator + '_>> {
         user_read(of);
-        let iter = self.db.raw_iterator_cf_opt(family(&self.db, of), read_options(&range));
+        let Some(family) = self.db.cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
+        let iter = self.db.raw_iterator_cf_opt(family, read_options(&range));
         Ok(Box::new(RocksIterator::new(iter, range.key_only)))
     }
 }
@@ -190,6 +214,9 @@ impl StateRead for RocksStateEngine {
 impl StateEngine for RocksStateEngine {
     fn write(&self, batch: &StateBatch) -> Result<()> {
         self.pace.wait(batch.bytes() as u64, || self.level0_files());
+        if !self.has_ends() && batch.ops().iter().any(|op| matches!(op, StateOp::Put(Family::Expiry, ..))) {
+            self.note_ends()?;
+        }
         let batch = batch::write_batch(&self.db, batch)?;
         crate::perf::stop_counting();
         let written = self.db.write_opt(batch, &self.write_options);
@@ -204,7 +231,7 @@ impl StateEngine for RocksStateEngine {
     fn flush(&self) -> Result<()> {
         // Two at a time gain nothing, and were seen to return before what they wrote could be read.
         let _one_at_a_time = self.flushing.lock();
-        let flushed = self.db.flush_cfs_opt(&self.families(), &self.flush_options);
+        let flushed = self.db.flush_cfs_opt(&Vec::from_iter(self.families()), &self.flush_options);
         flushed.map_err(|error| Engine::State.error("flush", error))?;
         self.manifest.note();
         Ok(())
@@ -233,6 +260,9 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn ingest(&self, files: &[IngestFile]) -> Result<()> {
+        if files.iter().any(|file| file.family == Family::Expiry) {
+            self.note_ends()?;
+        }
         let ingested = files::ingest(&self.db, files, || self.flush());
         self.snapshots.release_outdated();
         ingested.map(drop)
@@ -262,6 +292,14 @@ impl StateEngine for RocksStateEngine {
         self.compressions.lock().adapt(&self.db, written.iter().sum(), &self.config, &self.logger);
     }
 
+    fn keeps_ends(&self) -> bool {
+        self.format >= format::EXPIRY_FORMAT
+    }
+
+    fn has_ends(&self) -> bool {
+        self.has_ends.load(Ordering::Acquire)
+    }
+
     fn has_blobs(&self) -> bool {
         BlobFiles::of(&self.db).count > 0
     }
@@ -277,8 +315,8 @@ impl StateEngine for RocksStateEngine {
     fn compaction_bytes(&self) -> u64 {
         let backlog = self.families().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes));
         let data = self.families().map(|family| level_bytes(&self.db, family, ..));
-        let further = self.config.further_compaction_bytes().min(data.iter().sum());
-        backlog.iter().sum::<u64>() + further + self.collector.backlog_bytes()
+        let further = self.config.further_compaction_bytes().min(data.sum());
+        backlog.sum::<u64>() + further + self.collector.backlog_bytes()
     }
 
     fn start_compaction_bytes(&self) -> u64 {
@@ -290,9 +328,8 @@ impl StateEngine for RocksStateEngine {
         if range.is_empty() {
             return Ok(0);
         }
-        types::ColumnFamily::ALL
-            .iter()
-            .map(|of| files::approximate_bytes(&self.db, (*of).into(), range, &self.config))
+        present(&self.db, Family::OF_REGIONS)
+            .map(|of| files::approximate_bytes(&self.db, of, range, &self.config))
             .sum()
     }
 
@@ -311,7 +348,7 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn statistics(&self) -> StateStatistics {
-        let sum = |name| self.families().into_iter().map(|family| family_property(&self.db, family, name)).sum::<u64>();
+        let sum = |name| self.families().map(|family| family_property(&self.db, family, name)).sum::<u64>();
         let count = |tickers: &[Ticker]| tickers.iter().map(|ticker| self.options.get_ticker_count(*ticker)).sum();
         let blobs = BlobFiles::of(&self.db);
         StateStatistics {

@@ -12,8 +12,9 @@ use rocksdb::{
 use slog::Logger;
 use types::ColumnFamily;
 
-use super::{blobs, pace};
+use super::{FAMILIES, blobs, pace};
 use crate::config::StateEngineConfig;
+use crate::format::EXPIRY_FORMAT;
 use crate::options::{self, FileSystem};
 
 /// Bits of filter for each key: one lookup in a hundred reads a block for nothing.
@@ -87,7 +88,7 @@ fn cache(bytes: u64) -> Cache {
     Cache::new_hyper_clock_cache(memory.min(bytes as usize), GROWING_TABLE)
 }
 
-/// The four column families, each with options of its own; they share one block cache.
+/// The column families of a format, each with options of its own; they share one block cache.
 pub(crate) fn families(keys: Keys, format: u8, config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
     let cache = cache(config.block_cache_bytes);
     let descriptor = |of: Family| {
@@ -101,7 +102,7 @@ pub(crate) fn families(keys: Keys, format: u8, config: &StateEngineConfig) -> Ve
         }
         ColumnFamilyDescriptor::new(of.name(), options)
     };
-    Family::ALL.map(descriptor).into()
+    FAMILIES.into_iter().filter(|of| *of != Family::Expiry || format >= EXPIRY_FORMAT).map(descriptor).collect()
 }
 
 /// The options in which the column families differ.
@@ -113,8 +114,8 @@ fn base(keys: Keys, of: Family) -> Options {
             options.set_prefix_extractor(row);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
         }
-        // Most values lie in files. A transaction that looks for a lock nearly always finds none.
-        (_, Family::User(ColumnFamily::Default)) | (Keys::Rows, Family::User(ColumnFamily::Lock)) => {
+        // Most values lie in files. A transaction that looks for a lock nearly always finds none, and most keys have no end.
+        (_, Family::User(ColumnFamily::Default) | Family::Expiry) | (Keys::Rows, Family::User(ColumnFamily::Lock)) => {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
         }

@@ -4,12 +4,11 @@
 //! more often the smaller the first levels are beside the last. So a family gets large ones once it holds much data. One full memtable
 //! flushes all families (D2), so the others then get large memtables too. The files are the same in each shape.
 
-use engine::Family;
 use rocksdb::DB;
 use slog::{Logger, warn};
 
 use super::blobs::{self, BlobFiles};
-use super::family;
+use super::{FAMILIES, family, present};
 use crate::config::StateEngineConfig;
 use crate::gauges::level_bytes;
 use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
@@ -42,7 +41,7 @@ enum Shape {
 /// The shapes of all families.
 #[derive(Debug, Default)]
 pub(super) struct Shapes {
-    families: [Shape; Family::ALL.len()],
+    families: [Shape; FAMILIES.len()],
     pub is_low_on_space: bool,
 }
 
@@ -51,7 +50,7 @@ impl Shapes {
     pub(super) fn adapt(&mut self, db: &DB, config: &StateEngineConfig, logger: &Logger) {
         let (small, large) = (config.memtable_bytes, config.max_memtable_bytes);
         let wanted = self.wanted(db, config);
-        for ((of, shape), wanted) in Family::ALL.into_iter().zip(&mut self.families).zip(wanted) {
+        for ((of, shape), wanted) in present(db, FAMILIES).zip(&mut self.families).zip(wanted) {
             if *shape == wanted {
                 continue;
             }
@@ -73,17 +72,17 @@ impl Shapes {
         }
     }
 
-    fn wanted(&self, db: &DB, config: &StateEngineConfig) -> [Shape; Family::ALL.len()] {
+    fn wanted(&self, db: &DB, config: &StateEngineConfig) -> [Shape; FAMILIES.len()] {
         if self.is_low_on_space {
             let has_blobs = |of| of == blobs::FAMILY && BlobFiles::of(db).count > 0;
-            return Family::ALL.map(|of| if has_blobs(of) { Shape::HurriedPointers } else { Shape::Hurried });
+            return FAMILIES.map(|of| if has_blobs(of) { Shape::HurriedPointers } else { Shape::Hurried });
         }
         if config.max_memtable_bytes <= config.memtable_bytes {
             return [Shape::Small; _];
         }
         let is_much = |bytes, was_much| bytes >= (LARGE_FROM_MEMTABLES * config.memtable_bytes) >> u8::from(was_much);
-        let tables = Family::ALL.map(|of| level_bytes(db, family(db, of), 1..));
-        let blobs = Family::ALL.map(|of| if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 });
+        let tables = FAMILIES.map(|of| db.cf_handle(of.name()).map_or(0, |family| level_bytes(db, family, 1..)));
+        let blobs = FAMILIES.map(|of| if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 });
         let are_memtables_large = matches!(self.families[0], Shape::LargeMemtables | Shape::Large);
         if !tables.iter().zip(blobs).any(|(tables, blobs)| is_much(tables + blobs, are_memtables_large)) {
             return [Shape::Small; _];
@@ -106,7 +105,7 @@ pub(super) fn start_compaction_bytes(db: &DB, config: &StateEngineConfig) -> u64
     let small = 2 * COMPACTION_TRIGGER as u64 * config.memtable_bytes;
     let large = 2 * LARGE_TRIGGER as u64 * config.max_memtable_bytes;
     // By the data and not by the shape: a full disk changes the shape, and would then no longer be full.
-    Family::ALL.into_iter().map(|of| level_bytes(db, family(db, of), ..).min(large).saturating_sub(small)).sum()
+    present(db, FAMILIES).map(|of| level_bytes(db, family(db, of), ..).min(large).saturating_sub(small)).sum()
 }
 
 #[cfg(test)]
@@ -116,7 +115,7 @@ mod tests {
     use std::path::Path;
 
     use engine::conformance::sample::{batch, noise};
-    use engine::{IterRange, StateEngine, StateIterator, StateRead};
+    use engine::{Family, IterRange, StateEngine, StateIterator, StateRead};
     use rocksdb::WaitForCompactOptions;
     use slog::{Discard, o};
     use types::{ColumnFamily, KeyRange};
@@ -204,7 +203,7 @@ mod tests {
     fn the_shape_follows_the_data_and_the_disk() {
         let directory = tempfile::tempdir().unwrap();
         let engine = open_large(directory.path(), 64 * MEMTABLE);
-        let shapes = || engine.shapes.lock().families;
+        let shapes = || *engine.shapes.lock().families.first_chunk::<4>().unwrap();
         assert_eq!(shapes(), [Large, LargeMemtables, LargeMemtables, LargeMemtables]);
 
         engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
@@ -231,7 +230,7 @@ mod tests {
         let config = StateEngineConfig { format_version: 2, ..sizes };
         let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
         fill(&engine, 8);
-        assert_eq!(engine.shapes.lock().families, [LargeMemtables; 4]);
+        assert_eq!(engine.shapes.lock().families, [LargeMemtables; 5]);
     }
 
     #[test]

@@ -11,8 +11,8 @@ use engine::{Family, IterRange, Result, StateIterator, StateRead};
 use parking_lot::Mutex;
 use rocksdb::{ReadOptions, Snapshot};
 
-use super::iterator::{RocksIterator, read_options};
-use super::{family, read_error, user_read};
+use super::iterator::{NoKeys, RocksIterator, read_options};
+use super::{read_error, user_read};
 use crate::database::Database;
 
 thread_local! {
@@ -98,13 +98,15 @@ impl RocksSnapshot {
 impl StateRead for RocksSnapshot {
     fn get(&self, of: Family, key: &[u8]) -> Result<Option<Bytes>> {
         user_read(of);
-        let value = self.db.get_cf_opt(family(&self.db, of), key, &self.get_options).map_err(read_error)?;
+        let Some(family) = self.db.cf_handle(of.name()) else { return Ok(None) };
+        let value = self.db.get_cf_opt(family, key, &self.get_options).map_err(read_error)?;
         Ok(value.map(Bytes::from))
     }
 
     fn iter(&self, of: Family, range: IterRange) -> Result<Box<dyn StateIterator + '_>> {
         user_read(of);
-        let iter = self.snapshot.raw_iterator_cf_opt(family(&self.db, of), read_options(&range));
+        let Some(family) = self.db.cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
+        let iter = self.snapshot.raw_iterator_cf_opt(family, read_options(&range));
         Ok(Box::new(RocksIterator::new(iter, range.key_only)))
     }
 }
@@ -120,7 +122,7 @@ mod tests {
     use slog::{Discard, Logger, o};
     use types::ColumnFamily;
 
-    use super::super::{RocksStateEngine, options};
+    use super::super::{RocksStateEngine, family, options};
     use super::*;
     use crate::config::StateEngineConfig;
     use crate::gauges::property;

@@ -16,7 +16,7 @@ use proto::members::{self as wire, Answer, Question, RegionCall};
 use proto::metapb;
 use types::{
     ClusterKind, ColumnFamily, CommandOutput, KeyRange, Peer, PeerId, RegionDescriptor, RegionId, RequestError,
-    RequestHeader, StoreId,
+    RequestHeader, StoreId, Ttl,
 };
 
 /// A question makes no sense, or is of a later release.
@@ -56,6 +56,7 @@ pub(crate) fn region_call(header: &RequestHeader, request: RegionRequest) -> Byt
     let request = match request {
         RegionRequest::Write(command) => Request::Write(command),
         RegionRequest::Export(export) => Request::Export(export),
+        RegionRequest::Ttl { key } => Request::GetTtl(key),
         RegionRequest::Split { keys } => Request::Split(wire::Keys { keys }),
         RegionRequest::Replace { from, to } => Request::Replace(wire::Replace { from: from.0, to: to.0 }),
         RegionRequest::SwapReserved { expected, value } => {
@@ -114,6 +115,7 @@ fn decode_request(request: Request) -> Result<RegionRequest, Unknown> {
     Ok(match request {
         Request::Write(command) => RegionRequest::Write(command),
         Request::Export(export) => RegionRequest::Export(export),
+        Request::GetTtl(key) => RegionRequest::Ttl { key },
         Request::Split(wire::Keys { keys }) => RegionRequest::Split { keys },
         Request::Replace(wire::Replace { from, to }) => RegionRequest::Replace { from: from.into(), to: to.into() },
         Request::SwapReserved(wire::SwapReserved { expected, value }) => {
@@ -162,6 +164,7 @@ pub(crate) fn region_answer(answered: Answered) -> Bytes {
         }
         Ok(RegionResponse::Layer(answer)) => AnswerKind::Layer(answer),
         Ok(RegionResponse::Page(page)) => AnswerKind::Page(page),
+        Ok(RegionResponse::Ttl(ttl)) => AnswerKind::Ttl(wire::Ttl { left_ms: ttl.in_units(Duration::from_millis(1)) }),
         Err(error) => AnswerKind::Failure(encode_error(error)),
     })
 }
@@ -223,6 +226,7 @@ pub(crate) fn decode_region_answer(bytes: Bytes) -> Result<Answered, Unknown> {
         }
         AnswerKind::Layer(answer) => RegionResponse::Layer(answer),
         AnswerKind::Page(page) => RegionResponse::Page(page),
+        AnswerKind::Ttl(wire::Ttl { left_ms }) => RegionResponse::Ttl(Ttl::from_number(left_ms, Duration::from_millis)),
         AnswerKind::Failure(failure) => return Ok(Err(decode_error(failure)?)),
         AnswerKind::Card(_) | AnswerKind::Cluster(_) | AnswerKind::TurnedAway(_) => return Err(Unknown),
     }))

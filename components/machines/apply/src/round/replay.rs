@@ -162,7 +162,10 @@ impl Model {
                 self.content = next;
                 Ok(CommandOutput::Written)
             }
-            proto::log::command::Kind::Records(_) | proto::log::command::Kind::Guarded(_) => {
+            proto::log::command::Kind::Records(_)
+            | proto::log::command::Kind::Guarded(_)
+            | proto::log::command::Kind::Timed(_)
+            | proto::log::command::Kind::Expire(_) => {
                 unreachable!("the model draws batches and swaps")
             }
             proto::log::command::Kind::CompareAndSwap(swap) => {

@@ -134,8 +134,13 @@ fn what_users_write_is_counted_for_their_region() {
         vec![batch(vec![delete(Plain, "key1"), delete_range(Plain, KeyRange::new("key2", "key4"))])],
     );
     let outcome = bench.finish();
-    let expected =
-        Written { keys: 3, bytes: (4 + 5) + 4 + (4 + 4), deleted_keys: 1 + DELETED_RANGE, deleted_values: 1 };
+    let expected = Written {
+        keys: 3,
+        bytes: (4 + 5) + 4 + (4 + 4),
+        deleted_keys: 1 + DELETED_RANGE,
+        deleted_values: 1,
+        earliest_end_ms: None,
+    };
     assert_eq!(outcome.written.into_iter().collect::<Vec<_>>(), [(REGION, expected)], "what was refused wrote nothing");
     assert!(bench.finish().written.is_empty(), "a round counts its own");
 }

@@ -13,7 +13,9 @@ use engine::{ApplyState, Entry, EntryType};
 use prost::Message as _;
 use proto::log::{Admin, Command, EntryBatch, admin, command};
 use slog::info;
-use types::entry::{BOUNDARY_CONTEXT, GUARDED_ENTRY_VERSION, RECORDS_ENTRY_VERSION, context_of, version_of};
+use types::entry::{
+    BOUNDARY_CONTEXT, GUARDED_ENTRY_VERSION, RECORDS_ENTRY_VERSION, TIMED_ENTRY_VERSION, context_of, version_of,
+};
 use types::{CommandKind, EndedRegion, FrozenRegion, LogIndex, RangeChanges, RegionEpoch, Term, planted};
 
 use super::{Core, PIECE_BYTES};
@@ -96,13 +98,15 @@ impl Core {
     ) -> Result<Option<(Term, LogIndex)>, RegionError> {
         let region_version = self.descriptor.epoch.version;
         let has_records = kind == CommandKind::User && self.descriptor.is_system();
-        let has_guards = commands.iter().any(|one| matches!(one.kind, Some(command::Kind::Guarded(_))));
+        let needed = |one: &Command| match one.kind {
+            Some(command::Kind::Guarded(_)) => GUARDED_ENTRY_VERSION,
+            Some(command::Kind::Timed(_) | command::Kind::Expire(_)) => TIMED_ENTRY_VERSION,
+            _ => 0,
+        };
         let version = if has_records {
             RECORDS_ENTRY_VERSION
-        } else if has_guards {
-            GUARDED_ENTRY_VERSION
         } else {
-            version_of(kind)
+            commands.iter().map(needed).fold(version_of(kind), u32::max)
         };
         let batch = EntryBatch { version, region_version, commands, admin };
         match self.node.propose(context_of(kind).to_vec(), batch.encode_to_vec()) {

@@ -52,6 +52,8 @@ pub(crate) fn grows(command: &Command) -> bool {
             let family = ColumnFamily::from_number(swap.column_family);
             swap.value.is_some() && !family.is_some_and(|family| is_reserved(family, &swap.key))
         }
+        Some(command::Kind::Timed(timed)) => timed.write.as_deref().is_some_and(grows),
+        Some(command::Kind::Expire(_)) => false,
         // The records are bounded, and a new store cannot join without a write of them (C1).
         Some(command::Kind::Records(_)) | None => false,
     }

@@ -25,6 +25,8 @@ use crate::observation::digest::{command_hash, pair_hash};
 
 type Content = BTreeMap<(Family, Bytes), Bytes>;
 
+const VALUES: Family = Family::User(ColumnFamily::Default);
+
 /// What entries brought about beyond their own region's data.
 #[derive(Debug, Default)]
 pub struct Outcome {
@@ -217,11 +219,33 @@ impl Replay {
     }
 
     fn execute(&mut self, command: Command, outcome: &mut Outcome) {
+        self.execute_with_ends(command, &[], outcome);
+    }
+
+    /// `ends` are those of the command's puts.
+    fn execute_with_ends(&mut self, command: Command, ends: &[u64], outcome: &mut Outcome) {
         match command.kind {
+            Some(command::Kind::Timed(timed)) => {
+                let write = *timed.write.unwrap_or_default();
+                let compared = match &write.kind {
+                    Some(command::Kind::CompareAndSwap(swap)) => vec![(swap.column_family, &swap.key)],
+                    Some(command::Kind::Guarded(batch)) => {
+                        batch.guards.iter().map(|one| (one.column_family, &one.key)).collect()
+                    }
+                    _ => Vec::new(),
+                };
+                compared
+                    .into_iter()
+                    .filter(|(family, _)| *family == 0)
+                    .for_each(|(_, key)| self.expire(key, timed.now_ms));
+                self.execute_with_ends(write, &timed.ends_ms, outcome);
+            }
+            Some(command::Kind::Expire(expire)) => expire.keys.iter().for_each(|key| self.expire(key, expire.now_ms)),
             Some(command::Kind::Write(write)) => {
                 let changes: Option<Vec<_>> = write.operations.into_iter().map(|one| self.change(one)).collect();
                 outcome.writes.extend(changes.iter().map(|all| all.iter().filter_map(Change::mutation).collect()));
-                changes.into_iter().flatten().for_each(|change| self.make(change));
+                let mut ends = ends.iter();
+                changes.into_iter().flatten().for_each(|change| self.write(change, &mut ends));
             }
             Some(command::Kind::Guarded(batch)) => {
                 let holds = batch.guards.into_iter().all(|guard| {
@@ -229,10 +253,10 @@ impl Replay {
                     place.is_some_and(|place| self.content.get(&place) == guard.expected.as_ref())
                 });
                 if holds {
-                    self.execute(apply::build::batch(batch.operations), outcome);
+                    self.execute_with_ends(apply::build::batch(batch.operations), ends, outcome);
                 }
             }
-            Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap),
+            Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap, ends),
             Some(command::Kind::Records(write)) if self.descriptor.is_system() => {
                 for change in write.changes {
                     self.set_record(meta::record_key(self.descriptor.id, &change.key), change.value);
@@ -251,12 +275,34 @@ impl Replay {
         });
     }
 
-    fn compare_and_swap(&mut self, swap: CompareAndSwap) {
+    fn compare_and_swap(&mut self, swap: CompareAndSwap, ends: &[u64]) {
         let Some(place) = self.place(swap.column_family, swap.key) else { return };
         if self.content.get(&place) == swap.expected.as_ref() {
-            self.make(
-                swap.value.map_or_else(|| Change::Remove(place.clone()), |value| Change::Set(place.clone(), value)),
-            );
+            let change =
+                swap.value.map_or_else(|| Change::Remove(place.clone()), |value| Change::Set(place.clone(), value));
+            self.write(change, &mut ends.iter());
+        }
+    }
+
+    /// Makes a user's change. A key of `default` loses its end, or gets the next one of `ends`.
+    fn write(&mut self, change: Change, ends: &mut std::slice::Iter<'_, u64>) {
+        let end = if matches!(change, Change::Set(..)) { ends.next().filter(|end| **end > 0) } else { None };
+        match (&change, end) {
+            (Change::Set((VALUES, key), _), Some(end)) => {
+                self.make(Change::Set((Family::Expiry, key.clone()), end.to_be_bytes().to_vec().into()));
+            }
+            (Change::Set((VALUES, key), _) | Change::Remove((VALUES, key)), _) => {
+                self.make(Change::Remove((Family::Expiry, key.clone())))
+            }
+            (Change::RemoveRange(VALUES, range), _) => self.make(Change::RemoveRange(Family::Expiry, range.clone())),
+            _ => {}
+        }
+        self.make(change);
+    }
+
+    fn expire(&mut self, key: &Bytes, now_ms: u64) {
+        if self.content.get(&(Family::Expiry, key.clone())).is_some_and(|end| end[..] <= now_ms.to_be_bytes()[..]) {
+            self.write(Change::Remove((VALUES, key.clone())), &mut [].iter());
         }
     }
 

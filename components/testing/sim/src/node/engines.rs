@@ -185,6 +185,14 @@ impl StateEngine for WatchedState {
         Ok(())
     }
 
+    fn keeps_ends(&self) -> bool {
+        self.inner.keeps_ends()
+    }
+
+    fn has_ends(&self) -> bool {
+        self.inner.has_ends()
+    }
+
     fn is_crowded(&self) -> bool {
         self.inner.is_crowded()
     }

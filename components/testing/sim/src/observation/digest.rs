@@ -20,7 +20,7 @@ pub fn chain(before: u64, entry: u64) -> u64 {
 /// The hash of one pair. The digest of a content is the wrapping sum of its pairs' hashes, so that it follows changes
 /// in any order.
 pub fn pair_hash(family: Family, key: &[u8], value: &[u8]) -> u64 {
-    let family = Family::ALL.iter().position(|one| *one == family).map_or(0, |at| at as u64);
+    let family = Family::ALL.iter().position(|one| *one == family).unwrap_or(Family::ALL.len()) as u64;
     xxh3_64_with_seed(value, xxh3_64_with_seed(key, family))
 }
 
@@ -28,6 +28,9 @@ pub fn pair_hash(family: Family, key: &[u8], value: &[u8]) -> u64 {
 pub fn command_hash(command: &Command) -> u64 {
     match &command.kind {
         None => 0,
+        // The leader adds the time to a client's command.
+        Some(command::Kind::Timed(timed)) => timed.write.as_deref().map_or(0, command_hash),
+        Some(command::Kind::Expire(expire)) => expire.keys.iter().fold(5, |hash, key| part(hash, expire.now_ms, key)),
         Some(command::Kind::Records(write)) => write.changes.iter().fold(3, |hash, change| {
             part(part(hash, change.value.is_some().into(), &change.key), 0, change.value.as_deref().unwrap_or_default())
         }),

@@ -410,7 +410,10 @@ impl Fake {
                 }
                 CommandOutput::Compared { swapped, previous }
             }
-            command::Kind::Records(_) | command::Kind::Guarded(_) => {
+            command::Kind::Records(_)
+            | command::Kind::Guarded(_)
+            | command::Kind::Timed(_)
+            | command::Kind::Expire(_) => {
                 unreachable!("these clients send batches and swaps")
             }
         }

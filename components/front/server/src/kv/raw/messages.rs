@@ -66,4 +66,5 @@ messages! {
     kvrpcpb::RawBatchScanRequest -> RawBatchScanResponse, RawBatchScan, RawRead, in_region_error;
     kvrpcpb::RawChecksumRequest -> RawChecksumResponse, RawChecksum, RawRead, in_field;
     backup::ExportRequest -> ExportResponse, Other, RawRead, in_field;
+    backup::ImportRequest -> ImportResponse, Other, RawWrite, in_field;
 }

@@ -1,4 +1,6 @@
-//! Raw requests that read single keys, and the two that this store never serves.
+//! Raw requests that read single keys, and one that this store never serves.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use node::serve::Response;
@@ -7,8 +9,8 @@ use proto::kvrpcpb::{
     RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawGetRequest, RawGetResponse,
 };
 use store::Query;
-use types::RequestError;
 use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES};
+use types::{ColumnFamily, RequestError};
 
 use super::plan::{Plan, RawRequest, Target, column_family, invalid};
 
@@ -56,9 +58,15 @@ fn check_key(key: &Bytes) -> Result<(), RequestError> {
 
 impl RawRequest for RawGetKeyTtlRequest {
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawGetKeyTtlResponse>, RequestError> {
-        Err(invalid(
-            "ttl is not enabled, keys have no ttl to get: Raftyard has no keys that expire, and no setting for them",
-        ))
+        let family = column_family(&self.cf)?;
+        if family != ColumnFamily::Default {
+            return Err(invalid(format!("keys of column family {family} cannot have a TTL: use default")));
+        }
+        check_key(&self.key)?;
+        Ok(Plan::read(Query::Ttl { key: self.key }, |response| {
+            let ttl = response.into_found().into_ttl().in_units(Duration::from_secs(1));
+            RawGetKeyTtlResponse { ttl: ttl.unwrap_or(0), not_found: ttl.is_none(), ..RawGetKeyTtlResponse::default() }
+        }))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Raw requests that write: one command each, atomic within its region.
 
+use std::iter::{once, repeat_n};
+
 use bytes::Bytes;
 use node::serve::Response;
 use proto::kvrpcpb::{
@@ -7,16 +9,17 @@ use proto::kvrpcpb::{
     RawCasResponse, RawDeleteRangeRequest, RawDeleteRangeResponse, RawDeleteRequest, RawDeleteResponse, RawPutRequest,
     RawPutResponse,
 };
+use proto::log::Command;
 use types::{CommandOutput, KeyRange, RequestError};
 
 use super::plan::{Plan, RawRequest, Target, column_family, invalid};
 
-/// What the ecosystem's stores answer; clients show it as it is.
-const NO_TTL: &str =
-    "ttl is not enabled, but get put request with ttl: Raftyard has no keys that expire, and no setting for them";
-
-fn refuse_ttl(ttl: u64) -> Result<(), RequestError> {
-    if ttl == 0 { Ok(()) } else { Err(invalid(NO_TTL)) }
+/// A write whose puts live for so many seconds: one number for each put, and 0 for no end.
+fn with_ttls(write: Command, seconds: impl Iterator<Item = u64> + Clone) -> Command {
+    if seconds.clone().all(|ttl| ttl == 0) {
+        return write;
+    }
+    apply::build::with_ttls(write, seconds.map(|ttl| ttl.saturating_mul(1000)).collect())
 }
 
 fn total(parts: impl Iterator<Item = usize>) -> usize {
@@ -31,9 +34,8 @@ impl RawRequest for RawPutRequest {
     }
 
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawPutResponse>, RequestError> {
-        refuse_ttl(self.ttl)?;
         let put = apply::build::put(column_family(&self.cf)?, self.key, self.value);
-        Ok(Plan::write(apply::build::batch(vec![put]), |_| RawPutResponse::default()))
+        Ok(Plan::write(with_ttls(apply::build::batch(vec![put]), once(self.ttl)), |_| RawPutResponse::default()))
     }
 }
 
@@ -43,11 +45,23 @@ impl RawRequest for RawBatchPutRequest {
     }
 
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawBatchPutResponse>, RequestError> {
-        // `ttl` is what old clients send, for all pairs.
-        self.ttls.iter().copied().chain([self.ttl]).try_for_each(refuse_ttl)?;
+        let count = self.pairs.len();
         let family = column_family(&self.cf)?;
         let puts = self.pairs.into_iter().map(|pair| apply::build::put(family, pair.key, pair.value));
-        Ok(Plan::write(apply::build::batch(puts.collect()), |_| RawBatchPutResponse::default()))
+        let write = apply::build::batch(puts.collect());
+        // client-go fills in both fields, and client-java sends one of `ttls` for all pairs. Old clients send only `ttl`.
+        let command = match self.ttls[..] {
+            [] => with_ttls(write, repeat_n(self.ttl, count)),
+            [ttl] => with_ttls(write, repeat_n(ttl, count)),
+            _ if self.ttls.len() == count => with_ttls(write, self.ttls.iter().copied()),
+            _ => {
+                return Err(invalid(format!(
+                    "{} TTLs came for {count} pairs: give one, or one for each",
+                    self.ttls.len()
+                )));
+            }
+        };
+        Ok(Plan::write(command, |_| RawBatchPutResponse::default()))
     }
 }
 
@@ -100,11 +114,10 @@ impl RawRequest for RawCasRequest {
     }
 
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawCasResponse>, RequestError> {
-        refuse_ttl(self.ttl)?;
         let expected = (!self.previous_not_exist).then_some(self.previous_value);
         let value = (!self.delete).then_some(self.value);
         let command = apply::build::compare_and_swap(column_family(&self.cf)?, self.key, expected, value);
-        Ok(Plan::write(command, compared))
+        Ok(Plan::write(with_ttls(command, once(self.ttl).filter(|_| !self.delete)), compared))
     }
 }
 

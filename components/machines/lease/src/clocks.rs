@@ -1,0 +1,175 @@
+//! The time of day that the clocks of several stores agree on (X5).
+//!
+//! Example: three clocks show 12:00, 12:00 and next year. Each of the three stores then takes 12:00.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use types::{Instant, StoreId, planted};
+
+/// A store's own clock counts as right within this distance from the medians. It is more exact than a time that has travelled.
+pub const TOLERANCE_MS: u64 = 50;
+
+/// A store's two clocks at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    /// The clock of leases.
+    pub uptime: Instant,
+    /// The time of day, in Unix milliseconds.
+    pub wall_ms: u64,
+}
+
+/// The time of day, with its doubt. Both ends of the doubt keep keys longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Time {
+    /// Keys with an end at or below this time are due.
+    pub now_ms: u64,
+    /// A time to live counts from this time.
+    pub start_ms: u64,
+}
+
+/// The least and the largest time that some clock showed at a reading of the own clocks.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    at: Reading,
+    least_ms: u64,
+    most_ms: u64,
+}
+
+impl Bounds {
+    /// The same at a later reading; `None` after `lifetime`. Both own clocks measure the time between, because one may have jumped.
+    fn moved(self, to: Reading, lifetime: Duration) -> Option<Self> {
+        let by_uptime = u64::try_from(to.uptime.since(self.at.uptime).as_millis()).ok()?;
+        let by_wall = to.wall_ms.saturating_sub(self.at.wall_ms);
+        let age = Duration::from_millis(by_uptime.max(to.wall_ms.abs_diff(self.at.wall_ms)));
+        let least_ms = self.least_ms.saturating_add(by_uptime.min(by_wall));
+        let most_ms = self.most_ms.saturating_add(by_uptime.max(by_wall));
+        (age <= lifetime).then_some(Self { at: to, least_ms, most_ms })
+    }
+}
+
+/// What a store knows of the clocks of its neighbours.
+#[derive(Debug)]
+pub struct Clocks {
+    lifetime: Duration,
+    others: BTreeMap<StoreId, Bounds>,
+    medians: Option<Bounds>,
+}
+
+impl Clocks {
+    /// Clocks whose answers count for so long.
+    pub fn new(lifetime: Duration) -> Self {
+        Self { lifetime, others: BTreeMap::new(), medians: None }
+    }
+
+    /// Takes the time in the response to a heartbeat that this process has `sent`.
+    pub fn hear(&mut self, from: StoreId, wall_ms: u64, sent: Instant, now: Reading) {
+        let flight = now.uptime.since(sent);
+        planted!("late-clock-counts", flight = Duration::ZERO);
+        if flight <= self.lifetime {
+            let most_ms = wall_ms.saturating_add(flight.as_millis() as u64);
+            self.others.insert(from, Bounds { at: now, least_ms: wall_ms, most_ms });
+        }
+    }
+
+    /// Computes the medians again. A store that has neighbours needs the clock of another store.
+    pub fn update(&mut self, now: Reading, has_neighbours: bool) {
+        self.others.retain(|_, bounds| bounds.moved(now, self.lifetime).is_some());
+        let others = self.others.values().filter_map(|bounds| bounds.moved(now, self.lifetime));
+        let both = others.map(|bounds| (bounds.least_ms, bounds.most_ms)).chain([(now.wall_ms, now.wall_ms)]);
+        let (mut least, mut most): (Vec<u64>, Vec<u64>) = both.unzip();
+        least.sort_unstable();
+        most.sort_unstable();
+        let count = least.len();
+        let medians = Bounds { at: now, least_ms: least[(count - 1) / 2], most_ms: most[count / 2] };
+        self.medians = (count > 1 || !has_neighbours).then_some(medians);
+    }
+
+    /// The time at a reading. `None` if too few clocks are known.
+    pub fn time(&self, now: Reading) -> Option<Time> {
+        let Bounds { least_ms, most_ms, .. } = self.medians?.moved(now, self.lifetime)?;
+        let tolerance = TOLERANCE_MS;
+        planted!("own-clock-expires", tolerance = u64::MAX);
+        let choose = |median: u64| if now.wall_ms.abs_diff(median) <= tolerance { now.wall_ms } else { median };
+        Some(Time { now_ms: choose(least_ms), start_ms: choose(most_ms) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::seed::Rng;
+
+    use super::*;
+
+    const NOON: u64 = 1_800_000_000_000;
+    const YEAR: u64 = 365 * 86_400_000;
+    const LIFETIME: Duration = Duration::from_secs(1);
+
+    fn reading(uptime_ms: u64, wall_ms: u64) -> Reading {
+        Reading { uptime: Instant(uptime_ms * 1_000_000), wall_ms }
+    }
+
+    /// The clocks after responses without delay.
+    fn heard(own: u64, others: &[u64]) -> Clocks {
+        let mut clocks = Clocks::new(LIFETIME);
+        (2..).zip(others).for_each(|(store, wall)| clocks.hear(StoreId(store), *wall, Instant(0), reading(0, own)));
+        clocks.update(reading(0, own), true);
+        clocks
+    }
+
+    #[test]
+    fn one_wrong_clock_of_three_changes_nothing_and_one_of_two_keeps_keys_longer() {
+        let time = |own, others: &[u64]| heard(own, others).time(reading(0, own)).map(|t| (t.now_ms, t.start_ms));
+        for wrong in [NOON + YEAR, NOON - YEAR, 0, u64::MAX] {
+            assert_eq!(time(wrong, &[NOON, NOON]), Some((NOON, NOON)));
+            assert_eq!(time(NOON, &[wrong, NOON]), Some((NOON, NOON)));
+            assert_eq!(time(NOON, &[wrong]), Some((NOON.min(wrong), NOON.max(wrong))));
+            assert_eq!(time(wrong, &[]), None);
+        }
+    }
+
+    #[test]
+    fn only_a_store_without_neighbours_believes_its_clock_alone() {
+        let mut clocks = heard(NOON, &[NOON]);
+        let later = reading(1001, NOON + 1001);
+        clocks.update(later, true);
+        assert_eq!(clocks.time(later), None);
+        clocks.update(later, false);
+        assert_eq!(clocks.time(later), Some(Time { now_ms: NOON + 1001, start_ms: NOON + 1001 }));
+    }
+
+    #[test]
+    fn a_jump_of_one_own_clock_brings_no_key_nearer_to_its_end() {
+        let clocks = heard(NOON, &[NOON, NOON]);
+        assert_eq!(clocks.time(reading(0, NOON + YEAR)), None);
+        assert_eq!(clocks.time(reading(YEAR, NOON)), None);
+        for jumped in [reading(900, NOON), reading(0, NOON + 900), reading(0, NOON - 900)] {
+            assert!(clocks.time(jumped).is_some_and(|time| time.now_ms == NOON && time.start_ms >= NOON));
+        }
+    }
+
+    #[test]
+    fn late_responses_and_one_wrong_clock_end_no_key_early() {
+        let mut rng = Rng::new(1);
+        for _ in 0..2000 {
+            let mut clocks = Clocks::new(LIFETIME);
+            let stores = 2 + rng.below(4);
+            let wrong = rng.below(stores);
+            let error = rng.below(2 * YEAR) >> rng.below(36);
+            let wrong_noon = if rng.one_in(2) { NOON + error } else { NOON - error };
+            let wall = |store, at| at + if store == wrong { wrong_noon } else { NOON };
+            let now = reading(10_000, wall(0, 10_000));
+            for store in 1..stores {
+                let sent = 10_000 - (rng.below(10_000) >> rng.below(8));
+                let answered = sent + rng.below(10_001 - sent);
+                clocks.hear(StoreId(store), wall(store, answered), Instant(sent * 1_000_000), now);
+            }
+            clocks.update(now, true);
+            let Some(time) = clocks.time(now) else { continue };
+            assert!(
+                time.now_ms <= NOON + 10_000 + TOLERANCE_MS && time.start_ms + TOLERANCE_MS >= NOON + 10_000,
+                "{clocks:?}"
+            );
+        }
+    }
+}
