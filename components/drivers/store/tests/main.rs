@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod catch_up;
+mod cover;
 mod entry_size;
 mod exports;
 mod faults;

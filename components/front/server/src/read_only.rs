@@ -57,8 +57,8 @@ pub(crate) fn allows_command(command: &Command) -> bool {
 
 /// Whether a request to the layer of transactions is allowed.
 pub(crate) fn allows_request(request: &mvcc::Request) -> bool {
-    use mvcc::Request::{BatchGet, Changes, Get, Scan, ScanLock, Waits};
-    matches!(request, Get(_) | BatchGet(_) | Scan(_) | ScanLock(_) | Waits(_) | Changes(_))
+    use mvcc::Request::{BatchGet, Changes, Get, News, Poll, Scan, ScanLock, Waits};
+    matches!(request, Get(_) | BatchGet(_) | Scan(_) | ScanLock(_) | Waits(_) | News(_) | Poll(_) | Changes(_))
 }
 
 /// Puts the check before all routes of a main port. It comes before any forwarding, which uses the certificate of this process.

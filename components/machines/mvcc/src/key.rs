@@ -85,6 +85,12 @@ pub(crate) fn behind(row: &[u8]) -> Bytes {
     [row, &[0xFF; VERSION_BYTES]].concat().into()
 }
 
+/// Those of some sorted items whose rows lie in a range.
+pub(crate) fn within<'a, T>(items: &'a [T], range: &KeyRange, row: impl Fn(&T) -> &Bytes) -> &'a [T] {
+    let items = &items[items.partition_point(|item| *row(item) < range.start)..];
+    &items[..items.partition_point(|item| range.contains(row(item)))]
+}
+
 /// The hash by which clients recognise the plain key of a deadlock.
 pub fn hash(key: &[u8]) -> u64 {
     farmhash::fingerprint64(key)

@@ -5,6 +5,7 @@
 //! decides the transaction; anyone may then resolve the other locks. With *async commit* the presence of all locks decides. With
 //! *one-phase commit* one request writes the versions at once. `docs/internals/design/transactions.md` has the rules T9 to T26.
 //! Scans skip known ranges of deleted keys, by G1 to G4 in `docs/internals/design/scans.md`.
+//! The store's side of watches has the rules of `docs/internals/design/journal.md`.
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
@@ -16,8 +17,8 @@
 //!
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`, `state`, `graph`, `waiters`,
-//! `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
+//! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`, `pending`, `journal`,
+//! `state`, `poll`, `graph`, `waiters`, `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
 
 mod changes;
 mod commands;
@@ -26,6 +27,7 @@ mod errors;
 mod feed_reads;
 mod gaps;
 mod graph;
+mod journal;
 pub mod key;
 mod limits;
 mod lock_map;
@@ -33,6 +35,8 @@ mod lock_reads;
 mod lock_table;
 mod lock_view;
 mod message;
+mod pending;
+mod poll;
 mod range_deletes;
 pub mod record;
 mod state;
@@ -47,10 +51,12 @@ mod waiters;
 pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
 pub use feed_reads::{MAX_HOLDERS, MAX_PUSHED, change_bytes};
 pub use gaps::GapBounds;
+pub use journal::{JournalBounds, Subscribed, Upkeep, Visit};
 pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
 pub use lock_map::LockBounds;
 pub use message::{Answer, Command, Request};
+pub use poll::{Poll, Polled, watched_rows};
 pub use range_deletes::BACKUP_SOURCE;
 pub use state::Mvcc;
-pub use tasks::{Goal, LayerTask, Outcome, Resolve, TaskQueue};
+pub use tasks::{Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
 pub use tenure::Memory;

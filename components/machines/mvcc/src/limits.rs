@@ -92,6 +92,7 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
                 .into_iter()
                 .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
         }
+        Request::News(_) | Request::Poll(_) => Ok(()),
         Request::Detect(detect) => detect.edge.iter().try_for_each(|edge| check_key(&edge.key)),
         Request::Changes(changes) => {
             require(Timestamp(changes.at_ts).is_finite(), "a watch needs timestamps from the oracle")?;

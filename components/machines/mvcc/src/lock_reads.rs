@@ -5,6 +5,7 @@ use layer::{Cursor, ReadError};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
 use crate::context::Context;
+use crate::key::within;
 use crate::lock_table::{Known, Load};
 use crate::lock_view::Copied;
 use crate::record::Lock;
@@ -144,10 +145,4 @@ impl RangeLocks<'_> {
 /// The next item, and the others.
 fn split<T>(items: &[T], is_reverse: bool) -> Option<(&T, &[T])> {
     if is_reverse { items.split_last() } else { items.split_first() }
-}
-
-/// Those of some sorted items whose rows lie in a range.
-fn within<'a, T>(items: &'a [T], range: &KeyRange, row: impl Fn(&T) -> &Bytes) -> &'a [T] {
-    let items = &items[items.partition_point(|item| *row(item) < range.start)..];
-    &items[..items.partition_point(|item| range.contains(row(item)))]
 }

@@ -19,7 +19,7 @@ pub trait Command: Into<Request> + Clone + Send + Sync + 'static {
 
 macro_rules! messages {
     ($($(#[$doc:meta])* $tag:literal $name:ident($request:ty) -> $response:ty;)*) => {
-        /// A request to one region.
+        /// A request to one region, or to a store.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Request {
             $($(#[$doc])* $name($request),)*
@@ -114,4 +114,8 @@ messages! {
     19 Waits(txn::WaitsRequest) -> txn::WaitsResponse;
     /// Reads a page of the versions between two timestamps, for a watch (W11).
     20 Changes(txn::ChangesRequest) -> txn::ChangesResponse;
+    /// Waits for a version in a range. For a store, and not a region (W11).
+    21 News(txn::NewsRequest) -> txn::NewsResponse;
+    /// Resolves a range, and reads its new versions. For a store, and not a region (W5).
+    22 Poll(txn::PollRequest) -> txn::PollResponse;
 }

@@ -57,6 +57,32 @@ pub struct Lock {
     pub value: Option<Bytes>,
 }
 
+/// The part of a lock that says at which timestamps it can commit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LockHead {
+    kind: Kind,
+    pub(crate) start_ts: Timestamp,
+    min_commit_ts: Timestamp,
+}
+
+impl LockHead {
+    /// A lock with nothing but this head.
+    pub(crate) fn to_lock(self) -> Lock {
+        Lock {
+            kind: self.kind,
+            primary: Bytes::new(),
+            start_ts: self.start_ts,
+            ttl_ms: 0,
+            for_update_ts: Timestamp::ZERO,
+            min_commit_ts: self.min_commit_ts,
+            txn_size: 0,
+            is_async: false,
+            secondaries: Vec::new(),
+            value: None,
+        }
+    }
+}
+
 /// A committed version of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
@@ -162,6 +188,16 @@ impl Lock {
             secondaries,
             value: value(reader)?,
         })
+    }
+
+    /// The head of a stored lock, without a copy of its keys and its value.
+    pub(crate) fn head(bytes: &[u8]) -> Result<LockHead, DecodeError> {
+        let (mut reader, kind) = open("lock", bytes)?;
+        let _is_async = reader.u8()?;
+        let start_ts = Timestamp(reader.u64()?);
+        let _ttl_ms = reader.u64()?;
+        let _for_update_ts = reader.u64()?;
+        Ok(LockHead { kind, start_ts, min_commit_ts: Timestamp(reader.u64()?) })
     }
 
     /// The bytes of the lock's keys and value in memory.

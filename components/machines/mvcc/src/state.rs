@@ -1,4 +1,4 @@
-//! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, and the metrics.
+//! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, the floor, the journal, and the metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,8 +9,10 @@ use parking_lot::{Mutex, MutexGuard};
 use types::{SafePoints, Timestamp};
 
 use crate::gaps::{GapRoom, SharedByGaps};
+use crate::journal::Journal;
 use crate::lock_map::{Budget, LockBounds};
 use crate::lock_table::LockTable;
+use crate::pending::Pending;
 use crate::range_deletes::RangeDeletes;
 use crate::tasks::{LayerTask, TaskQueue};
 
@@ -31,6 +33,8 @@ struct LayerState {
     keeps_range_deletes: AtomicBool,
     index_budget: Budget,
     unstored_budget: Budget,
+    pending: Pending,
+    journal: Journal,
     metrics: Arc<TxnMetrics>,
 }
 
@@ -44,6 +48,7 @@ impl Mvcc {
     pub fn with_bounds(metrics: TxnMetrics, bounds: LockBounds) -> (Self, TaskQueue) {
         let (sender, queue) = mpsc::channel(MAX_TASKS);
         let (gc_safe_point, txn_safe_point) = Default::default();
+        let metrics = Arc::new(metrics);
         let state = LayerState {
             gc_safe_point,
             txn_safe_point,
@@ -54,7 +59,9 @@ impl Mvcc {
             keeps_range_deletes: true.into(),
             index_budget: Budget::new(bounds.region_index_bytes, bounds.store_index_bytes),
             unstored_budget: Budget::new(bounds.region_unstored_bytes, bounds.store_unstored_bytes),
-            metrics: Arc::new(metrics),
+            pending: Pending::default(),
+            journal: Journal::new(&metrics),
+            metrics,
         };
         (Self(Arc::new(state)), queue)
     }
@@ -96,6 +103,14 @@ impl Mvcc {
     /// The table of a new tenure.
     pub(crate) fn lock_table(&self) -> LockTable {
         LockTable::new(self.0.index_budget.clone(), self.0.unstored_budget.clone(), Arc::clone(&self.0.metrics))
+    }
+
+    pub(crate) fn pending(&self) -> &Pending {
+        &self.0.pending
+    }
+
+    pub(crate) fn journal(&self) -> &Journal {
+        &self.0.journal
     }
 
     pub(crate) fn note_used(&self, timestamp: Timestamp) {

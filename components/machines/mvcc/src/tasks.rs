@@ -1,9 +1,14 @@
 //! Work that needs the oracle or another region. A request queues a task and waits; the store runs the task.
 
+use std::fmt;
+
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
+use layer::Room;
 use proto::deadlock::WaitForEntry;
-use types::{Responder, SafePoints, Timestamp};
+use types::{RequestError, Responder, SafePoints, Timestamp};
+
+use crate::message::{Answer, Request};
 
 /// The stream of a layer's tasks. A dropped responder tells the layer that its task has failed, and the layer asks again.
 pub type TaskQueue = mpsc::Receiver<LayerTask>;
@@ -15,6 +20,8 @@ pub enum LayerTask {
     Sync(Responder<Option<(Timestamp, SafePoints)>>),
     /// End a transaction at its primary key, and tell its outcome (T14).
     Resolve(Resolve, Responder<Option<Outcome>>),
+    /// Serve `News` or `Poll` (W11).
+    Serve(Box<StoreCall>),
     /// Send the edge of a wait to the graph, and withdraw the edge after the wait (T16).
     Detect {
         /// The wait.
@@ -24,6 +31,22 @@ pub enum LayerTask {
         /// Completes, with an error, when the wait ends.
         ended: oneshot::Receiver<()>,
     },
+}
+
+/// A request that is for the store, and its caller.
+pub struct StoreCall {
+    /// The request.
+    pub request: Request,
+    /// The memory for its answer.
+    pub room: Room,
+    /// Gets the answer.
+    pub responder: Responder<Result<Answer, RequestError>>,
+}
+
+impl fmt::Debug for StoreCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.request.fmt(f)
+    }
 }
 
 /// A transaction that the resolver must end.

@@ -173,6 +173,108 @@ pub struct Pushed {
     #[prost(uint64, tag = "2")]
     pub min_commit_ts: u64,
 }
+/// Subscribes a range at a store, and waits for a version there (W11). The call names no region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewsRequest {
+    /// Plain keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub start_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub end_key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub after_ts: u64,
+    /// At most a second counts. With zero the answer comes when the journal is complete above each new timestamp.
+    #[prost(uint32, tag = "4")]
+    pub wait_ms: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewsResponse {
+    /// The range may have a version at this timestamp, which lies above `after_ts`. Zero after the wait.
+    #[prost(uint64, tag = "1")]
+    pub news_ts: u64,
+    /// Only with a `wait_ms` of zero: the stores with a member of this store's regions in the range, and perhaps further ones.
+    #[prost(uint64, repeated, tag = "2")]
+    pub stores: ::prost::alloc::vec::Vec<u64>,
+}
+/// Subscribes a range at a store, and resolves the part that the store leads (W5, W11). The call names no region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollRequest {
+    /// Plain keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub start_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub end_key: ::prost::bytes::Bytes,
+    /// The versions above this commit timestamp are wanted.
+    #[prost(uint64, tag = "3")]
+    pub after_ts: u64,
+    /// If present, the versions at `after_ts` with a larger key are wanted too.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub after_key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The store waits a moment until it can resolve this timestamp. With zero it takes a new timestamp, and does not wait.
+    #[prost(uint64, tag = "5")]
+    pub wanted_ts: u64,
+    /// From the last answer that the reader has taken from this store for this range, or empty.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub token: ::prost::bytes::Bytes,
+    /// Each change comes with the value that it replaces.
+    #[prost(bool, tag = "7")]
+    pub previous: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub pushed: ::prost::alloc::vec::Vec<Pushed>,
+    /// The answer ends with the change that reaches this size. Zero or more than 1 MiB counts as 1 MiB.
+    #[prost(uint32, tag = "9")]
+    pub max_bytes: u32,
+}
+/// The *answered* keys are those of the cover, without `unsure` and `behind`. All ranges are plain, sorted, and within the request's range.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollResponse {
+    /// The answered keys are resolved at this timestamp. It may lie below `after_ts`.
+    #[prost(uint64, tag = "1")]
+    pub resolved_ts: u64,
+    /// And closed at this one, which the oracle has given.
+    #[prost(uint64, tag = "2")]
+    pub closed_ts: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub token: ::prost::bytes::Bytes,
+    /// The cover is that of the request's token, without `cover_changed` and with `cover_within` (W6).
+    #[prost(message, repeated, tag = "4")]
+    pub cover_changed: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    #[prost(message, repeated, tag = "5")]
+    pub cover_within: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    /// These keys have joined the cover during the request. The next answer may hold for them.
+    #[prost(message, repeated, tag = "6")]
+    pub unsure: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    /// For these keys the journal does not reach back to the cursor.
+    #[prost(message, repeated, tag = "7")]
+    pub behind: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    /// Of the answered keys, up to `resolved_ts`, by commit timestamp and key.
+    #[prost(message, repeated, tag = "8")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// If present, the changes are complete only up to this position, and including it.
+    #[prost(message, optional, tag = "9")]
+    pub full: ::core::option::Option<Position>,
+    /// Locks that hold `resolved_ts` below `closed_ts`: one for each transaction, the oldest first.
+    #[prost(message, repeated, tag = "10")]
+    pub locks: ::prost::alloc::vec::Vec<super::super::kvrpcpb::LockInfo>,
+    /// Not zero: the wanted versions may be gone, and this is the txn safe point (W14). The answer has nothing else.
+    #[prost(uint64, tag = "11")]
+    pub oldest_ts: u64,
+    /// Since the answer with the request's token, this version has come below a resolved timestamp (W8).
+    #[prost(message, optional, tag = "12")]
+    pub late: ::core::option::Option<Position>,
+    /// Whether this store runs range deletes as transactions, so that watches show them.
+    #[prost(bool, tag = "13")]
+    pub keeps_range_deletes: bool,
+}
+/// A place in the order of versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    #[prost(uint64, tag = "1")]
+    pub commit_ts: u64,
+    /// A plain key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod layers_client {

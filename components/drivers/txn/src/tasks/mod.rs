@@ -1,4 +1,4 @@
-//! The tasks of a store: the queue of its layer, the safe points with the store's barrier, resolve-locks and GC passes.
+//! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier, resolve-locks and GC passes.
 //!
 //! Invariants: all their requests are in the background, so they keep no region from merging and set no barrier. Without old locks
 //! and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of them may stop at any step.
@@ -6,6 +6,7 @@
 mod advance;
 mod config;
 mod gc;
+mod journal;
 mod ledger;
 mod queue;
 mod safe_points;
@@ -18,6 +19,7 @@ use slog::Logger;
 use types::{KeyRange, StoreId, Timestamp};
 
 pub use self::config::GcConfig;
+use self::journal::JournalTasks;
 pub use self::status::GcStatus;
 use self::status::{Reports, Task};
 use crate::client::Client;
@@ -45,7 +47,8 @@ pub fn start(
     let host = client.host();
     let cluster = client.cluster().in_background();
     let reports = Arc::new(Reports::new(logger.clone()));
-    host.spawn(queue::run(cluster.clone(), queue));
+    let journal = JournalTasks { cluster: cluster.clone(), mvcc: mvcc.clone(), life_time: config.life_time };
+    host.spawn(queue::run(cluster.clone(), journal, queue));
     host.spawn(safe_points::run(cluster.clone(), store, mvcc.clone(), config.clone(), Arc::clone(&reports)));
     if config.walks {
         host.spawn(advance::run(cluster.clone(), config.clone(), Arc::clone(&reports)));

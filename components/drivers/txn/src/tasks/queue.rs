@@ -1,4 +1,5 @@
 //! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14) and edges of waits (T16).
+//! Also starts the requests of watches to the store (W11).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,12 +10,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::oneshot;
 use futures::future::try_join;
-use mvcc::{Goal, LayerTask, Outcome, Resolve, TaskQueue};
+use mvcc::{Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
 use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
 use proto::txn::DetectRequest;
-use types::{Responder, SafePoints, Timestamp};
+use types::{RequestError, Responder, SafePoints, Timestamp};
 
+use super::journal::JournalTasks;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::resolver::TxnResolver;
 
@@ -24,6 +26,7 @@ const MAX_RUNNING: usize = 4096;
 const MAX_RESPONDERS: usize = 1024;
 /// An edge expires after this time, so a later answer is of no use.
 const DETECT_TIMEOUT: Duration = Duration::from_secs(1);
+const TOO_MANY_WATCHES: RequestError = RequestError::ServerIsBusy { reason: "too many watches wait at this store" };
 
 /// The transactions that the resolver works on, each with the requests that wait for it.
 type Resolving = Arc<Mutex<BTreeMap<(Timestamp, Bytes), Vec<Responder<Option<Outcome>>>>>>;
@@ -38,9 +41,12 @@ impl Slots {
     }
 }
 
-pub async fn run(cluster: ClusterSession, mut queue: TaskQueue) {
+pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queue: TaskQueue) {
     let syncs = Slots::default();
     let detects = Slots::default();
+    let news = Slots::default();
+    let polls = Slots::default();
+    let mut keeper = Some(journal.clone());
     let resolving = Resolving::default();
     let host = cluster.host();
     while let Some(task) = queue.next().await {
@@ -56,6 +62,16 @@ pub async fn run(cluster: ClusterSession, mut queue: TaskQueue) {
                     host.spawn(resolve(cluster.clone(), wish, Arc::clone(&resolving)));
                 }
             }
+            LayerTask::Serve(call) => {
+                // A store that has never served a watch has no task for its journal.
+                if let Some(keeper) = keeper.take() {
+                    host.spawn(keeper.tend());
+                }
+                match if matches!(call.request, mvcc::Request::News(_)) { &news } else { &polls }.take() {
+                    Some(slot) => host.spawn(serve(journal.clone(), *call, slot)),
+                    None => call.responder.respond(Err(TOO_MANY_WATCHES)),
+                }
+            }
             LayerTask::Detect { edge, responder, ended } => {
                 if let Some(slot) = detects.take() {
                     host.spawn(detect(cluster.with_timeout(DETECT_TIMEOUT), edge, responder, ended, slot));
@@ -67,6 +83,11 @@ pub async fn run(cluster: ClusterSession, mut queue: TaskQueue) {
 
 async fn sync(cluster: ClusterSession, responder: Responder<Option<(Timestamp, SafePoints)>>, _slot: Slots) {
     responder.respond(try_join(cluster.timestamp(), cluster.safe_points()).await.ok());
+}
+
+async fn serve(journal: JournalTasks, call: StoreCall, _slot: Slots) {
+    let StoreCall { request, room, responder } = call;
+    responder.respond(journal.serve(request, room).await);
 }
 
 /// Queues a responder, and says whether the resolver must start. A transaction has one outcome, so all goals can share a run.

@@ -4,6 +4,7 @@
 //! flushed, and a queue answers "busy". The shares leave a rest for the regions, the connections and the program.
 
 use engine_rocks::config::MEMTABLES;
+use mvcc::JournalBounds;
 use store::StoreConfig;
 use transport::TransportConfig;
 use types::ColumnFamily;
@@ -90,6 +91,11 @@ impl Config {
         self.budget() / 32
     }
 
+    /// The bounds of the memory that serves watches.
+    pub(crate) fn journal_bounds(&self) -> JournalBounds {
+        JournalBounds::within(self.budget())
+    }
+
     /// The bounds of the clients' service.
     pub(crate) fn kv_config(&self) -> KvConfig {
         let usual = KvConfig::default();
@@ -130,6 +136,7 @@ impl Config {
             server.max_answer_bytes as u64,
             raftstore.max_unwritten_bytes,
             self.cached_entry_bytes(),
+            self.journal_bounds().bytes() as u64,
             2 * self.transport_config().queue_bytes as u64,
         ];
         bounds.into_iter().fold(0, u64::saturating_add)
@@ -173,7 +180,7 @@ mod tests {
     fn the_buffers_fit_the_budget_on_any_machine() {
         for memory_mib in (8..24).map(|power| 1 << power) {
             let loaded = fitted("", 1, memory_mib);
-            assert!(loaded.config.buffer_bytes() < memory_mib * MIB * 7 / 10, "{memory_mib} MiB");
+            assert!(loaded.config.buffer_bytes() < memory_mib * MIB * 72 / 100, "{memory_mib} MiB");
             assert_eq!(loaded.warnings(), [""; 0]);
         }
     }

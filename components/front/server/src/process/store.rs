@@ -227,6 +227,9 @@ async fn start(
         Attachment { runtime, clock, observer, registry, logger: &logger, lock_bounds }.attach(&handle, &pd, config.gc)
     });
     runtime.spawn(census::attach(handle.clone(), pd.clone()));
+    if let Some(transactions) = &transactions {
+        transactions.layer().layer().set_journal_bounds(config.journal_bounds());
+    }
     local.set(&handle);
     hosted.attach(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.

@@ -78,7 +78,9 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
             _ => SEARCH,
         },
         Request::DeleteRange(delete) if !delete.notify_only => Access::Region,
-        Request::DeleteRange(_) | Request::Detect(_) | Request::Waits(_) => NOTHING,
+        Request::DeleteRange(_) | Request::Detect(_) | Request::Waits(_) | Request::News(_) | Request::Poll(_) => {
+            NOTHING
+        }
     }
 }
 

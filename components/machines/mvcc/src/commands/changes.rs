@@ -28,6 +28,8 @@ pub(super) struct Page {
     done: Timestamp,
     /// The bytes that the page may still take.
     room: usize,
+    /// The sorted rows that may have wanted versions, if the journal knows them.
+    listed: Option<Vec<Bytes>>,
 }
 
 pub(super) fn changes(
@@ -87,7 +89,10 @@ impl Page {
         }
         let response = ChangesResponse { resolved_ts: resolved.0, locks, ..response };
         let room = usize::try_from(request.max_bytes).unwrap_or(usize::MAX).clamp(1, MAX_PAGE_BYTES);
-        Ok(Self { response, rest, done: Timestamp(request.start_key_done_ts), room })
+        let own = rest.intersect(&context.turn.region().range);
+        let after = Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()));
+        let listed = if request.is_snapshot { None } else { context.mvcc.journal().rows(&own, after, at) };
+        Ok(Self { response, rest, done: Timestamp(request.start_key_done_ts), room, listed })
     }
 
     /// Reads until the end of the rows, of the room, or of the slice. `rest` is then empty, or begins at a row.
@@ -103,6 +108,13 @@ impl Page {
             }
             if self.must_stop(context) {
                 return Ok(());
+            }
+            if let Some(listed) = &self.listed
+                && let Err(next) = listed.binary_search(&row)
+            {
+                let Some(next) = listed.get(next) else { break };
+                cursor.seek(next)?;
+                continue;
             }
             if request.is_snapshot {
                 self.read_pair(context, &mut cursor, &row)?;

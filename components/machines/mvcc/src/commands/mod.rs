@@ -15,12 +15,14 @@ mod scan;
 mod status;
 mod walk;
 
+use std::sync::Arc;
+
 use engine::EngineError;
-use layer::{Access, Layer, ReadError, Step, Turn};
+use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use observe::metrics::txn::Conflict;
 use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
-use types::{RegionDescriptor, RequestError, Term};
+use types::{RegionDescriptor, RequestError, Responder, Term};
 
 pub use self::pessimistic::LOCKS_ONCE_SOURCE;
 pub use self::progress::CommandProgress;
@@ -28,6 +30,7 @@ use crate::context::{Context, Evaluated, Stop, TASK_PAUSE};
 use crate::lock_table::Keep;
 use crate::message::{Answer, Request};
 use crate::state::Mvcc;
+use crate::tasks::{LayerTask, StoreCall};
 use crate::tenure::Memory;
 use crate::{errors, key, limits};
 
@@ -101,6 +104,20 @@ impl Layer for Mvcc {
         let announced = std::mem::take(&mut progress.announced);
         if is_applied {
             memory.locks.settle(announced);
+        }
+        progress.pending = None;
+    }
+
+    fn attach(&self, store: Arc<dyn Local>) {
+        self.journal().attach(store);
+    }
+
+    fn serve_store(&self, call: Call<Request>, room: Room, responder: Responder<Result<Answer, RequestError>>) {
+        match call.request {
+            request @ (Request::News(_) | Request::Poll(_)) => {
+                self.queue(LayerTask::Serve(Box::new(StoreCall { request, room, responder })));
+            }
+            _ => responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id })),
         }
     }
 
@@ -185,6 +202,9 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
             }
             Step::Answer(Answer::Detect(DetectResponse { cycle }))
         }
+        Request::News(_) | Request::Poll(_) => {
+            return Err(errors::abort("this request is for a store: name no region").into());
+        }
         Request::Waits(_) => Step::Answer(Answer::Waits(WaitsResponse { waits: context.memory.waiters.list(now) })),
     })
 }
@@ -222,7 +242,12 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
         }
         Request::DeleteRange(_) => with!(DeleteRange, DeleteRangeResponse, error: error.abort),
         Request::Validate(_) => Answer::Validate(txn::ValidateResponse { error: Some(*error) }),
-        Request::Gc(_) | Request::Detect(_) | Request::Waits(_) | Request::Changes(_) => {
+        Request::Gc(_)
+        | Request::Detect(_)
+        | Request::News(_)
+        | Request::Poll(_)
+        | Request::Waits(_)
+        | Request::Changes(_) => {
             return Err(RequestError::Invalid { reason: error.abort });
         }
     })

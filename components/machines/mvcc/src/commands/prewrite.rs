@@ -61,7 +61,7 @@ struct Prewrite<'a> {
 pub(super) fn prewrite(
     context: Context<'_>,
     request: &PrewriteRequest,
-    progress: &CommandProgress,
+    progress: &mut CommandProgress,
 ) -> Evaluated<PrewriteResponse> {
     context.await_sync()?;
     let prewrite = Prewrite {
@@ -109,6 +109,15 @@ pub(super) fn prewrite(
             .map(|lock| lock.min_commit_ts.max(lock.for_update_ts.next()));
         commit_ts = held.fold(commit_ts.max(max_ts.max(newest_version).next()), Timestamp::max);
     }
+    let rows = || free.iter().map(|(_, row, _)| *row);
+    let mut pending = None;
+    if let Some((first, last)) = (wanted != CommitMode::TwoPhase).then(|| rows().min().zip(rows().max())).flatten() {
+        // After all reads, so that no watch waits for them (W3).
+        let (above_floor, guard) =
+            context.mvcc.pending().enter(prewrite.start_ts, commit_ts, [first.clone(), last.clone()]);
+        commit_ts = above_floor;
+        pending = Some(guard);
+    }
 
     // An earlier copy has chosen the mode. A request falls back as a whole, and one-phase commit never falls back to async commit.
     let is_too_late = request.max_commit_ts != 0
@@ -132,6 +141,8 @@ pub(super) fn prewrite(
         let write = |changes: &mut Changes<'_>| prewrite.write(changes, mutation, row, held, mode, commit_ts);
         if is_whole { write(&mut changes)? } else { changes.add(write)? }
     }
+    // A commit in two phases takes its timestamp after the answer, and so above the floor.
+    progress.pending = pending.filter(|_| mode != CommitMode::TwoPhase);
     // After a full batch the request goes on like its own repeat (T25).
     let answer = (!changes.is_full()).then(|| response(mode, answered));
     Ok(changes.write(answer))
@@ -143,6 +154,15 @@ impl Prewrite<'_> {
             (true, _) => CommitMode::OnePhase,
             (false, true) => CommitMode::Async,
             (false, false) => CommitMode::TwoPhase,
+        }
+    }
+
+    /// The `min_commit_ts` of a lock for two phases. Above the floor, an old transaction holds no watch at its start (W2). max_ts would
+    /// be wrong here: it may lie ahead of the oracle. Zero says that the lock cannot be pushed (T24), and stays.
+    fn least_second_phase(&self) -> Timestamp {
+        match Timestamp(self.request.min_commit_ts) {
+            Timestamp::ZERO => Timestamp::ZERO,
+            asked => asked.max(self.context.mvcc.pending().floor().next()),
         }
     }
 
@@ -276,7 +296,7 @@ impl Prewrite<'_> {
             start_ts,
             ttl_ms: request.lock_ttl,
             for_update_ts: self.for_update_ts,
-            min_commit_ts: if is_async { commit_ts } else { Timestamp(request.min_commit_ts) },
+            min_commit_ts: if is_async { commit_ts } else { self.least_second_phase() },
             txn_size: request.txn_size,
             is_async,
             secondaries: if is_async && mutation.key == request.primary_lock {

@@ -15,6 +15,7 @@ use super::scan::GapRole;
 use crate::changes::Changes;
 use crate::lock_table::{Announced, Load};
 use crate::lock_view::LockView;
+use crate::pending::PendingGuard;
 use crate::tasks::Outcome;
 
 /// Most rows that are latched at a time by a request which may be served part by part (T25).
@@ -52,6 +53,8 @@ pub struct CommandProgress {
     pub(super) view: LockView,
     /// The changes of locks in the batch that is being written.
     pub(super) announced: Announced,
+    /// The prewrite's entry in the pending set, while its batch is being written (W3).
+    pub(super) pending: Option<PendingGuard>,
     pub(super) gc: Option<Box<GcPass>>,
     pub(super) page: Option<Box<Page>>,
 }

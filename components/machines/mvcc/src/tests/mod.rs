@@ -3,6 +3,7 @@
 mod formats;
 mod gaps;
 mod gc;
+mod journal;
 mod locking;
 mod memory;
 mod model;
@@ -88,6 +89,7 @@ impl Region {
                     self.syncs += 1;
                     responder.respond(Some((Timestamp(self.oracle.0), self.oracle.1)));
                 }
+                LayerTask::Serve(_) => unreachable!("a sandbox has no store"),
                 LayerTask::Resolve(resolve, responder) => self.resolves.push((resolve, responder)),
                 LayerTask::Detect { edge, responder, .. } => {
                     responder.respond(Some(self.call(DetectRequest { edge: Some(edge), withdraw: false }).cycle))

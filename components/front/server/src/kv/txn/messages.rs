@@ -101,6 +101,7 @@ pub(super) fn may_answer_much(request: &Request) -> bool {
         Request::Get(_)
             | Request::BatchGet(_)
             | Request::Scan(_)
+            | Request::Poll(_)
             | Request::ScanLock(_)
             | Request::Changes(_)
             | Request::CheckTxnStatus(_)

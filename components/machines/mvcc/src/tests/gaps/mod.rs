@@ -16,8 +16,8 @@ use crate::{CommandProgress, GapBounds, Memory, Request};
 /// So many bytes of an answer count as one step of a slice.
 const STEP_BYTES: usize = 1024;
 
-struct Slice {
-    is_long: bool,
+pub(super) struct Slice {
+    pub(super) is_long: bool,
 }
 
 impl Caller for Slice {

@@ -1,0 +1,136 @@
+//! Serves the requests of watches to this store, and tends its journal (W5, W9 to W11).
+//!
+//! The steps are in `mvcc`, and run on the read workers. These tasks only wait: for the oracle, for locks, and for news.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use layer::Room;
+use mvcc::{Answer, Mvcc, Poll, Polled, Request, Subscribed, Upkeep, Visit, watched_rows};
+use proto::txn::{NewsRequest, NewsResponse, PollRequest, PollResponse};
+use types::{Instant, RequestError, Timestamp, planted};
+
+use crate::cluster::ClusterSession;
+
+/// The longest wait of `News`.
+const MAX_NEWS_WAIT: Duration = Duration::from_secs(1);
+/// The longest wait of `Poll` for its wanted timestamp. Without a wait, a held resolved timestamp would make the reader spin.
+const MAX_HELD_WAIT: Duration = Duration::from_millis(25);
+/// The longest wait for the oracle.
+const ORACLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often unused subscriptions and old versions are ended.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+const STOPPED: RequestError = RequestError::ServerIsBusy { reason: "the store is stopping" };
+
+/// The journal of a store, with the way to the oracle.
+#[derive(Clone)]
+pub(super) struct JournalTasks {
+    pub(super) cluster: ClusterSession,
+    pub(super) mvcc: Mvcc,
+    /// How long a subscription lasts after its last use.
+    pub(super) life_time: Duration,
+}
+
+impl JournalTasks {
+    /// Serves a request that is for the store.
+    pub(super) async fn serve(&self, request: Request, room: Room) -> Result<Answer, RequestError> {
+        let host = self.cluster.host();
+        let visit = Visit { now: host.now(), seed: host.executor().seed() };
+        match request {
+            Request::News(request) => self.news(&request, visit).await.map(Answer::News),
+            Request::Poll(request) => {
+                let response = self.poll(request, room, visit).await?;
+                self.mvcc.metrics().poll_duration.observe(host.now().since(visit.now).as_secs_f64());
+                Ok(Answer::Poll(*response))
+            }
+            _ => unreachable!("the layer queues no other request for the store"),
+        }
+    }
+
+    async fn news(&self, request: &NewsRequest, visit: Visit) -> Result<NewsResponse, RequestError> {
+        let host = self.cluster.host();
+        let rows = watched_rows(&request.start_key, &request.end_key)?;
+        if request.wait_ms > 0 {
+            let deadline = visit.now + MAX_NEWS_WAIT.min(Duration::from_millis(request.wait_ms.into()));
+            let news = self.mvcc.news(rows, Timestamp(request.after_ts), visit).await.map_err(|_| STOPPED)?;
+            let news = host.before(deadline, news).await.and_then(Result::ok);
+            if news.is_none() {
+                // Also after the subscription has had to make room: a quick answer would make its reader spin.
+                host.executor().sleep_until(deadline).await;
+            }
+            return Ok(NewsResponse { news_ts: news.unwrap_or_default().0, stores: Vec::new() });
+        }
+        loop {
+            match self.mvcc.subscribe(rows.clone(), visit).await.map_err(|_| STOPPED)? {
+                Subscribed::Ready(stores) => {
+                    return Ok(NewsResponse { news_ts: 0, stores: stores.into_iter().map(|store| store.0).collect() });
+                }
+                Subscribed::Beginning(_) if host.now() >= visit.now + MAX_NEWS_WAIT => {
+                    return Err(RequestError::ServerIsBusy { reason: "the journal has not begun for the range yet" });
+                }
+                Subscribed::Beginning(changed) => drop(host.before(visit.now + MAX_NEWS_WAIT, changed).await),
+            }
+        }
+    }
+
+    async fn poll(&self, request: PollRequest, room: Room, visit: Visit) -> Result<Box<PollResponse>, RequestError> {
+        let host = self.cluster.host();
+        let wanted = Timestamp(request.wanted_ts);
+        let mut poll = Poll::new(request, room, visit)?;
+        let closed = self.closing_timestamp(wanted).await?;
+        planted!("close-ahead-of-oracle", closed = closed.plus(Duration::from_millis(100)));
+        let patience = host.now() + MAX_HELD_WAIT;
+        loop {
+            poll = match self.mvcc.poll(poll, closed, host.now() < patience).await.map_err(|_| STOPPED)? {
+                Polled::Answer(answer) => return answer,
+                Polled::NeedsSafePoints(poll) => {
+                    self.mvcc.learn(self.cluster.oracle().safe_points(self.deadline()).await?);
+                    poll
+                }
+                Polled::Held(poll, changes) => {
+                    host.before(patience, join_all(changes)).await;
+                    poll
+                }
+            };
+        }
+    }
+
+    /// An answer of the oracle (W1). It is at or above `wanted`, unless that lies ahead of the oracle.
+    async fn closing_timestamp(&self, wanted: Timestamp) -> Result<Timestamp, RequestError> {
+        let oracle = self.cluster.oracle();
+        if let Some(last) = oracle.last().filter(|last| wanted != Timestamp::ZERO && wanted <= *last) {
+            return Ok(last);
+        }
+        let now = oracle.timestamp(self.deadline()).await?;
+        if wanted <= now {
+            return Ok(now);
+        }
+        self.cluster.host().sleep(wanted.since(now).clamp(Duration::from_millis(1), MAX_HELD_WAIT)).await;
+        oracle.timestamp(self.deadline()).await
+    }
+
+    fn deadline(&self) -> Instant {
+        self.cluster.host().now() + ORACLE_TIMEOUT
+    }
+
+    /// Tends the journal until the store stops. A store has one such task.
+    pub(super) async fn tend(self) {
+        let host = self.cluster.host();
+        let mut expires = host.now() + EXPIRY_INTERVAL;
+        while let Ok(upkeep) = self.mvcc.scan_journal().await {
+            match upkeep {
+                Upkeep::Begin => match self.cluster.oracle().timestamp(self.deadline()).await {
+                    Ok(timestamp) => drop(self.mvcc.begin_journal(timestamp).await),
+                    Err(_) => host.executor().sleep_until(expires).await,
+                },
+                Upkeep::Rest(woken) => drop(host.before(expires, woken).await),
+                Upkeep::Sleep(woken) => drop(woken.await),
+            }
+            if host.now() >= expires {
+                let _ = self.mvcc.expire_journal(host.now(), self.life_time).await;
+                expires = host.now() + EXPIRY_INTERVAL;
+            }
+        }
+    }
+}

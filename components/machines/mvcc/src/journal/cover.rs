@@ -1,0 +1,82 @@
+//! The store's cover with a number for each of its states (W6).
+//!
+//! Each key remembers the number at which it has last joined or left. So the changes since any earlier state need no log.
+
+use layer::{Cover, CoverChanges};
+use types::KeyRange;
+
+use super::range_map::RangeMap;
+
+/// With more parts than this beyond twice the necessary ones, all keys get a new number, and each reader gets the whole cover again.
+const MAX_NEEDLESS_PARTS: usize = 64 << 10;
+
+/// Whether a key is in the cover, and since which state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    pub(crate) is_covered: bool,
+    pub(crate) number: u64,
+}
+
+impl Stamp {
+    /// Whether the key has been in the cover without a break since the state with this number.
+    pub(crate) fn lasts_since(self, number: u64) -> bool {
+        self.is_covered && self.number <= number
+    }
+}
+
+pub(crate) struct NumberedCover {
+    source: Box<dyn Cover>,
+    /// The number of the present state. No state has the number zero.
+    number: u64,
+    stamps: RangeMap<Stamp>,
+    /// The parts after the last time that all keys got a new number.
+    necessary_parts: usize,
+}
+
+impl NumberedCover {
+    pub(super) fn new(source: Box<dyn Cover>) -> Self {
+        Self { source, number: 1, stamps: RangeMap::new(Stamp { is_covered: false, number: 1 }), necessary_parts: 0 }
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Brings the cover up to this moment.
+    pub(crate) fn advance(&mut self) {
+        let CoverChanges { left, joined } = self.source.advance();
+        if left.is_empty() && joined.is_empty() {
+            return;
+        }
+        self.number += 1;
+        let number = self.number;
+        left.iter().for_each(|range| self.stamps.set(range, Stamp { is_covered: false, number }));
+        joined.iter().for_each(|range| self.stamps.set(range, Stamp { is_covered: true, number }));
+        if self.stamps.len() > 2 * self.necessary_parts + MAX_NEEDLESS_PARTS {
+            self.stamps.update(&KeyRange::all(), |stamp| Stamp { number, ..stamp });
+            self.necessary_parts = self.stamps.len();
+        }
+    }
+
+    pub(crate) fn stamp(&self, row: &[u8]) -> Stamp {
+        self.stamps.get(row)
+    }
+
+    /// The keys of a range whose stamps are wanted.
+    pub(crate) fn select(&self, range: &KeyRange, is_wanted: impl Fn(Stamp) -> bool) -> Vec<KeyRange> {
+        self.stamps.select(range, is_wanted)
+    }
+
+    /// The same among the keys that have joined or left after a state. For the present state this visits no part.
+    pub(crate) fn changed_after(
+        &self,
+        number: u64,
+        range: &KeyRange,
+        is_wanted: impl Fn(Stamp) -> bool,
+    ) -> Vec<KeyRange> {
+        if number == self.number {
+            return Vec::new();
+        }
+        self.select(range, |stamp| stamp.number > number && is_wanted(stamp))
+    }
+}

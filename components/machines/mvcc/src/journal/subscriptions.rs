@@ -1,0 +1,147 @@
+//! The watched ranges, the requests that wait for their changes, and the alarm for late versions (W8 to W10).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use types::{Instant, KeyRange, KeySet, Timestamp};
+
+use super::cover::NumberedCover;
+use super::index::Listed;
+use crate::key::within;
+use crate::pending::add_waiter;
+
+/// With more subscriptions the one ends that was not used for the longest time.
+pub(super) const MAX_SUBSCRIPTIONS: usize = 4096;
+
+/// One watched range. All readers of the same range share it.
+pub(crate) struct Subscription {
+    range: KeyRange,
+    used: Instant,
+    /// No version in the journal, and no *since* of a begin, lies above this timestamp in the range.
+    pub(crate) newest: Timestamp,
+    /// The largest resolved timestamp of an answer, and the number of the cover for which it holds.
+    promise: (Timestamp, u64),
+    /// The last version that has broken a promise, with the count of alarms that it has raised.
+    pub(crate) late: Option<(u64, Listed)>,
+    awaits_news: Vec<(Timestamp, oneshot::Sender<Timestamp>)>,
+    awaits_change: Vec<oneshot::Sender<()>>,
+}
+
+impl Subscription {
+    /// Gets [`newest`](Self::newest) when that lies above a timestamp.
+    pub(super) fn news(&mut self, after: Timestamp) -> oneshot::Receiver<Timestamp> {
+        let (sender, receiver) = oneshot::channel();
+        self.awaits_news.retain(|(_, waiter)| !waiter.is_canceled());
+        self.awaits_news.push((after, sender));
+        self.raise(self.newest);
+        receiver
+    }
+
+    /// Completes, with an error, when a lock of the range changes, or a part of the range ends or begins.
+    pub(crate) fn change(&mut self) -> oneshot::Receiver<()> {
+        add_waiter(&mut self.awaits_change)
+    }
+
+    /// Notes that an answer has resolved the keys that are in the cover since a state.
+    pub(crate) fn promise(&mut self, resolved: Timestamp, cover_number: u64) {
+        self.promise = self.promise.max((resolved, cover_number));
+    }
+
+    fn raise(&mut self, to: Timestamp) {
+        self.newest = self.newest.max(to);
+        for (_, waiter) in self.awaits_news.extract_if(.., |(after, _)| *after < self.newest) {
+            let _ = waiter.send(self.newest);
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Subscriptions {
+    all: BTreeMap<(Bytes, Bytes), Subscription>,
+    /// The largest `newest` so far. A new subscription begins with it.
+    newest: Timestamp,
+    /// How many late versions have come.
+    pub(crate) alarms: u64,
+}
+
+impl Subscriptions {
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn get(&mut self, range: &KeyRange) -> &mut Subscription {
+        self.all.get_mut(&(range.start.clone(), range.end.clone())).expect("each request subscribes its range first")
+    }
+
+    /// Notes a use of a range. Returns whether its subscription is new.
+    pub(super) fn touch(&mut self, range: &KeyRange, now: Instant) -> bool {
+        let before = self.all.len();
+        let subscription = self.all.entry((range.start.clone(), range.end.clone())).or_insert_with(|| Subscription {
+            range: range.clone(),
+            used: now,
+            newest: self.newest,
+            promise: (Timestamp::ZERO, 0),
+            late: None,
+            awaits_news: Vec::new(),
+            awaits_change: Vec::new(),
+        });
+        subscription.used = subscription.used.max(now);
+        self.all.len() > before
+    }
+
+    /// Ends the subscription that was not used for the longest time, but not that of `kept`. Returns the keys that are free now.
+    pub(super) fn end_oldest(&mut self, kept: &KeyRange) -> KeySet {
+        let oldest = self.all.values().filter(|own| own.range != *kept).min_by_key(|own| own.used);
+        let range = oldest.map(|own| own.range.clone());
+        self.end(|own| Some(&own.range) == range.as_ref())
+    }
+
+    /// The same for all subscriptions whose last use is too old.
+    pub(super) fn end_unused(&mut self, is_old: impl Fn(Instant) -> bool) -> KeySet {
+        self.end(|own| is_old(own.used))
+    }
+
+    fn end(&mut self, ends: impl Fn(&Subscription) -> bool) -> KeySet {
+        let mut free: KeySet = self.all.values().filter(|own| ends(own)).map(|own| own.range.clone()).collect();
+        if !free.is_empty() {
+            self.all.retain(|_, own| !ends(own));
+            self.all.values().for_each(|own| free.remove(&own.range));
+        }
+        free
+    }
+
+    /// Takes new versions, and the rows whose locks have changed. Both are sorted by their rows. Returns the number of late versions.
+    pub(super) fn hear(&mut self, versions: &[Listed], locked: &[Bytes], cover: &NumberedCover) -> u64 {
+        let before = self.alarms;
+        for own in self.all.values_mut() {
+            if !own.awaits_change.is_empty() && !within(locked, &own.range, |row| row).is_empty() {
+                own.awaits_change.clear();
+            }
+            let versions = within(versions, &own.range, |(_, row)| row);
+            let Some(newest) = versions.iter().map(|(commit_ts, _)| *commit_ts).max() else { continue };
+            let (resolved, number) = own.promise;
+            let is_late = |(commit_ts, row): &&Listed| *commit_ts <= resolved && cover.stamp(row).lasts_since(number);
+            if let Some(late) = versions.iter().find(is_late) {
+                self.alarms += 1;
+                own.late = Some((self.alarms, late.clone()));
+            }
+            self.newest = self.newest.max(newest);
+            own.raise(newest);
+        }
+        self.alarms - before
+    }
+
+    /// Some parts have got another state. With a *since*, they may have versions up to it that the journal does not list.
+    pub(super) fn hear_of_parts(&mut self, parts: &[KeyRange], since: Timestamp) {
+        if parts.is_empty() {
+            return;
+        }
+        self.newest = self.newest.max(since);
+        let parts: KeySet = parts.iter().cloned().collect();
+        for own in self.all.values_mut().filter(|own| parts.overlaps(&own.range)) {
+            own.awaits_change.clear();
+            own.raise(since);
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Reads the values and the locks of an answer from the snapshot of its resolve.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use layer::{Alarm, Caller, ReadError, Room, Turn, Waker};
+use proto::kvrpcpb::LockInfo;
+use proto::txn::PollResponse;
+use types::{ColumnFamily, Instant, RegionDescriptor, RequestError};
+
+use super::resolve::{Resolved, Round, position};
+use crate::errors::{lock_bytes, lock_info};
+use crate::feed_reads::change_bytes;
+use crate::key;
+use crate::record::{Lock, Record};
+use crate::state::Mvcc;
+use crate::versions::{Version, Versions};
+
+/// The store's side of a turn that reads all regions in one slice, and never waits.
+struct WholeStore(RefCell<Room>);
+
+struct NoWait;
+
+impl Alarm for NoWait {
+    fn set(self: Arc<Self>, _: Instant) {}
+}
+
+impl Caller for WholeStore {
+    fn now(&self) -> Instant {
+        Instant::ORIGIN
+    }
+
+    fn is_background(&self) -> bool {
+        false
+    }
+
+    fn is_long(&self) -> bool {
+        true
+    }
+
+    fn waker(&self) -> Waker {
+        Waker::new(Arc::new(NoWait))
+    }
+
+    fn take_room(&self, bytes: usize) -> Result<(), RequestError> {
+        self.0.borrow_mut()(bytes)
+    }
+}
+
+pub(super) fn read(
+    mvcc: &Mvcc,
+    round: &Round,
+    resolved: Resolved,
+    room: Room,
+) -> Result<Box<PollResponse>, RequestError> {
+    // After the snapshot: a sweep that the snapshot shows lies at or below the safe point that the store knows now (T18, W14).
+    let oldest = mvcc.safe_points().txn;
+    if round.needed() < oldest {
+        return Ok(Box::new(PollResponse { oldest_ts: oldest.0, ..PollResponse::default() }));
+    }
+    mvcc.note_used(round.needed());
+    let all_keys = RegionDescriptor::default();
+    let caller = WholeStore(RefCell::new(room));
+    let data = Arc::clone(&resolved.data);
+    let response = fill(&Turn::new(&all_keys, &*data, &caller), round, resolved)?;
+    Ok(Box::new(PollResponse { keeps_range_deletes: mvcc.keeps_range_deletes(), ..response }))
+}
+
+fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollResponse, ReadError> {
+    let Resolved { mut response, versions, has_more, .. } = resolved;
+    for head in std::mem::take(&mut response.locks) {
+        let stored =
+            turn.get(ColumnFamily::Lock, &key::encode(&head.key))?.map(|lock| Lock::decode(&lock)).transpose()?;
+        // The lock may have ended between the drain and the snapshot.
+        if let Some(lock) = stored.filter(|lock| lock.start_ts.0 == head.lock_version) {
+            let info = LockInfo { secondaries: Vec::new(), ..lock_info(&head.key, &lock) };
+            turn.take_room(lock_bytes(&info))?;
+            response.locks.push(info);
+        }
+    }
+    let mut room = round.max_bytes();
+    for (count, listed @ (commit_ts, row)) in (1..).zip(&versions) {
+        // A range delete leaves the journal's entry without its version (W16).
+        if let Some(record) = turn.get(ColumnFamily::Write, &key::commit(row, *commit_ts))? {
+            let version = Version { commit_ts: *commit_ts, record: Record::decode(&record)? };
+            let change = Versions(turn).change(row, version, round.request.previous)?;
+            turn.take_room(change_bytes(&change))?;
+            room = room.saturating_sub(change_bytes(&change));
+            response.changes.push(change);
+        }
+        let is_full = if count == versions.len() { has_more } else { room == 0 };
+        if is_full {
+            response.full = Some(position(listed)?);
+            break;
+        }
+    }
+    Ok(response)
+}

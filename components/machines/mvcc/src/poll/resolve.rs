@@ -1,0 +1,238 @@
+//! The steps of a resolve that run under the journal's mutex (W4 to W6, W8).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use engine::StateRead;
+use futures::channel::oneshot;
+use layer::{Local, ReadError};
+use proto::kvrpcpb;
+use proto::txn::{Change, PollRequest, PollResponse, Position};
+use types::{KeyRange, RequestError, Timestamp, planted};
+
+use crate::feed_reads::Holders;
+use crate::journal::{Active, Listed, MAX_VISITED_VERSIONS, Visit};
+use crate::key;
+use crate::state::Mvcc;
+use crate::versions::plain;
+
+/// The most bytes of versions in one answer. The last version may pass this bound.
+const MAX_ANSWER_BYTES: usize = 1 << 20;
+/// The most bytes of keys in each list of ranges of an answer.
+const MAX_LIST_BYTES: usize = 4 << 20;
+
+/// A request with its rows.
+pub(super) struct Round {
+    pub(super) request: PollRequest,
+    rows: KeyRange,
+    visit: Visit,
+    /// The journal and the number of its cover, before this request has asked for the safe points.
+    noted: Option<(u64, u64)>,
+}
+
+pub(super) enum Resolution {
+    NeedsSafePoints,
+    Held(Vec<oneshot::Receiver<()>>),
+    Refused(RequestError),
+    Resolved(Box<Resolved>),
+}
+
+/// An answer without the data from the snapshot.
+pub(super) struct Resolved {
+    /// Its locks have only their keys and timestamps.
+    pub(super) response: PollResponse,
+    pub(super) data: Arc<dyn StateRead>,
+    pub(super) versions: Vec<Listed>,
+    /// Whether the journal has further versions up to the resolved timestamp.
+    pub(super) has_more: bool,
+}
+
+/// What a reader knows of a journal: its life, the number of its cover, and its count of alarms.
+struct Token([u64; 3]);
+
+impl Token {
+    fn encode(&self) -> Bytes {
+        self.0.map(u64::to_be_bytes).concat().into()
+    }
+
+    /// The number and the count in a token of this journal. Another token names no state of the cover, and has missed no alarm.
+    fn read(bytes: &[u8], active: &Active) -> (u64, u64) {
+        let (words, _) = bytes.as_chunks::<8>();
+        match <[[u8; 8]; 3]>::try_from(words).map(|words| words.map(u64::from_be_bytes)) {
+            Ok([life, number, alarms]) if life == active.life && number <= active.cover.number() => (number, alarms),
+            _ => (0, u64::MAX),
+        }
+    }
+}
+
+impl Round {
+    pub(super) fn new(request: PollRequest, rows: KeyRange, visit: Visit) -> Self {
+        Self { request, rows, visit, noted: None }
+    }
+
+    /// The history above this timestamp is needed. A cursor inside a commit timestamp needs that timestamp too (W14).
+    pub(super) fn needed(&self) -> Timestamp {
+        Timestamp(self.request.after_ts.saturating_sub(self.request.after_key.is_some().into()))
+    }
+
+    pub(super) fn max_bytes(&self) -> usize {
+        Some(self.request.max_bytes as usize)
+            .filter(|bytes| (1..MAX_ANSWER_BYTES).contains(bytes))
+            .unwrap_or(MAX_ANSWER_BYTES)
+    }
+
+    pub(super) fn resolve(
+        &mut self,
+        mvcc: &Mvcc,
+        store: &Arc<dyn Local>,
+        closed: Timestamp,
+        may_wait: bool,
+    ) -> Resolution {
+        let rows = self.rows.clone();
+        let resolved = mvcc
+            .journal()
+            .visit(store, &rows, self.visit, |active| self.steps(mvcc, &**store, active, closed, may_wait));
+        resolved.unwrap_or_else(|error| Resolution::Refused(error.into()))
+    }
+
+    fn steps(
+        &mut self,
+        mvcc: &Mvcc,
+        store: &dyn Local,
+        active: &mut Active,
+        closed: Timestamp,
+        may_wait: bool,
+    ) -> Result<Resolution, ReadError> {
+        if let Some((_, number)) = self.noted.filter(|(life, _)| *life == active.life) {
+            active.synced = active.synced.max(number);
+        }
+        let wanted = if may_wait { closed.min(Timestamp(self.request.wanted_ts)) } else { Timestamp::ZERO };
+        let mut pending = Vec::new();
+        mvcc.pending().close(closed, |entry| {
+            if entry.last >= self.rows.start && self.rows.is_below_end(&entry.first) {
+                let ended = (entry.commit_ts <= wanted).then(|| entry.ended());
+                pending.push((entry.commit_ts, entry.first.clone(), ended));
+            }
+        });
+        // After the look at the pending set: a prewrite that has left the set is in the queue by now.
+        if !planted!("journal-before-pending") {
+            active.drain();
+        }
+        // After the drain: the snapshot has each version of the journal.
+        let data = store.snapshot().ok_or(RequestError::ServerIsBusy { reason: "the store is stopping" })?;
+        // Last: a read lease that holds now has held during all of these steps.
+        if !planted!("cover-unchecked") || active.synced == 0 {
+            active.cover.advance();
+        }
+        if planted!("cover-noted-late") {
+            active.synced = active.cover.number();
+        }
+        if active.synced < active.cover.number() && self.noted.is_none() {
+            self.noted = Some((active.life, active.cover.number()));
+            return Ok(Resolution::NeedsSafePoints);
+        }
+
+        pending.retain(|(_, row, _)| active.cover.stamp(row).lasts_since(active.synced));
+        let mut holders = Holders::new(closed, &self.request.pushed);
+        for (row, head) in active.index.locks(&self.rows) {
+            if head.start_ts < closed && (self.is_answered(active, row) || planted!("follower-lock-holds")) {
+                holders.add(row, &head.to_lock())?;
+            }
+        }
+        let (unlocked, locks) = holders.finish();
+        let resolved = pending.iter().map(|(commit_ts, ..)| Timestamp(commit_ts.0 - 1)).fold(unlocked, Timestamp::min);
+        if resolved < wanted {
+            let change = (unlocked < wanted).then(|| active.subscriptions.get(&self.rows).change());
+            return Ok(Resolution::Held(pending.into_iter().filter_map(|(.., ended)| ended).chain(change).collect()));
+        }
+        let mut response =
+            PollResponse { resolved_ts: resolved.0, closed_ts: closed.0, locks, ..self.describe(active)? };
+        let synced = active.synced;
+        let subscription = active.subscriptions.get(&self.rows);
+        if response.behind.is_empty() {
+            subscription.promise(resolved, synced);
+        }
+        let has_news = subscription.newest > self.needed();
+        let (versions, has_more) = if has_news { self.pick(active, &mut response) } else { (Vec::new(), false) };
+        Ok(Resolution::Resolved(Box::new(Resolved { response, data, versions, has_more })))
+    }
+
+    /// Whether the answer holds for a row of the range.
+    fn is_answered(&self, active: &Active, row: &[u8]) -> bool {
+        active.cover.stamp(row).lasts_since(active.synced) && active.index.part(row).reaches(self.needed())
+    }
+
+    /// The part of the answer that says for which keys it holds, and the alarm.
+    fn describe(&self, active: &mut Active) -> Result<PollResponse, ReadError> {
+        let (known, alarms) = Token::read(&self.request.token, active);
+        planted!("cover-unnumbered", known = if known == 0 { 0 } else { known.max(active.cover.number() - 1) });
+        let Active { cover, index, subscriptions, synced, life, .. } = active;
+        let late = subscriptions.get(&self.rows).late.clone().filter(|(count, _)| *count > alarms);
+        let behind = index.select(&self.rows, |part| !part.reaches(self.needed()));
+        let behind: Vec<_> = behind.iter().flat_map(|part| cover.select(part, |stamp| stamp.is_covered)).collect();
+        let all = || {
+            vec![kvrpcpb::KeyRange { start_key: self.request.start_key.clone(), end_key: self.request.end_key.clone() }]
+        };
+        let changed = plain_ranges(&cover.changed_after(known, &self.rows, |_| true))?;
+        let within = plain_ranges(&cover.changed_after(known, &self.rows, |stamp| stamp.is_covered))?;
+        // A cover beyond the bound is told as empty, and the reader asks each region.
+        let (number, cover_changed, cover_within) = match changed.zip(within) {
+            Some((changed, within)) => (cover.number(), changed, within),
+            None => (0, all(), Vec::new()),
+        };
+        Ok(PollResponse {
+            token: Token([*life, number, subscriptions.alarms]).encode(),
+            cover_changed,
+            cover_within,
+            unsure: plain_ranges(&cover.changed_after(*synced, &self.rows, |stamp| stamp.is_covered))?
+                .unwrap_or_else(all),
+            behind: plain_ranges(&behind)?.unwrap_or_else(all),
+            late: late.map(|(_, version)| position(&version)).transpose()?,
+            ..PollResponse::default()
+        })
+    }
+
+    /// The first versions of the answered keys, and whether there are more. After many versions of other keys, this lowers the
+    /// resolved timestamp.
+    fn pick(&self, active: &Active, response: &mut PollResponse) -> (Vec<Listed>, bool) {
+        let most = self.max_bytes().div_ceil(size_of::<Change>());
+        let after = Timestamp(self.request.after_ts);
+        let mut picked = Vec::new();
+        let mut last = after;
+        for (count, (commit_ts, row)) in
+            active.index.versions(after, self.request.after_key.as_deref().map(key::encode)).enumerate()
+        {
+            if commit_ts.0 > response.resolved_ts {
+                break;
+            }
+            if count >= MAX_VISITED_VERSIONS && *commit_ts > last {
+                response.resolved_ts = commit_ts.0 - 1;
+                break;
+            }
+            last = *commit_ts;
+            if self.rows.contains(row) && self.is_answered(active, row) {
+                if picked.len() == most {
+                    return (picked, true);
+                }
+                picked.push((*commit_ts, row.clone()));
+            }
+        }
+        (picked, false)
+    }
+}
+
+pub(super) fn position((commit_ts, row): &Listed) -> Result<Position, ReadError> {
+    Ok(Position { commit_ts: commit_ts.0, key: plain(row)? })
+}
+
+/// Ranges of rows as ranges of plain keys; `None` beyond the bound. Each border is a row (T7).
+fn plain_ranges(ranges: &[KeyRange]) -> Result<Option<Vec<kvrpcpb::KeyRange>>, ReadError> {
+    if ranges.iter().map(|range| range.start.len() + range.end.len()).sum::<usize>() > MAX_LIST_BYTES {
+        return Ok(None);
+    }
+    let border = |row: &Bytes| if row.is_empty() { Ok(Bytes::new()) } else { plain(row) };
+    ranges
+        .iter()
+        .map(|range| Ok(Some(kvrpcpb::KeyRange { start_key: border(&range.start)?, end_key: border(&range.end)? })))
+        .collect()
+}

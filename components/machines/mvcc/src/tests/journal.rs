@@ -1,0 +1,618 @@
+//! The floor, the pending set, the journal and `Poll` (W2 to W11), at a store whose tap, cover and workers the test moves.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Weak;
+
+use engine::{Family, StateBatch, StateEngine, StateOp, StateRead};
+use layer::{Cover, CoverChanges, Layer, Local, Step, Tap, Turn};
+use observe::metrics::txn::JournalPart;
+use parking_lot::Mutex;
+use proto::kvrpcpb::{self, ResolveLockRequest};
+use proto::txn::{ChangesRequest, PollRequest, PollResponse, Pushed};
+use types::Instant;
+
+use super::gaps::Slice;
+use super::*;
+use crate::{CommandProgress, JournalBounds, Poll, Polled, Request, Subscribed, Upkeep, Visit, key};
+
+type Job = Box<dyn FnOnce() + Send>;
+type Content = BTreeMap<(ColumnFamily, Bytes), Bytes>;
+
+const VISIT: Visit = Visit { now: Instant::ORIGIN, seed: 7 };
+
+/// A store with two regions, whose border is the key `m`.
+struct Store {
+    state: Arc<dyn StateEngine>,
+    tap: Mutex<Option<Weak<dyn Tap>>>,
+    /// The data as far as the tap has heard of them.
+    tapped: Mutex<Content>,
+    cover: Arc<Mutex<CoverChanges>>,
+    jobs: Mutex<VecDeque<Job>>,
+    /// Runs right after the next snapshot.
+    after_snapshot: Mutex<Option<Job>>,
+}
+
+struct Changed(Arc<Mutex<CoverChanges>>);
+
+impl Cover for Changed {
+    fn advance(&mut self) -> CoverChanges {
+        std::mem::take(&mut self.0.lock())
+    }
+}
+
+impl Local for Store {
+    fn tap(&self, tap: Weak<dyn Tap>) {
+        *self.tap.lock() = Some(tap);
+    }
+
+    fn cover(&self) -> Box<dyn Cover> {
+        Box::new(Changed(Arc::clone(&self.cover)))
+    }
+
+    fn snapshot(&self) -> Option<Arc<dyn StateRead>> {
+        let data = self.state.snapshot();
+        let job = self.after_snapshot.lock().take();
+        job.into_iter().for_each(|job| job());
+        Some(data)
+    }
+
+    fn run(&self, _: bool, job: Job) {
+        self.jobs.lock().push_back(job);
+    }
+
+    fn region_at(&self, key: &[u8]) -> Option<KeyRange> {
+        [left(), right()].into_iter().find(|range| range.contains(key))
+    }
+
+    fn stores_in(&self, _: &KeyRange) -> Vec<StoreId> {
+        vec![StoreId(1)]
+    }
+}
+
+impl Store {
+    fn listener(&self) -> Option<Arc<dyn Tap>> {
+        self.tap.lock().as_ref()?.upgrade()
+    }
+
+    /// The changes since the last call.
+    fn untapped(&self) -> Vec<StateOp> {
+        let mut content = Content::new();
+        for family in [ColumnFamily::Lock, ColumnFamily::Write] {
+            let mut keys = self.state.iter(family.into(), IterRange::new(KeyRange::all())).unwrap();
+            let mut is_on_key = keys.seek_to_first().unwrap();
+            while is_on_key {
+                content.insert((family, keys.key().to_vec().into()), keys.value().to_vec().into());
+                is_on_key = keys.next().unwrap();
+            }
+        }
+        let old = std::mem::replace(&mut *self.tapped.lock(), content.clone());
+        let gone = old.keys().filter(|key| !content.contains_key(key));
+        let deletes = gone.map(|(family, key)| StateOp::Delete(Family::User(*family), key.clone()));
+        let new = content.iter().filter(|(key, value)| old.get(key) != Some(value));
+        deletes
+            .chain(new.map(|((family, key), value)| StateOp::Put(Family::User(*family), key.clone(), value.clone())))
+            .collect()
+    }
+
+    /// Lets the written changes pass the tap.
+    fn pass_tap(&self) {
+        let changes = self.untapped();
+        self.listener().inspect(|tap| tap.written(&changes));
+    }
+
+    /// The result of a job, which overtakes all that wait.
+    fn first<T>(&self, mut result: oneshot::Receiver<T>) -> T {
+        loop {
+            let job = self.jobs.lock().pop_back().unwrap();
+            job();
+            if let Some(result) = result.try_recv().unwrap() {
+                return result;
+            }
+        }
+    }
+
+    fn work(&self) {
+        std::iter::from_fn(|| self.jobs.lock().pop_front()).for_each(|job| job());
+    }
+}
+
+fn left() -> KeyRange {
+    KeyRange::new("", key::encode(b"m"))
+}
+
+fn right() -> KeyRange {
+    KeyRange::new(key::encode(b"m"), "")
+}
+
+fn all_rows() -> KeyRange {
+    key::encode_range(b"", b"")
+}
+
+struct Watched {
+    region: Region,
+    mvcc: Mvcc,
+    store: Arc<Store>,
+    token: Bytes,
+}
+
+impl Watched {
+    /// The store leads all keys, and has no subscription.
+    fn idle(bounds: JournalBounds) -> Self {
+        let region = Region::new();
+        let mvcc = region.sandbox.layer().clone();
+        let store = Arc::new(Store {
+            state: Arc::clone(region.sandbox.state()),
+            tap: Mutex::default(),
+            tapped: Mutex::default(),
+            cover: Arc::new(Mutex::new(CoverChanges { left: Vec::new(), joined: vec![left(), right()] })),
+            jobs: Mutex::default(),
+            after_snapshot: Mutex::default(),
+        });
+        mvcc.attach(store.clone());
+        mvcc.set_journal_bounds(bounds);
+        Self { region, mvcc, store, token: Bytes::new() }
+    }
+
+    /// The journal has all keys, since 10.
+    fn with_bounds(bounds: JournalBounds) -> Self {
+        let watched = Self::idle(bounds);
+        assert!(!watched.subscribe(all_rows()));
+        watched.begin(10);
+        watched
+    }
+
+    fn new() -> Self {
+        Self::with_bounds(JournalBounds::default())
+    }
+
+    /// Returns whether the rows have begun.
+    fn subscribe(&self, rows: KeyRange) -> bool {
+        matches!(self.store.first(self.mvcc.subscribe(rows, VISIT)), Subscribed::Ready(_))
+    }
+
+    fn begin(&self, since: u64) {
+        while matches!(self.store.first(self.mvcc.scan_journal()), Upkeep::Begin) {
+            self.store.first(self.mvcc.begin_journal(Timestamp(since)));
+        }
+    }
+
+    fn expire(&self, seconds: u64) {
+        self.store
+            .first(self.mvcc.expire_journal(Instant::ORIGIN + Duration::from_secs(seconds), Duration::from_secs(60)));
+    }
+
+    fn write(&mut self, key: &str, start_ts: u64, commit_ts: u64) {
+        self.region.write(put(key, "1"), start_ts, commit_ts);
+        self.store.pass_tap();
+    }
+
+    fn lock(&mut self, key: &str, start_ts: u64, min_commit_ts: u64) {
+        assert_eq!(
+            self.region.call(PrewriteRequest { min_commit_ts, ..prewrite(vec![put(key, "1")], start_ts) }).errors,
+            []
+        );
+        self.store.pass_tap();
+    }
+
+    fn step(&self, request: PollRequest, closed: u64) -> Polled {
+        let request = PollRequest { token: self.token.clone(), ..request };
+        let poll = Poll::new(request, Box::new(|_| Ok(())), VISIT).unwrap();
+        match self.store.first(self.mvcc.poll(poll, Timestamp(closed), true)) {
+            Polled::NeedsSafePoints(poll) => self.store.first(self.mvcc.poll(poll, Timestamp(closed), true)),
+            polled => polled,
+        }
+    }
+
+    fn ask(&mut self, request: PollRequest, closed: u64) -> PollResponse {
+        let Polled::Answer(Ok(response)) = self.step(request, closed) else { panic!("the request does not end") };
+        self.token = response.token.clone();
+        *response
+    }
+
+    fn poll(&mut self, after_ts: u64, closed: u64) -> PollResponse {
+        self.ask(PollRequest { after_ts, ..PollRequest::default() }, closed)
+    }
+
+    /// Evaluates a one-phase commit. The result writes its batch, lets it pass the tap, and settles it.
+    fn evaluate(&mut self, key: &str, start_ts: u64) -> impl FnOnce() + use<> {
+        // The tenure's first request syncs, and loads the index of locks.
+        self.region.get(key, 1);
+        let request = Request::from(one_phase(prewrite(vec![put(key, "1")], start_ts)));
+        let mut progress = CommandProgress::default();
+        let sandbox = &self.region.sandbox;
+        self.mvcc.declare(sandbox.memory(), &request, &mut progress);
+        self.mvcc.prepare(sandbox.memory(), &request, &mut progress);
+        let data = sandbox.state().snapshot();
+        let turn = Turn::new(sandbox.region(), &*data, &Slice { is_long: false });
+        let Ok(Step::Write(batch, _)) = self.mvcc.evaluate(sandbox.memory(), &request, &mut progress, &turn) else {
+            panic!()
+        };
+        let store = Arc::clone(&self.store);
+        move || {
+            let mut changes = StateBatch::default();
+            for mutation in batch.mutations {
+                let layer::Mutation::Put(family, key, value) = mutation else { panic!() };
+                changes.put(family, key, value);
+            }
+            store.state.write(&changes).unwrap();
+            store.pass_tap();
+            drop(progress);
+        }
+    }
+}
+
+/// The keys and commit timestamps of an answer, as in `a20 b30`.
+fn shown(changes: &[proto::txn::Change]) -> String {
+    changes
+        .iter()
+        .map(|change| format!("{}{}", change.key.escape_ascii(), change.commit_ts))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+/// Ranges as in `a-m x-`.
+fn listed(ranges: &[kvrpcpb::KeyRange]) -> String {
+    ranges
+        .iter()
+        .map(|range| format!("{}-{}", range.start_key.escape_ascii(), range.end_key.escape_ascii()))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[test]
+fn computed_timestamps_lie_above_the_floor_and_two_phases_keep_a_zero() {
+    let mut watched = Watched::new();
+    watched.poll(10, 100);
+    assert_eq!(watched.region.call(one_phase(prewrite(vec![put("a", "1")], 20))).one_pc_commit_ts, 101);
+    assert_eq!(watched.region.call(asynchronous(prewrite(vec![put("b", "1")], 21))).min_commit_ts, 101);
+    let late = PrewriteRequest { max_commit_ts: 100, ..one_phase(prewrite(vec![put("c", "1")], 22)) };
+    assert_eq!(watched.region.call(late).one_pc_commit_ts, 0, "it falls back");
+    // A read ahead of the oracle must not move a lock for two phases.
+    watched.region.get("z", 500);
+    watched.lock("d", 23, 24);
+    let locks = watched.poll(10, 200).locks;
+    assert_eq!(
+        locks.iter().map(|lock| (lock.lock_version, lock.min_commit_ts)).collect::<Vec<_>>(),
+        [(22, 0), (21, 101), (23, 101)]
+    );
+}
+
+#[test]
+fn a_prewrite_that_has_left_before_the_first_watch_holds_it_until_the_tap() {
+    let mut watched = Watched::idle(JournalBounds::default());
+    let apply = watched.evaluate("b", 89);
+    watched.subscribe(all_rows());
+    watched.begin(10);
+    assert_eq!(watched.poll(90, 100).resolved_ts, 89);
+    assert_eq!(
+        watched.ask(PollRequest { start_key: bytes("c"), after_ts: 90, ..PollRequest::default() }, 100).resolved_ts,
+        100
+    );
+    let Polled::Held(_, mut ends) =
+        watched.step(PollRequest { after_ts: 90, wanted_ts: 95, ..PollRequest::default() }, 100)
+    else {
+        panic!("the request waits")
+    };
+    assert_eq!(ends[0].try_recv(), Ok(None));
+    apply();
+    assert!(ends[0].try_recv().is_err());
+    assert_eq!(watched.poll(90, 100).resolved_ts, 100);
+}
+
+#[test]
+fn a_resolve_takes_the_queue_itself() {
+    let mut watched = Watched::new();
+    watched.evaluate("a", 89)();
+    let response = watched.poll(10, 100);
+    assert_eq!((response.resolved_ts, shown(&response.changes)), (100, "a90".to_owned()));
+}
+
+#[test]
+fn only_prewritten_data_in_the_cover_hold_the_resolved_timestamp() {
+    let mut watched = Watched::new();
+    assert_eq!(watched.region.call(prewrite(vec![mutation(Op::Lock, "a")], 11)).errors, []);
+    watched.lock("x", 20, 0);
+    watched.lock("b", 30, 41);
+    assert_eq!(watched.poll(10, 100).resolved_ts, 20);
+    watched.store.cover.lock().left.push(right());
+    let response = watched.poll(10, 100);
+    assert_eq!((response.resolved_ts, &response.locks[0].primary_lock), (40, &bytes("b")));
+    let pushed = vec![Pushed { start_ts: 30, min_commit_ts: 71 }, Pushed { start_ts: 5, min_commit_ts: 6 }];
+    assert_eq!(watched.ask(PollRequest { after_ts: 10, pushed, ..PollRequest::default() }, 100).resolved_ts, 70);
+
+    let Polled::Held(_, mut changes) =
+        watched.step(PollRequest { after_ts: 10, wanted_ts: 50, ..PollRequest::default() }, 100)
+    else {
+        panic!("the request waits")
+    };
+    watched.region.commit(&["b"], 30, 45);
+    watched.store.pass_tap();
+    assert_eq!(changes[0].try_recv(), Ok(None));
+    watched.store.work();
+    assert!(changes[0].try_recv().is_err());
+    assert_eq!(shown(&watched.poll(10, 100).changes), "b45");
+}
+
+#[test]
+fn a_reader_gets_the_changes_of_the_cover_since_its_token() {
+    let mut watched = Watched::new();
+    let cover = |response: &PollResponse| {
+        [&response.cover_changed, &response.cover_within, &response.unsure].map(|ranges| listed(ranges))
+    };
+    assert_eq!(cover(&watched.poll(10, 20)), ["-", "-", ""]);
+    assert_eq!(cover(&watched.poll(10, 20)), ["", "", ""]);
+    let token = watched.token.clone();
+    watched.store.cover.lock().left.push(left());
+    assert_eq!(cover(&watched.poll(10, 20)), ["-m", "", ""]);
+    watched.token = token;
+    assert_eq!(cover(&watched.poll(10, 20)), ["-m", "", ""], "the answer was lost");
+    let mut rng = Rng::new(1);
+    for length in 0..40 {
+        watched.token = (0..length).map(|_| rng.below(256) as u8).collect();
+        assert_eq!(cover(&watched.poll(10, 20)), ["-", "m-", ""], "a token of another process");
+    }
+}
+
+#[test]
+fn a_read_lease_that_ends_or_begins_during_a_resolve_is_not_answered() {
+    let mut watched = Watched::new();
+    watched.write("a", 11, 12);
+    watched.write("x", 13, 14);
+    watched.poll(10, 20);
+    let poll = Poll::new(PollRequest { after_ts: 10, ..PollRequest::default() }, Box::new(|_| Ok(())), VISIT).unwrap();
+    watched.store.cover.lock().joined.push(left());
+    let Polled::NeedsSafePoints(poll) = watched.store.first(watched.mvcc.poll(poll, Timestamp(20), true)) else {
+        panic!()
+    };
+    let cover = Arc::clone(&watched.store.cover);
+    let elect_again = move || *cover.lock() = CoverChanges { left: vec![right()], joined: vec![right()] };
+    *watched.store.after_snapshot.lock() = Some(Box::new(elect_again));
+    let Polled::Answer(Ok(response)) = watched.store.first(watched.mvcc.poll(poll, Timestamp(20), true)) else {
+        panic!()
+    };
+    assert_eq!([listed(&response.unsure), shown(&response.changes)], ["m-", "a12"]);
+    assert_eq!(shown(&watched.poll(10, 20).changes), "a12 x14");
+}
+
+#[test]
+fn a_range_begins_with_its_locks_also_if_they_change_during_the_scan() {
+    let mut watched = Watched::idle(JournalBounds::default());
+    watched.lock("a", 20, 0);
+    watched.lock("b", 30, 0);
+    watched.subscribe(all_rows());
+    assert_eq!(listed(&watched.poll(40, 100).behind), "-");
+    let store = Arc::clone(&watched.store);
+    let unlock = move || {
+        let mut batch = StateBatch::default();
+        batch.delete(ColumnFamily::Lock, key::encode(b"a"));
+        store.state.write(&batch).unwrap();
+        store.pass_tap();
+        store.work();
+    };
+    *watched.store.after_snapshot.lock() = Some(Box::new(unlock));
+    watched.begin(40);
+    assert_eq!(watched.poll(40, 100).resolved_ts, 30);
+    assert_eq!(listed(&watched.poll(39, 100).behind), "-");
+    assert!(watched.subscribe(key::encode_range(b"c", b"d")), "it lies inside a watched range");
+}
+
+#[test]
+fn since_lies_above_a_commit_that_is_ahead_of_the_oracle() {
+    let mut watched = Watched::idle(JournalBounds::default());
+    watched.region.get("a", 500);
+    assert_eq!(watched.region.call(one_phase(prewrite(vec![put("a", "1")], 20))).one_pc_commit_ts, 501);
+    watched.store.pass_tap();
+    watched.subscribe(all_rows());
+    watched.begin(30);
+    assert_eq!(listed(&watched.poll(30, 600).behind), "-");
+}
+
+#[test]
+fn replaced_keys_begin_anew() {
+    let mut watched = Watched::new();
+    watched.region.write(put("x", "1"), 11, 12);
+    watched.region.call(prewrite(vec![put("y", "1")], 25));
+    watched.store.untapped();
+    watched.store.listener().unwrap().replaced(&right());
+    assert_eq!(listed(&watched.poll(10, 20).behind), "m-");
+    let mut news = watched.store.first(watched.mvcc.news(all_rows(), Timestamp(10), VISIT));
+    watched.begin(20);
+    assert_eq!(news.try_recv(), Ok(Some(Timestamp(20))));
+    assert_eq!(listed(&watched.poll(10, 20).behind), "m-");
+    let response = watched.poll(20, 30);
+    assert_eq!((response.behind.len(), response.resolved_ts), (0, 25));
+}
+
+#[test]
+fn news_come_for_a_version_in_the_range() {
+    let mut watched = Watched::new();
+    let mut news = watched.store.first(watched.mvcc.news(key::encode_range(b"b", b"c"), Timestamp(20), VISIT));
+    watched.write("b", 11, 20);
+    watched.write("c", 21, 22);
+    watched.lock("b", 23, 0);
+    watched.store.work();
+    assert_eq!(news.try_recv(), Ok(None));
+    watched.region.commit(&["b"], 23, 24);
+    watched.store.pass_tap();
+    watched.store.work();
+    assert_eq!(news.try_recv(), Ok(Some(Timestamp(24))));
+}
+
+#[test]
+fn a_full_journal_raises_since_only_in_the_hot_region() {
+    let mut watched = Watched::with_bounds(JournalBounds { journal_bytes: 500, ..JournalBounds::default() });
+    (1..=9).for_each(|number| watched.write("x", 10 * number + 1, 10 * number + 2));
+    watched.write("a", 93, 94);
+    let response = watched.poll(10, 100);
+    assert_eq!([listed(&response.behind), shown(&response.changes)], ["m-", "a94"]);
+    assert_eq!(listed(&watched.poll(61, 100).behind), "m-");
+    assert_eq!(shown(&watched.poll(62, 100).changes), "x72 x82 x92 a94");
+    assert!(watched.mvcc.metrics().journal_bytes[JournalPart::Versions].get() <= 500);
+}
+
+#[test]
+fn locks_that_find_no_room_are_never_passed() {
+    let usual = JournalBounds::default();
+    for bounds in [JournalBounds { queue_bytes: 250, ..usual }, JournalBounds { lock_bytes: 250, ..usual }] {
+        let mut watched = Watched::with_bounds(bounds);
+        [("a", 40), ("x", 30), ("y", 20)].into_iter().for_each(|(key, start_ts)| watched.lock(key, start_ts, 0));
+        let response = watched.poll(10, 100);
+        assert_eq!((listed(&response.behind), response.resolved_ts), ("m-".to_owned(), 40));
+        watched.region.commit(&["x"], 30, 101);
+        watched.store.pass_tap();
+        watched.expire(1);
+        watched.begin(110);
+        let response = watched.poll(110, 120);
+        assert_eq!((response.behind.len(), response.resolved_ts), (0, 20));
+    }
+}
+
+#[test]
+fn a_full_answer_goes_on_inside_a_commit_timestamp() {
+    let mut watched = Watched::new();
+    watched.write("a", 11, 12);
+    [("c", 13), ("a", 14), ("b", 15)].into_iter().for_each(|(key, start_ts)| watched.write(key, start_ts, 20));
+    let mut request = PollRequest { after_ts: 12, max_bytes: 1, previous: true, ..PollRequest::default() };
+    for (expected, previous_commit_ts, is_full) in [("a20", 12, true), ("b20", 0, true), ("c20", 0, false)] {
+        let PollResponse { changes, full, .. } = watched.ask(request.clone(), 30);
+        assert_eq!(
+            (&*shown(&changes), changes[0].previous_commit_ts, full.is_some()),
+            (expected, previous_commit_ts, is_full)
+        );
+        request.after_ts = 20;
+        request.after_key = full.map(|full| full.key);
+    }
+    watched.region.learn(20);
+    assert_eq!(watched.ask(PollRequest { after_key: Some(bytes("a")), ..request }, 30).oldest_ts, 20);
+    assert_eq!(watched.poll(20, 30).oldest_ts, 0);
+    assert_eq!(watched.mvcc.take_oldest_used(), Some(Timestamp(12)));
+}
+
+#[test]
+fn a_version_below_a_resolved_timestamp_raises_the_alarm_only_in_the_cover() {
+    let mut watched = Watched::new();
+    watched.store.cover.lock().joined.pop();
+    watched.lock("a", 20, 91);
+    assert_eq!(watched.poll(10, 100).resolved_ts, 90);
+    watched.write("x", 30, 40);
+    assert_eq!(watched.poll(90, 100).late, None, "a follower lags");
+    watched.region.call(ResolveLockRequest { start_version: 20, commit_version: 50, ..Default::default() });
+    watched.store.pass_tap();
+    assert_eq!(watched.poll(90, 100).late.map(|late| (late.key, late.commit_ts)), Some((bytes("a"), 50)));
+    watched.token.clear();
+    assert_eq!(watched.poll(10, 100).late, None, "a new reader has missed nothing");
+}
+
+#[test]
+fn changes_reads_the_rows_of_the_journal_and_of_its_locks() {
+    let mut watched = Watched::new();
+    watched.write("a", 11, 12);
+    watched.lock("c", 13, 0);
+    // Neither commit has passed the tap. Only a read of all rows finds the second one.
+    watched.region.commit(&["c"], 13, 14);
+    watched.region.write(put("b", "1"), 15, 16);
+    let mut read = |after_ts| {
+        shown(
+            &watched
+                .region
+                .call(ChangesRequest { after_ts, at_ts: 20, max_bytes: 1 << 20, ..Default::default() })
+                .changes,
+        )
+    };
+    assert_eq!([read(10), read(9)], ["a12 c14", "a12 b16 c14"]);
+}
+
+#[test]
+fn unused_subscriptions_end_with_the_tap() {
+    let watched = Watched::idle(JournalBounds::default());
+    let rows = |number: u64| key::encode_range(&number.to_be_bytes(), &(number + 1).to_be_bytes());
+    for number in 0..=4096 {
+        let visit = Visit { now: Instant::ORIGIN + Duration::from_millis(number), ..VISIT };
+        watched.store.first(watched.mvcc.subscribe(rows(number), visit));
+    }
+    watched.begin(10);
+    let metrics = watched.mvcc.metrics();
+    assert_eq!(metrics.watched_ranges.get(), 4096);
+    let has = |number| watched.mvcc.journal().rows(&rows(number), Timestamp(10), Timestamp(20)).is_some();
+    assert_eq!([has(0), has(1)], [false, true]);
+    watched.expire(64);
+    assert_eq!((metrics.watched_ranges.get(), has(1), has(4096)), (97, false, true));
+    watched.expire(65);
+    assert!(
+        watched.store.listener().is_none()
+            && matches!(watched.store.first(watched.mvcc.scan_journal()), Upkeep::Sleep(_))
+    );
+}
+
+#[test]
+fn requests_without_sense_are_refused() {
+    let usual = PollRequest::default();
+    for request in [
+        PollRequest { start_key: bytes("b"), end_key: bytes("a"), ..usual.clone() },
+        PollRequest { end_key: vec![0; 9000].into(), ..usual.clone() },
+        PollRequest { after_ts: MAX, ..usual.clone() },
+        PollRequest { pushed: vec![Pushed::default(); 5000], ..usual },
+    ] {
+        assert!(matches!(Poll::new(request, Box::new(|_| Ok(())), VISIT), Err(RequestError::Invalid { .. })));
+    }
+}
+
+/// Commits, rollbacks, the tap, the workers, begins and polls take turns at random, with little memory.
+#[test]
+fn an_answer_has_exactly_the_versions_of_its_keys() {
+    let mut answered = 0;
+    for seed in 0..20 {
+        let mut rng = Rng::new(seed);
+        let size = 300 << (seed % 4);
+        let mut watched =
+            Watched::with_bounds(JournalBounds { queue_bytes: 2 * size, journal_bytes: size, lock_bytes: size });
+        let mut history = BTreeSet::new();
+        let mut open = BTreeMap::new();
+        let mut answers = Vec::new();
+        for now in 11..200 {
+            let key = ["a", "b", "c", "x", "y", "z"][rng.below(6) as usize];
+            match (rng.below(8), open.get(key).copied()) {
+                (0..4, None) => {
+                    watched.lock(key, now, rng.below(2) * (now + 1));
+                    open.insert(key, (now, None));
+                }
+                (0..4, Some((start_ts, None))) => drop(open.insert(key, (start_ts, Some(now)))),
+                (0..4, Some((start_ts, Some(commit_ts)))) => {
+                    // The commit reaches the tap later.
+                    assert_eq!(watched.region.commit(&[key], start_ts, commit_ts), None);
+                    history.insert((commit_ts, key));
+                    open.remove(key);
+                }
+                (4, _) => watched.store.work(),
+                (5, _) => {
+                    watched.expire(1);
+                    watched.begin(now);
+                }
+                _ => {
+                    let after = now - rng.below(now - 10);
+                    answers.push((after, watched.poll(after, now)));
+                }
+            }
+        }
+        history.extend(open.iter().filter_map(|(key, (_, commit_ts))| Some(((*commit_ts)?, *key))));
+        for (after, response) in answers {
+            let is_behind = |key: &str| {
+                response
+                    .behind
+                    .iter()
+                    .any(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()).contains(key.as_bytes()))
+            };
+            let wanted = history
+                .iter()
+                .filter(|(commit_ts, key)| (after + 1..=response.resolved_ts).contains(commit_ts) && !is_behind(key));
+            let expected: Vec<_> = wanted.map(|(commit_ts, key)| format!("{key}{commit_ts}")).collect();
+            assert_eq!(
+                (shown(&response.changes), &response.late),
+                (expected.join(" "), &None),
+                "seed {seed}, after {after}"
+            );
+            answered += expected.len();
+        }
+    }
+    assert!(answered > 20, "{answered}");
+}
