@@ -69,6 +69,10 @@ struct EmbeddedClusters;
 struct EmbeddedTransactions;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/leases.md")]
+struct Leases;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedded-layers.md")]
 struct EmbeddedLayers;
 

@@ -326,6 +326,14 @@ tests:
       - {eval_time: 55m, expr: *firing, exp_samples: []}
       - {eval_time: 80m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSweepsFail"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardKeyLeasesStay
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="key-leases-stay"}', values: 0x29 1x59 0x150}
+    promql_expr_test:
+      - {eval_time: 33m, expr: *firing, exp_samples: []}
+      - {eval_time: 40m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardKeyLeasesStay"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardBlobGarbageStays
     interval: 1m
     input_series:

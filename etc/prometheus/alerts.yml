@@ -321,6 +321,14 @@ groups:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: old versions fill the disks."
           runbook: docs/alerts.md#sweeps-fail
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#sweeps-fail"
+      - alert: RaftyardKeyLeasesStay
+        expr: sum by (cluster) (raftyard_health_problems{kind="key-leases-stay"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`, and remove the cause that it names: leased keys do not expire."
+          runbook: docs/alerts.md#key-leases-stay
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#key-leases-stay"
       - alert: RaftyardBlobGarbageStays
         expr: sum by (cluster) (raftyard_health_problems{kind="blob-garbage-stays"}) > 0
         for: 5m

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use embed::layer::Layer;
 use embed::parts::node::layers::AnyLayer;
 use embed::parts::placement::config::MAX_REPLICAS;
-use embed::transactions::border;
+use embed::transactions::{border, check_lease_prefix};
 use sim::{Guests, Members, Profile, Report, Settings};
 use types::{Instant, KeyGroups, StoreId};
 
@@ -38,6 +38,7 @@ pub struct Scenario {
     service: Service,
     replicas: Option<usize>,
     spares: usize,
+    lease_prefix: Option<Bytes>,
 }
 
 impl Scenario {
@@ -53,6 +54,7 @@ impl Scenario {
             service: Service::Raw,
             replicas: None,
             spares: 0,
+            lease_prefix: None,
         }
     }
 
@@ -108,6 +110,13 @@ impl Scenario {
         self
     }
 
+    /// Gives stores with [transactions](Self::transactions) leases, locks and elections, like [`Config::leases`](crate::Config::leases).
+    /// Leases count simulated time.
+    pub fn leases(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.lease_prefix = Some(Bytes::copy_from_slice(prefix.as_ref()));
+        self
+    }
+
     /// How many members can [join](Cluster::join); none by default. Faults strike the unused machines too, so ask for few more than
     /// you need.
     pub fn spares(mut self, spares: usize) -> Self {
@@ -117,6 +126,7 @@ impl Scenario {
 
     fn check(&self) -> Result<(), String> {
         self.groups.check(matches!(self.service, Service::Raw), &self.split_keys)?;
+        self.lease_prefix.as_deref().map_or(Ok(()), check_lease_prefix)?;
         let stores = self.settings.stores;
         match (&self.service, self.replicas) {
             (_, Some(replicas)) if !(1..=stores.min(MAX_REPLICAS)).contains(&replicas) => {
@@ -124,6 +134,9 @@ impl Scenario {
             }
             _ if stores.saturating_add(self.spares) > MOST_MACHINES => {
                 Err(format!("a scenario has at most {MOST_MACHINES} stores and spares: give fewer"))
+            }
+            (Service::Raw | Service::Layer(_), _) if self.lease_prefix.is_some() => {
+                Err("Scenario::leases needs Scenario::transactions: say both".to_owned())
             }
             (Service::Layer(layer), _) => layer.check(&self.split_keys).map_err(|error| error.to_string()),
             _ => Ok(()),
@@ -140,6 +153,7 @@ impl Scenario {
             return Err(Box::new(Failure { seed: settings.seed, what, at: Instant::ORIGIN, trace: String::new() }));
         }
         let residents = Residents::new(settings.seed, timeout, self.service.clone(), self.groups.clone());
+        residents.set_lease_prefix(self.lease_prefix.clone());
         let (mut split_keys, mut replicas) = (self.split_keys.clone(), self.replicas);
         if let Service::Transactions(_) = self.service {
             split_keys = split_keys.into_iter().map(border).collect();

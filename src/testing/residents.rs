@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use embed::parts::node::StaticNode;
 use embed::parts::node::layers::AnyLayer;
 use embed::transactions::Unstarted;
@@ -33,6 +34,7 @@ struct Inner {
     timeout: Duration,
     service: Service,
     groups: KeyGroups,
+    lease_prefix: Option<Bytes>,
     /// The transactions of the member that is being opened.
     opening: Option<Unstarted>,
     /// Counts processes, for their streams of random numbers.
@@ -60,10 +62,25 @@ struct Home {
 
 impl Residents {
     pub(super) fn new(seed: u64, timeout: Duration, service: Service, groups: KeyGroups) -> Self {
-        let (programs, nodes, homes) = Default::default();
-        let inner =
-            Inner { seed: Seed(seed), timeout, service, groups, opening: None, processes: 0, programs, nodes, homes };
+        let (lease_prefix, programs, nodes, homes) = Default::default();
+        let inner = Inner {
+            seed: Seed(seed),
+            timeout,
+            service,
+            groups,
+            lease_prefix,
+            opening: None,
+            processes: 0,
+            programs,
+            nodes,
+            homes,
+        };
         Self(Rc::new(RefCell::new(inner)))
+    }
+
+    /// For the stores that are opened from now on.
+    pub(super) fn set_lease_prefix(&self, prefix: Option<Bytes>) {
+        self.0.borrow_mut().lease_prefix = prefix;
     }
 
     /// Starts a program in every process that runs, and in each that will.
@@ -117,7 +134,10 @@ impl Programs for Residents {
             Service::Raw => None,
             Service::Layer(layer) => Some(layer.clone()),
             Service::Transactions(life_time) => {
-                Some(inner.opening.insert(Unstarted::new(store, *life_time, &Registry::new())).layer())
+                let metrics = Registry::new();
+                let unstarted =
+                    Unstarted::new(store, *life_time, &metrics).with_leases(inner.lease_prefix.clone(), &metrics);
+                Some(inner.opening.insert(unstarted).layer())
             }
         }
     }

@@ -32,8 +32,8 @@ pub use logging::{
     LevelControl, LogConfig, LogError, LogFormat, Logging, closure_logger, critical_logger, discard_logger, parse_level,
 };
 pub use metrics::{
-    ConnectionMetrics, CoordinatorMetrics, QueueMetrics, ServerMetrics, SnapshotMetrics, StoreMetrics, SystemMetrics,
-    TxnMetrics,
+    ConnectionMetrics, CoordinatorMetrics, LeaseMetrics, QueueMetrics, ServerMetrics, SnapshotMetrics, StoreMetrics,
+    SystemMetrics, TxnMetrics,
 };
 /// What the metrics are made of.
 pub use prometheus;

@@ -13,6 +13,7 @@ use types::{KeyRange, SafePoints, Timestamp};
 
 use crate::cluster::ClusterSession;
 use crate::error::Error;
+use crate::lease_records::Records;
 use crate::oracle::Oracle;
 use crate::resolve_locks::{OldLocks, resolve_locks};
 use crate::snapshot::Snapshot;
@@ -57,6 +58,10 @@ impl Client {
         let mut cluster = self.cluster.clone();
         cluster.has_unique_commits = true;
         Self { cluster }
+    }
+
+    pub(crate) fn with_lease_records(&self, records: Arc<Records>) -> Self {
+        Self { cluster: self.cluster.with_lease_records(records) }
     }
 
     /// The client's host.

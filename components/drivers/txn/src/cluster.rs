@@ -16,6 +16,7 @@ use types::range::HexKey;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
 
 use crate::error::Error;
+use crate::lease_records::Records;
 use crate::oracle::{Oracle, PAUSES, SharedOracle};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,6 +61,7 @@ pub struct ClusterSession {
     is_background: bool,
     /// Each commit gets a timestamp of its own from the oracle (E1).
     pub has_unique_commits: bool,
+    lease_records: Option<Arc<Records>>,
 }
 
 impl ClusterSession {
@@ -70,6 +72,7 @@ impl ClusterSession {
             timeout: DEFAULT_TIMEOUT,
             is_background: false,
             has_unique_commits: false,
+            lease_records: None,
         }
     }
 
@@ -80,6 +83,15 @@ impl ClusterSession {
     /// For upkeep, which is no traffic (T6) and sets no barrier (T19).
     pub fn in_background(&self) -> Self {
         Self { is_background: true, ..self.clone() }
+    }
+
+    pub fn with_lease_records(&self, records: Arc<Records>) -> Self {
+        Self { lease_records: Some(records), ..self.clone() }
+    }
+
+    pub fn lease_records(&self) -> Result<&Arc<Records>, Error> {
+        let missing = || Error::invalid("the store has no leases: open it with Config::leases");
+        self.lease_records.as_ref().ok_or_else(missing)
     }
 
     pub fn host(&self) -> &Host<Mvcc> {

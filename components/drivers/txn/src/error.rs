@@ -6,6 +6,8 @@ use proto::kvrpcpb::{KeyError, LockInfo};
 use types::range::HexKey;
 use types::{ErrorCode, RequestError, Timestamp};
 
+use crate::lease_records::LeaseId;
+
 /// The protocol's words for a pessimistic lock that has expired, or was lost with its leader.
 const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
 
@@ -57,6 +59,12 @@ pub enum Error {
         /// Why the outcome is unknown.
         reason: String,
     },
+    /// A key lease was revoked or has expired, or was never granted. For a lock this means that its holder has lost it.
+    #[error("lease {lease} has ended: take a new lease, or take the lock again")]
+    LeaseEnded {
+        /// The lease. The lease of a lock has the number of the lock's token.
+        lease: LeaseId,
+    },
 }
 
 impl Error {
@@ -69,6 +77,7 @@ impl Error {
             Self::Locked { .. } => "RY-TXN-004",
             Self::Aborted { .. } => "RY-TXN-005",
             Self::Undetermined { .. } => "RY-TXN-006",
+            Self::LeaseEnded { .. } => "RY-TXN-020",
             Self::Request(error) => return error.code(),
         })
     }
@@ -85,6 +94,10 @@ impl Error {
 
     pub(crate) fn aborted(reason: impl Into<String>) -> Self {
         Self::Aborted { reason: reason.into() }
+    }
+
+    pub(crate) fn invalid(reason: impl Into<String>) -> Self {
+        Self::Request(RequestError::Invalid { reason: reason.into() })
     }
 
     pub(crate) fn locked(lock: &LockInfo) -> Self {

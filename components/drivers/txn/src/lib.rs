@@ -2,6 +2,7 @@
 //!
 //! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the [`Oracle`].
 //! A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its [`Gate`] keeps invented timestamps away from the store.
+//! [`Leases`] are keys that expire, with locks and elections on top.
 //! `docs/internals/design/transactions.md` has the rules T9 to T26.
 //!
 //! Invariants:
@@ -18,6 +19,8 @@ mod client;
 mod cluster;
 mod error;
 mod gate;
+mod lease_records;
+mod leases;
 mod long_read;
 mod oracle;
 mod page;
@@ -35,6 +38,8 @@ pub mod watch;
 pub use client::{Client, HeldLock};
 pub use error::Error;
 pub use gate::{Gate, Refusal};
+pub use lease_records::{LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL};
+pub use leases::{Election, Keeper, Leader, Lease, Leases, Lock, Loss, Observer, Reaper, TimeToLive, Token};
 pub use long_read::LongRead;
 pub use oracle::Oracle;
 pub use pending::{Pending, TxnOperation};

@@ -34,6 +34,7 @@ pub mod config;
 pub mod engines;
 mod job_thread;
 pub mod layer;
+pub mod leases;
 pub mod network;
 mod owned_thread;
 pub mod parts;

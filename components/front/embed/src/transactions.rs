@@ -9,13 +9,16 @@ use coordinator::member::ClusterHandle;
 use mvcc::{LockBounds, Mvcc, TaskQueue};
 use node::layers::AnyLayer;
 use node::{Error, StaticNode};
-use observe::{Registry, TxnMetrics};
+use observe::{LeaseMetrics, Registry, TxnMetrics};
 use placement::config::MAX_REPLICAS;
 use slog::Logger;
-use txn::{Client, GcConfig};
+use txn::{Client, GcConfig, Leases, Reaper};
 use types::StoreId;
 
 use crate::config::Config;
+
+/// The longest prefix for the records of leases.
+const MAX_LEASE_PREFIX_BYTES: usize = 256;
 
 /// The transactions of one store. They begin to work when the store is open.
 pub struct Unstarted {
@@ -23,12 +26,22 @@ pub struct Unstarted {
     mvcc: Mvcc,
     queue: TaskQueue,
     gc: GcConfig,
+    leases: Option<(Bytes, LeaseMetrics)>,
 }
 
 /// The transactions of a store that is open.
 pub struct Transactions {
     pub(crate) client: Client,
     pub(crate) tasks: txn::Tasks,
+    pub(crate) leases: Option<(Leases, Reaper)>,
+}
+
+/// Refuses a prefix for the records of leases that is empty or too long.
+pub fn check_lease_prefix(prefix: &[u8]) -> Result<(), String> {
+    if !(1..=MAX_LEASE_PREFIX_BYTES).contains(&prefix.len()) {
+        return Err(format!("the prefix of `leases` has {} bytes: give 1 to {MAX_LEASE_PREFIX_BYTES}", prefix.len()));
+    }
+    Ok(())
 }
 
 /// The border of a region that begins at a plain key.
@@ -45,13 +58,21 @@ impl Unstarted {
 
     fn with_bounds(store: StoreId, life_time: Duration, metrics: &Registry, bounds: LockBounds) -> Self {
         let (mvcc, queue) = Mvcc::with_bounds(TxnMetrics::new(metrics, store), bounds);
-        Self { store, mvcc, queue, gc: GcConfig { life_time, walks: true } }
+        Self { store, mvcc, queue, gc: GcConfig { life_time, walks: true }, leases: None }
+    }
+
+    /// With a prefix, the store has leases and a reaper.
+    #[must_use]
+    pub fn with_leases(self, prefix: Option<Bytes>, metrics: &Registry) -> Self {
+        Self { leases: prefix.map(|prefix| (prefix, LeaseMetrics::new(metrics, self.store))), ..self }
     }
 
     /// Gives a configuration with transactions its layer, its borders and its replicas.
     pub(crate) fn configure(config: &mut Config) -> Result<Option<Self>, Error> {
         let Config { member, life_time, .. } = config;
-        if !config.transactions {
+        if !config.transactions && config.lease_prefix.is_some() {
+            return Err(Error::Config("Config::leases needs Config::transactions: say both".to_owned()));
+        } else if !config.transactions {
             return Ok(None);
         } else if member.layer.is_some() {
             return Err(Error::Config(
@@ -60,8 +81,10 @@ impl Unstarted {
         } else if *life_time < GcConfig::MIN_LIFE_TIME {
             return Err(Error::Config(format!("Config::life_time is {life_time:?}: give at least 1s")));
         }
+        config.lease_prefix.as_deref().map_or(Ok(()), check_lease_prefix).map_err(Error::Config)?;
         let bounds = LockBounds::new(config.has_locks_in_memory);
-        let unstarted = Self::with_bounds(member.store, *life_time, &config.metrics, bounds);
+        let unstarted = Self::with_bounds(member.store, *life_time, &config.metrics, bounds)
+            .with_leases(config.lease_prefix.clone(), &config.metrics);
         member.layer = Some(unstarted.layer());
         member.split_keys = std::mem::take(&mut member.split_keys).into_iter().map(border).collect();
         config.replicas.get_or_insert(member.members.len().min(MAX_REPLICAS));
@@ -74,11 +97,16 @@ impl Unstarted {
         AnyLayer::new(move || mvcc.clone())
     }
 
-    /// Starts the tasks that resolve locks and collect old versions.
+    /// Starts the tasks that resolve locks and collect old versions, and the reaper of leases.
     pub fn start(self, node: &StaticNode, cluster: &ClusterHandle, timeout: Duration, logger: &Logger) -> Transactions {
         // The tasks keep the default timeout: the program's may be too short for the requests that resolve old locks.
         let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
         let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, logger);
-        Transactions { client: client.with_timeout(timeout), tasks }
+        let leases = self.leases.map(|(prefix, metrics)| {
+            let leases = Leases::new(&client, node.store().ident().cluster, prefix);
+            (leases.with_timeout(timeout), leases.start_reaper(metrics, logger))
+        });
+        let client = leases.as_ref().map_or(&client, |(leases, _)| leases.client()).with_timeout(timeout);
+        Transactions { client, tasks, leases }
     }
 }

@@ -27,6 +27,9 @@ pub struct Collection {
     #[serde(rename = "sweep_trouble")]
     pub last_gc_error: Option<String>,
     pub stale_locks: StaleLocks,
+    /// Why key leases do not expire, if the store has a reaper that is behind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_trouble: Option<String>,
 }
 
 /// Locks below the GC safe point, in the regions that a store leads.

@@ -125,6 +125,8 @@ kinds! {
     SafePointStill = "safe-point-still",
     /// A store cannot delete the old versions of some regions.
     SweepsFail = "sweeps-fail",
+    /// Key leases stay after their time.
+    KeyLeasesStay = "key-leases-stay",
     /// A store does not free the garbage in its blob files.
     BlobGarbageStays = "blob-garbage-stays",
     /// A certificate ends soon, or has ended.

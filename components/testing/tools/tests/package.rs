@@ -53,6 +53,7 @@ fn check_documents(package: &Path) {
         "embedded-clusters.md",
         "embedded-transactions.md",
         "embedded-layers.md",
+        "leases.md",
         "testing-your-program.md",
         "internals/README.md",
         "internals/format.md",

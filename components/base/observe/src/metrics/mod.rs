@@ -17,4 +17,4 @@ pub use refusal::Refusal;
 pub use server::ServerMetrics;
 pub use snapshot::{SnapshotMetrics, SnapshotOutcome, SnapshotPhase, SnapshotRefusal};
 pub use store::StoreMetrics;
-pub use txn::TxnMetrics;
+pub use txn::{LeaseMetrics, TxnMetrics};

@@ -108,3 +108,24 @@ impl TxnMetrics {
         Self::register(&registry.scope("txn", &[("store", store.to_string())]))
     }
 }
+
+metric_set! {
+    /// What a store's reaper knows of the key leases. These are not the read leases of regions.
+    #[derive(Clone)]
+    pub struct LeaseMetrics {
+        pub leases: IntGauge = gauge("txn_key_leases", "Key leases of the cluster. At a million, grants are refused.");
+        pub expired: IntCounter =
+            counter("txn_key_leases_expired_total", "Key leases that this store has revoked after their time.");
+        pub lateness: Histogram =
+            durations("txn_key_lease_lateness_seconds", "From the end of a key lease's time to its revoke by this store.");
+        pub lag: IntGauge =
+            gauge("txn_key_lease_lag_seconds", "How far the expiry of key leases is behind. While it rises, leased keys stay.");
+    }
+}
+
+impl LeaseMetrics {
+    /// Registers the metrics of a store's reaper, and replaces those of an earlier incarnation of the store.
+    pub fn new(registry: &Registry, store: StoreId) -> Self {
+        Self::register(&registry.scope("key_leases", &[("store", store.to_string())]))
+    }
+}

@@ -2,6 +2,8 @@
 
 mod collection;
 mod commits;
+mod elections;
+mod leases;
 mod locks;
 mod long_reads;
 mod lost_locks;

@@ -6,6 +6,7 @@
 mod buffer;
 mod commit;
 mod detached;
+mod leased;
 mod operations;
 mod options;
 mod owner;

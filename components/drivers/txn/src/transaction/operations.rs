@@ -35,7 +35,7 @@ impl TxnCore {
         Self { cluster, options, state, locking: futures::lock::Mutex::new(()) }
     }
 
-    fn with_open<T>(&self, work: impl FnOnce(&mut Open) -> T) -> Result<T, Error> {
+    pub fn with_open<T>(&self, work: impl FnOnce(&mut Open) -> T) -> Result<T, Error> {
         self.state.lock().open().map(work)
     }
 
@@ -50,7 +50,7 @@ impl TxnCore {
         Ok(is_current)
     }
 
-    async fn start(&self) -> Result<Timestamp, Error> {
+    pub async fn start(&self) -> Result<Timestamp, Error> {
         let known = self.state.lock().start_ts;
         if let Some(start_ts) = known {
             return Ok(start_ts);
@@ -222,7 +222,7 @@ impl TxnCore {
             self.release(open);
             return Err(error);
         }
-        let Open { buffer, locks } = open;
+        let Open { buffer, locks, shared_leases } = open;
         let known = self.state.lock().start_ts;
         if buffer.is_empty() {
             return Ok(Phase::Committed(known.unwrap_or_default(), None));
@@ -242,6 +242,9 @@ impl TxnCore {
         let protocol = self.options.commit;
         let commit = Commit { owner, keys, mutations, for_update_ts, reads, is_start_fresh, protocol };
         let (commit_ts, protocol) = commit.run().await?;
+        if !shared_leases.is_empty() {
+            self.cluster.lease_records()?.share(shared_leases, commit_ts);
+        }
         Ok(Phase::Committed(commit_ts, Some(protocol)))
     }
 }

@@ -9,6 +9,7 @@ use super::buffer::Buffer;
 use super::options::Protocol;
 use super::owner::Owner;
 use crate::error::Error;
+use crate::lease_records::SharedLease;
 
 pub struct State {
     /// `None` until the first read, lock or commit of a transaction from `transact`.
@@ -30,6 +31,8 @@ pub enum Phase {
 pub struct Open {
     pub buffer: Buffer,
     pub locks: Option<Locks>,
+    /// The leases that `put_for` has granted in this transaction.
+    pub shared_leases: Vec<SharedLease>,
 }
 
 /// The pessimistic locks of a transaction. The first key is the primary key, and stays so: a failed lock ends the transaction.

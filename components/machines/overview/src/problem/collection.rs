@@ -17,7 +17,8 @@ const SLACK_SECONDS: u64 = 5;
 const STORE_BARRIER: &str = "raftyard-store-";
 
 pub(super) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
-    standstill(poll, summary, unix_ms).into_iter().chain(failing_gc(poll)).chain(stale_locks(poll)).collect()
+    let versions = standstill(poll, summary, unix_ms).into_iter().chain(failing_gc(poll));
+    versions.chain(stale_locks(poll)).chain(late_reapers(poll)).collect()
 }
 
 /// A sentence for a cluster whose stores leave the safe points to others.
@@ -95,6 +96,14 @@ fn failing_gc(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.collections().filter_map(|(store, collection)| {
         let text = format!("Store {store} cannot delete old versions: {}.", collection.last_gc_error.as_ref()?);
         Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text))
+    })
+}
+
+fn late_reapers(poll: &Poll) -> impl Iterator<Item = Problem> {
+    poll.collections().filter_map(|(store, collection)| {
+        let text =
+            format!("Store {store} is behind with the expiry of key leases: {}.", collection.lease_trouble.as_ref()?);
+        Some(Problem::of_store(Kind::KeyLeasesStay, StoreId(store), text))
     })
 }
 

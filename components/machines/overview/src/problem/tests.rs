@@ -564,6 +564,13 @@ fn gc_passes_that_fail_are_a_problem_while_the_safe_point_moves() {
 }
 
 #[test]
+fn a_reaper_that_is_behind_is_a_problem() {
+    let found = find(&collecting(|store, now| now.lease_trouble = (store == 2).then(|| "no answer".to_owned())));
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
+    assert_eq!(found, [(Kind::KeyLeasesStay, "Store 2 is behind with the expiry of key leases: no answer.")]);
+}
+
+#[test]
 fn a_safe_point_that_stands_still_names_the_cause() {
     let text = |poll: &Poll| find(poll).into_iter().find(|problem| problem.kind == Kind::SafePointStill).unwrap().text;
     let still = collecting(|store, now| {

@@ -82,6 +82,7 @@ impl CollectionStatus {
             last_error: status.trouble,
             last_gc_error: tasks.last_gc_error(),
             stale_locks: seen.stale_locks.clone(),
+            lease_trouble: None,
         })
     }
 }

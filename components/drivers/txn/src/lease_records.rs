@@ -1,0 +1,245 @@
+//! The records of key leases and of locks (X9). `docs/internals/format.md` has their bytes.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use parking_lot::Mutex;
+use types::{Instant, KeyRange, Timestamp};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The shortest time to live of a lease.
+pub const MIN_LEASE_TTL: Duration = Duration::from_secs(1);
+/// The longest time to live of a lease: about 285 years, as in etcd.
+pub const MAX_LEASE_TTL: Duration = Duration::from_secs(9_000_000_000);
+/// The most leases of `put_for` that a process remembers.
+const MAX_SHARED_LEASES: usize = 256;
+/// The most keys of `put_for` in one lease, so that its revoke is short.
+const MAX_SHARED_KEYS: usize = 1000;
+/// The first byte of each value that has fields.
+const VERSION: u8 = 1;
+
+/// The name of a lease in the whole cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LeaseId(pub u64);
+
+impl fmt::Display for LeaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The records below one prefix, and what this process knows of them.
+pub struct Records {
+    prefix: Bytes,
+    /// How many leases the reaper of this process counts.
+    pub counted: AtomicUsize,
+    /// The committed leases of `put_for`, the newest first.
+    shared: Mutex<VecDeque<SharedLease>>,
+}
+
+impl Records {
+    pub fn new(prefix: Bytes) -> Self {
+        Self { prefix, counted: AtomicUsize::new(0), shared: Mutex::default() }
+    }
+
+    pub fn is_record(&self, key: &[u8]) -> bool {
+        key.starts_with(&self.prefix)
+    }
+
+    fn key(&self, parts: &[&[u8]]) -> Bytes {
+        [&self.prefix[..], &parts.concat()].concat().into()
+    }
+
+    /// `l/id` exists while the lease lives. Only the grant and the revoke write it.
+    pub fn living(&self, id: LeaseId) -> Bytes {
+        self.key(&[b"l/", &id.0.to_be_bytes()])
+    }
+
+    pub fn all_living(&self) -> KeyRange {
+        KeyRange::prefix(self.key(&[b"l/"]))
+    }
+
+    /// `r/id` has the lease's [`Countdown`].
+    pub fn countdown(&self, id: LeaseId) -> Bytes {
+        self.key(&[b"r/", &id.0.to_be_bytes()])
+    }
+
+    pub fn all_countdowns(&self) -> KeyRange {
+        KeyRange::prefix(self.key(&[b"r/"]))
+    }
+
+    /// `k/id/key` lists a key of the lease.
+    pub fn listed(&self, id: LeaseId, key: &[u8]) -> Bytes {
+        self.key(&[b"k/", &id.0.to_be_bytes(), key])
+    }
+
+    /// `o/key` has the key's [`Ownership`].
+    pub fn ownership(&self, key: &[u8]) -> Bytes {
+        self.key(&[b"o/", key])
+    }
+
+    /// The queue of a lock. The length keeps the queues of `a` and of `ab` apart.
+    pub fn queue(&self, name: &[u8]) -> Bytes {
+        self.key(&[b"q/", &(name.len() as u16).to_be_bytes(), name])
+    }
+
+    /// A place in the queue of a lock.
+    pub fn place(&self, name: &[u8], id: LeaseId) -> Bytes {
+        [&self.queue(name)[..], &id.0.to_be_bytes()].concat().into()
+    }
+
+    /// Counts one more key in a shared lease that the snapshot at `at` has, and that ends within `ends`.
+    pub fn join_shared(&self, ends: (Instant, Instant), at: Timestamp) -> Option<LeaseId> {
+        SharedLease::join(self.shared.lock().iter_mut().filter(|lease| lease.committed <= at), ends)
+    }
+
+    /// Offers the leases of a committed transaction to later ones.
+    pub fn share(&self, leases: Vec<SharedLease>, committed: Timestamp) {
+        let mut shared = self.shared.lock();
+        leases.into_iter().for_each(|lease| shared.push_front(SharedLease { committed, ..lease }));
+        shared.truncate(MAX_SHARED_LEASES);
+    }
+
+    pub fn forget_shared(&self, id: LeaseId) {
+        self.shared.lock().retain(|lease| lease.id != id);
+    }
+}
+
+/// The id at the end of `l/id`, of `r/id` or of a place.
+pub fn id_in(key: &[u8]) -> Option<LeaseId> {
+    key.last_chunk().map(|id| LeaseId(u64::from_be_bytes(*id)))
+}
+
+/// A lease that `put_for` has granted. It is never renewed.
+pub struct SharedLease {
+    id: LeaseId,
+    /// The lease lives at least until this moment.
+    end: Instant,
+    keys: usize,
+    committed: Timestamp,
+}
+
+impl SharedLease {
+    /// A lease with its first key, in a transaction that is still open.
+    pub fn new(id: LeaseId, end: Instant) -> Self {
+        Self { id, end, keys: 1, committed: Timestamp::MAX }
+    }
+
+    /// Counts one more key in the first lease that has room, and that ends between the two moments.
+    pub fn join<'a>(mut leases: impl Iterator<Item = &'a mut Self>, ends: (Instant, Instant)) -> Option<LeaseId> {
+        let lease = leases.find(|lease| lease.keys < MAX_SHARED_KEYS && (ends.0..=ends.1).contains(&lease.end))?;
+        lease.keys += 1;
+        Some(lease.id)
+    }
+}
+
+/// The value of `r/id`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Countdown {
+    /// What each renewal gives.
+    pub ttl: Duration,
+    /// What was left when this record was written. Zero if the lease has ended, and some of its keys remain.
+    pub left: Duration,
+    /// The start timestamp of the grant or of the last renewal. It only names that renewal, and is never read as a time.
+    pub renewal: Timestamp,
+    /// The start timestamp of this record's transaction. Only estimates use it.
+    pub written: Timestamp,
+}
+
+impl Countdown {
+    /// The record of a grant or a renewal.
+    pub fn full(ttl: Duration, start_ts: Timestamp) -> Self {
+        Self { ttl, left: ttl, renewal: start_ts, written: start_ts }
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.left.is_zero()
+    }
+
+    /// The time between two checkpoints (X11).
+    pub fn checkpoint_period(&self) -> Duration {
+        (self.ttl / 32).clamp(Duration::from_secs(60), Duration::from_secs(3600))
+    }
+
+    /// Rounds times up to milliseconds.
+    pub fn encode(&self) -> Vec<u8> {
+        let millis = |time: Duration| time.as_nanos().div_ceil(1_000_000) as u64;
+        let mut bytes = vec![VERSION];
+        for field in [millis(self.ttl), millis(self.left), self.renewal.get(), self.written.get()] {
+            bytes.put_u64(field);
+        }
+        bytes
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut fields = bytes.strip_prefix(&[VERSION]).filter(|fields| fields.len() == 32)?;
+        let ttl = Duration::from_millis(fields.get_u64());
+        let left = Duration::from_millis(fields.get_u64());
+        Some(Self { ttl, left, renewal: Timestamp(fields.get_u64()), written: Timestamp(fields.get_u64()) })
+    }
+}
+
+/// The value of `o/key`: the lease of a key, and the value that the key has got with the lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ownership {
+    pub lease: LeaseId,
+    value_hash: u128,
+}
+
+impl Ownership {
+    pub fn new(lease: LeaseId, value: &[u8]) -> Self {
+        Self { lease, value_hash: xxh3_128(value) }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        [&[VERSION][..], &self.lease.0.to_be_bytes(), &self.value_hash.to_be_bytes()].concat()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut fields = bytes.strip_prefix(&[VERSION]).filter(|fields| fields.len() == 24)?;
+        Some(Self { lease: LeaseId(fields.get_u64()), value_hash: fields.get_u128() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::seed::Rng;
+
+    use super::*;
+
+    #[test]
+    fn records_keep_their_bytes() {
+        let records = Records::new("p/".into());
+        let id = LeaseId(0x0102);
+        assert_eq!(records.living(id), &b"p/l/\0\0\0\0\0\0\x01\x02"[..]);
+        assert_eq!(records.countdown(id), &b"p/r/\0\0\0\0\0\0\x01\x02"[..]);
+        assert_eq!(records.listed(id, b"key"), &b"p/k/\0\0\0\0\0\0\x01\x02key"[..]);
+        assert_eq!(records.ownership(b"key"), "p/o/key");
+        assert_eq!(records.place(b"ab", id), &b"p/q/\0\x02ab\0\0\0\0\0\0\x01\x02"[..]);
+        let hex = |bytes: Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let left = Duration::from_micros(1001);
+        let countdown = Countdown { ttl: MIN_LEASE_TTL, left, renewal: Timestamp(3), written: Timestamp(4) };
+        assert_eq!(hex(countdown.encode()), "0100000000000003e8000000000000000200000000000000030000000000000004");
+        assert_eq!(hex(Ownership::new(id, b"").encode()), "01000000000000010299aa06d3014798d86001c324468d497f");
+    }
+
+    #[test]
+    fn any_bytes_are_refused_or_written_back_unchanged() {
+        let mut chance = Rng::new(9);
+        let mut accepted = 0;
+        for _ in 0..5000 {
+            let length = chance.next_u64() % 40;
+            let mut bytes: Vec<u8> = (0..length).map(|_| chance.next_u64() as u8).collect();
+            bytes.iter_mut().take(1).for_each(|version| *version %= 3);
+            let countdown = Countdown::decode(&bytes).map(|record| record.encode());
+            for again in countdown.into_iter().chain(Ownership::decode(&bytes).map(|record| record.encode())) {
+                assert_eq!(again, bytes);
+                accepted += 1;
+            }
+        }
+        assert!((20..200).contains(&accepted), "{accepted}");
+    }
+}

@@ -1,0 +1,160 @@
+//! Renews a lease in the background, and tells its owner when the lease may have ended (F1).
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::channel::oneshot;
+use futures::future::Shared;
+use layer::{Pauses, Retry, unless};
+use parking_lot::Mutex;
+use types::Instant;
+
+use super::lease::Lease;
+use crate::error::Error;
+use crate::pending::{Pending, TxnOperation};
+
+const PAUSES: Pauses = Pauses::growing_ms(20, 200);
+
+/// Renews a lease after each third of its time to live, through all errors, until it is dropped. The lease then expires.
+#[must_use = "the renewals end when the keeper is dropped"]
+pub struct Keeper {
+    pub(super) lease: Lease,
+    /// The lease certainly lives until this moment.
+    safe_until: Arc<Mutex<Instant>>,
+    /// Gets the error that has ended the task. Cancelled if the store has dropped the task.
+    stopped: Shared<oneshot::Receiver<Error>>,
+    _running: oneshot::Sender<()>,
+}
+
+/// Why the owner of a lease must stop relying on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// The lease was revoked, or has expired.
+    Ended,
+    /// No renewal was confirmed in time, so the lease may end at any moment. It survives if the whole cluster had an outage: the
+    /// keeper goes on until it knows, or until its store is closed.
+    Unconfirmed,
+}
+
+impl Lease {
+    /// Renews the lease now, and then in the background.
+    ///
+    /// # Errors
+    /// Those of [`keep_alive`](Self::keep_alive).
+    pub fn keep(&self) -> TxnOperation<'_, Keeper> {
+        let keep = async move {
+            let called = self.leases.client.host().now();
+            let ttl = self.keep_alive().await?;
+            Ok(Keeper::start(self.clone(), ttl, called))
+        };
+        Pending(keep.boxed())
+    }
+}
+
+impl Keeper {
+    /// For a lease that has got `ttl` by a call that began at `called`.
+    pub(super) fn start(lease: Lease, ttl: Duration, called: Instant) -> Self {
+        let safe_until = Arc::new(Mutex::new(safe_end(called, ttl)));
+        let (running, dropped) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
+        let renewals = renew(lease.clone(), ttl, called, Arc::clone(&safe_until));
+        lease.leases.client.host().spawn(async move {
+            let error = unless(dropped, renewals).await;
+            drop(error.map(|error| stop.send(error)));
+        });
+        Self { lease, safe_until, stopped: stopped.shared(), _running: running }
+    }
+
+    /// The lease.
+    pub fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    /// What [`lost`](Self::lost) would give now, if anything.
+    pub fn loss(&self) -> Option<Loss> {
+        match self.stopped.clone().now_or_never() {
+            Some(Ok(Error::LeaseEnded { .. })) => Some(Loss::Ended),
+            Some(_) => Some(Loss::Unconfirmed),
+            None => (self.lease.leases.client.host().now() >= *self.safe_until.lock()).then_some(Loss::Unconfirmed),
+        }
+    }
+
+    /// Completes when the lease may have ended. That is before it expires, unless this process is paused. A revoke by another
+    /// process shows at the next renewal.
+    pub fn lost(&self) -> Pending<dyn Future<Output = Loss> + Send + '_> {
+        let lost = async move {
+            loop {
+                if let Some(loss) = self.loss() {
+                    return loss;
+                }
+                let host = self.lease.leases.client.host();
+                // At most a minute: a timer stays in memory until its moment.
+                let look_at = (*self.safe_until.lock()).min(host.now() + Duration::from_secs(60));
+                host.before(look_at, self.stopped.clone()).await;
+            }
+        };
+        Pending(lost.boxed())
+    }
+
+    /// Completes when the keeper stops for good: with `LeaseEnded`, or with the error of a closed store. An outage does not stop it.
+    pub fn ended(&self) -> Pending<dyn Future<Output = Error> + Send> {
+        let closed = |_| Error::invalid("the store is closed");
+        Pending(self.stopped.clone().map(move |error| error.unwrap_or_else(closed)).boxed())
+    }
+
+    /// Renews the lease beside the task.
+    pub(super) async fn confirm(&self) -> Result<(), Error> {
+        renew_once(&self.lease, &self.safe_until).await.map(drop)
+    }
+}
+
+impl fmt::Debug for Keeper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Keeper({})", self.lease.id)
+    }
+}
+
+/// A reaper counts from a later moment than the call. A tenth is kept back, because its clock may go faster than this one.
+fn safe_end(called: Instant, ttl: Duration) -> Instant {
+    called + (ttl - ttl / 10)
+}
+
+async fn renew_once(lease: &Lease, safe_until: &Mutex<Instant>) -> Result<Duration, Error> {
+    let called = lease.leases.client.host().now();
+    let ttl = lease.keep_alive().await?;
+    let mut safe_until = safe_until.lock();
+    *safe_until = safe_end(called, ttl).max(*safe_until);
+    Ok(ttl)
+}
+
+/// Gives the error that no repeat can mend.
+async fn renew(lease: Lease, ttl: Duration, mut called: Instant, safe_until: Arc<Mutex<Instant>>) -> Error {
+    // A short timeout: a request to a dead leader must leave time for the next one.
+    let timeout = (ttl / 6).clamp(Duration::from_secs(1), Duration::from_secs(10));
+    let lease = lease.leases.with_timeout(timeout).lease(lease.id);
+    let host = lease.leases.client.host();
+    let mut retry = Retry::endless(&**host.executor(), PAUSES);
+    loop {
+        host.executor().sleep_until(called + ttl / 3).await;
+        let now = host.now();
+        match renew_once(&lease, &safe_until).await {
+            Ok(_) => {
+                called = now;
+                retry.reset();
+            }
+            Err(error) if is_final(&error) => return error,
+            Err(_) => retry.pause().await,
+        }
+    }
+}
+
+/// Whether a task that waits through outages must give up.
+pub(super) fn is_final(error: &Error) -> bool {
+    match error {
+        Error::Request(error) => !error.is_retryable(),
+        other => matches!(other, Error::LeaseEnded { .. }),
+    }
+}

@@ -1,0 +1,106 @@
+//! One lease as a program holds it.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use layer::BoxFuture;
+
+use super::registry::{Leases, TimeToLive, options};
+use crate::error::Error;
+use crate::lease_records::LeaseId;
+use crate::pending::{Pending, TxnOperation};
+use crate::transaction::Transaction;
+
+/// A time to live that keys can share, by [`Transaction::put_leased`]. When the lease ends, its keys are deleted.
+///
+/// A lease belongs to the cluster, and not to a process: dropping this handle does nothing, and any member can use the [id](Self::id).
+#[derive(Clone)]
+pub struct Lease {
+    pub(super) leases: Leases,
+    pub(super) id: LeaseId,
+}
+
+impl Leases {
+    /// A new lease. It lives for at least `ttl`, counted from this call.
+    ///
+    /// # Errors
+    /// `Request` if `ttl` is out of bounds, and those of a transaction. A lease whose grant is `Undetermined` expires unused.
+    pub fn grant(&self, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
+        Box::pin(async move {
+            let grant = |txn: Transaction| async move {
+                let id = LeaseId(txn.start().await?.get());
+                txn.grant(id, ttl).await.map(|()| self.lease(id))
+            };
+            self.client.transact_with(options(), grant).await
+        })
+    }
+
+    /// [`grant`](Self::grant) with an id of the caller. The id of an ended lease may be used again.
+    ///
+    /// # Errors
+    /// The same, and `AlreadyExists`.
+    pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
+        Box::pin(async move {
+            self.client.transact_with(options(), |txn| async move { txn.grant(id, ttl).await }).await?;
+            Ok(self.lease(id))
+        })
+    }
+
+    /// The handle for an id. The lease may have ended.
+    pub fn lease(&self, id: LeaseId) -> Lease {
+        Lease { leases: self.clone(), id }
+    }
+}
+
+impl Lease {
+    /// The lease's name in the whole cluster.
+    pub fn id(&self) -> LeaseId {
+        self.id
+    }
+
+    /// Renews the lease once: it lives for its whole time to live again, counted from this call. Returns that time.
+    ///
+    /// # Errors
+    /// `LeaseEnded`, and those of a transaction. After any other error the call may simply be repeated.
+    pub fn keep_alive(&self) -> TxnOperation<'_, Duration> {
+        Pending(self.leases.keep_alive(self.id))
+    }
+
+    /// Ends the lease now, and deletes its keys. Returns false if the lease had ended before.
+    ///
+    /// # Errors
+    /// Those of a transaction. The call may simply be repeated.
+    pub fn revoke(&self) -> TxnOperation<'_, bool> {
+        Pending(async move { Ok(self.leases.revoke(self.id).await?.is_some()) }.boxed())
+    }
+
+    /// How long the lease still lives; `None` if it has ended.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub fn time_to_live(&self) -> TxnOperation<'_, Option<TimeToLive>> {
+        Pending(self.leases.time_to_live(self.id).boxed())
+    }
+
+    /// The first `limit` keys of the lease, in their order.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub fn keys(&self, limit: usize) -> TxnOperation<'_, Vec<Bytes>> {
+        Pending(self.leases.keys(self.id, limit).boxed())
+    }
+}
+
+impl From<&Lease> for LeaseId {
+    fn from(lease: &Lease) -> Self {
+        lease.id
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Lease({})", self.id)
+    }
+}

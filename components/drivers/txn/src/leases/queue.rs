@@ -1,0 +1,143 @@
+//! The queue of a lock or of an election: one leased key for each contender, in the order of their tokens (F3).
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use types::range::copied;
+use types::{KeyRange, Timestamp, planted, successor};
+
+use super::keeper::is_final;
+use super::registry::{Leases, foreign};
+use crate::error::Error;
+use crate::lease_records::{LeaseId, id_in};
+use crate::snapshot::Snapshot;
+use crate::transaction::Transaction;
+use crate::watch::{Start, WatchError, WatchOptions};
+
+const MAX_NAME_BYTES: usize = 1024;
+/// The pause of a waiter after an error.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// A fencing token. Each holder of a lock has a greater token than all holders before it.
+///
+/// [`Transaction::guard`] checks a token, in any process. Another system can be protected too: send the token with each request, and
+/// let that system refuse a token below the greatest one that it has seen. Tokens need all 64 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Token(pub u64);
+
+impl From<Token> for LeaseId {
+    fn from(token: Token) -> Self {
+        Self(token.0)
+    }
+}
+
+impl fmt::Display for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The first contender of an election, or the holder of a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leader {
+    /// Its fencing token.
+    pub token: Token,
+    /// The value of its campaign, or its last proclamation.
+    pub value: Bytes,
+}
+
+#[derive(Clone)]
+pub(super) struct Queue {
+    pub leases: Leases,
+    name: Bytes,
+}
+
+impl Queue {
+    pub fn new(leases: &Leases, name: &[u8]) -> Result<Self, Error> {
+        if !(1..=MAX_NAME_BYTES).contains(&name.len()) {
+            return Err(Error::invalid(format!("a lock's name has {} bytes: give 1 to {MAX_NAME_BYTES}", name.len())));
+        }
+        Ok(Self { leases: leases.clone(), name: copied(name) })
+    }
+
+    /// The keys of all places.
+    pub fn range(&self) -> KeyRange {
+        KeyRange::new(self.place(Token(0)), self.place(Token(u64::MAX)))
+    }
+
+    pub fn place(&self, token: Token) -> Bytes {
+        self.leases.records.place(&self.name, token.into())
+    }
+
+    /// The range of one place.
+    pub fn only(&self, token: Token) -> KeyRange {
+        KeyRange::prefix(self.place(token))
+    }
+
+    /// Grants a lease, and gives it the last place. The token is the transaction's start timestamp.
+    pub async fn join(&self, txn: &Transaction, token: Token, value: &[u8], ttl: Duration) -> Result<(), Error> {
+        // All joins write this key, so no two of them overlap in time, and they commit in the order of their tokens.
+        // A delete conflicts as a put does, and leaves nothing behind.
+        if !planted!("join-unordered") {
+            txn.delete(self.leases.records.queue(&self.name));
+        }
+        txn.grant(token.into(), ttl).await?;
+        txn.attach(&self.place(token), value, token.into()).await
+    }
+
+    pub async fn first(&self, snapshot: &Snapshot) -> Result<Option<Leader>, Error> {
+        let Some((key, value)) = snapshot.scan(self.range(), 1).await?.pop() else { return Ok(None) };
+        let id = id_in(&key).ok_or_else(|| foreign(&key))?;
+        Ok(Some(Leader { token: Token(id.0), value }))
+    }
+
+    /// Waits until no place lies before that of `token`. A waiter watches only the place before its own, so a release wakes one waiter.
+    pub async fn await_turn(&self, token: Token) -> Result<(), Error> {
+        let own = self.place(token);
+        let look = || async {
+            let snapshot = self.leases.snapshot().await?;
+            match &snapshot.scan_back(KeyRange::new(self.range().start, successor(&own)), 2).await?[..] {
+                [(last, _)] if *last == own => Ok(true),
+                [(last, _), (before, _)] if *last == own => {
+                    self.await_change(KeyRange::prefix(before), snapshot.timestamp()).await?;
+                    // The place before may have been a waiter's too. So the queue is read again.
+                    Ok(planted!("waiter-trusts-wake"))
+                }
+                _ => Err(Error::LeaseEnded { lease: token.into() }),
+            }
+        };
+        loop {
+            let is_first = self.patiently(look()).await?;
+            if is_first == Some(true) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits for a write to a range after a timestamp. May return without one.
+    pub async fn await_change(&self, range: KeyRange, after: Timestamp) -> Result<(), Error> {
+        let Leases { client, cluster, .. } = &self.leases;
+        let changed = async {
+            let mut watch = client.watch(*cluster, range, Start::After(after), WatchOptions::default()).await?;
+            while watch.next().await.transpose()?.is_some_and(|batch| batch.changes.is_empty()) {}
+            Ok::<(), WatchError>(())
+        };
+        changed.await.map_err(|error| match error {
+            WatchError::Failed(error) => error,
+            other => Error::aborted(other.to_string()),
+        })
+    }
+
+    /// The result of one try; `None`, after a pause, if a further try may succeed.
+    pub async fn patiently<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<Option<T>, Error> {
+        match work.await {
+            Err(error) if !is_final(&error) => {
+                self.leases.client.host().sleep(PAUSE).await;
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+}

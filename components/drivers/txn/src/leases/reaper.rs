@@ -1,0 +1,220 @@
+//! The task that ends expired leases (X10). Each store runs one, and they need not know of each other.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{Either, pending, select};
+use futures::stream::{FuturesUnordered, StreamExt};
+use layer::{Target, unless};
+use mvcc::key;
+use observe::LeaseMetrics;
+use parking_lot::Mutex;
+use slog::{Logger, info, warn};
+use types::{Instant, planted};
+
+use super::counts::{Counts, Due};
+use super::registry::{Leases, foreign, options};
+use crate::error::Error;
+use crate::lease_records::{Countdown, id_in};
+use crate::transaction::Transaction;
+use crate::watch::{Batch, Start, WatchError, WatchOptions};
+
+/// The most leases that a reaper works on at a time.
+const MAX_JOBS: usize = 32;
+/// The reaper at the leader of the records acts at once. The other reapers wait for this time, so that they seldom conflict with it.
+const FOLLOWER_DELAY: Duration = Duration::from_secs(1);
+/// A reaper that is further behind is a problem of health.
+const MAX_LAG: Duration = Duration::from_secs(10);
+/// The longest pause of the task.
+const TICK: Duration = Duration::from_secs(1);
+
+/// A running reaper. Its task ends with the last clone.
+#[derive(Clone)]
+pub struct Reaper {
+    trouble: Arc<Mutex<Option<String>>>,
+    _running: Arc<oneshot::Sender<()>>,
+}
+
+impl Reaper {
+    /// A sentence that says why leases do not expire; `None` while the reaper keeps up.
+    pub fn trouble(&self) -> Option<String> {
+        self.trouble.lock().clone()
+    }
+}
+
+impl Leases {
+    /// Starts a task on the client's host that revokes each lease after its time.
+    pub fn start_reaper(&self, metrics: LeaseMetrics, logger: &Logger) -> Reaper {
+        let (running, dropped) = oneshot::channel();
+        let trouble = Arc::default();
+        let host = self.client.host();
+        let counts = Counts::new(host.now());
+        let report = Report { metrics, logger: logger.clone(), trouble: Arc::clone(&trouble) };
+        let task = Task { leases: self.clone(), counts, report, watch_error: None, last_error: None };
+        host.spawn(async move {
+            unless(dropped, task.run()).await;
+        });
+        Reaper { trouble, _running: Arc::new(running) }
+    }
+
+    /// Whether this store leads the first region of the records.
+    async fn leads(&self) -> bool {
+        let host = self.client.host();
+        let target = Target::at(key::encode(&self.records.all_countdowns().start), host.now() + TICK / 4);
+        let Ok(region) = host.locate(&target).await else { return false };
+        host.led(&region.range.start, 1).first().is_some_and(|led| led.region.id == region.id)
+    }
+
+    /// Revokes a lease or writes its checkpoint, unless it was renewed. Returns whether this call has revoked it.
+    async fn reap(self, due: Due) -> Result<bool, Error> {
+        // The moment is taken after the read. A read that has waited through an outage must not end the lease (X11).
+        let is_counted = |found: Option<&Countdown>| {
+            let is_same = |found: &Countdown| found.renewal == due.renewal || planted!("reaper-ignores-renewal");
+            found.is_some_and(is_same) && self.client.host().now() <= due.valid_until
+        };
+        if due.left.is_zero() {
+            return Ok(self.revoke_if(due.id, &is_counted).await?.is_some());
+        }
+        let leases = &self;
+        let checkpoint = |txn: Transaction| async move {
+            let found = leases.countdown(&txn, due.id).await?;
+            // Another reaper may have written this checkpoint.
+            let is_old = |found: &Countdown| found.left > due.left + found.checkpoint_period() / 2;
+            if let Some(found) = found.filter(|found| is_old(found) && is_counted(Some(found))) {
+                let counted = Countdown { left: due.left, written: txn.start().await?, ..found };
+                txn.put(leases.records.countdown(due.id), counted.encode());
+            }
+            Ok(false)
+        };
+        self.client.transact_with(options(), checkpoint).await
+    }
+}
+
+struct Task {
+    leases: Leases,
+    counts: Counts,
+    report: Report,
+    /// Why the watch does not advance.
+    watch_error: Option<String>,
+    /// Why the last revoke or checkpoint has failed.
+    last_error: Option<Error>,
+}
+
+impl Task {
+    async fn run(mut self) {
+        loop {
+            if let Err(error) = self.follow().await {
+                self.watch_error = Some(error.to_string());
+            }
+            self.publish();
+            self.leases.client.host().sleep(TICK).await;
+        }
+    }
+
+    /// Counts and revokes until the watch ends.
+    async fn follow(&mut self) -> Result<(), WatchError> {
+        let leases = self.leases.clone();
+        let host = leases.client.host();
+        let range = leases.records.all_countdowns();
+        let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
+        self.counts = Counts::new(host.now());
+        let mut delay = FOLLOWER_DELAY;
+        let mut jobs = FuturesUnordered::new();
+        loop {
+            self.publish();
+            while jobs.len() < MAX_JOBS {
+                let Some(due) = self.counts.take_due(host.now(), delay) else { break };
+                let job = leases.clone().reap(due);
+                jobs.push(async move { (due.id, job.await) });
+            }
+            let next = self.counts.next_in(host.now(), delay).filter(|_| jobs.len() < MAX_JOBS);
+            let event = {
+                let job = pin!(async { if jobs.is_empty() { pending().await } else { jobs.next().await } });
+                // The jobs come first: a stream of renewals must not keep them from running.
+                match host.before(host.now() + next.unwrap_or(TICK).min(TICK), select(job, pin!(watch.next()))).await {
+                    Some(Either::Left((done, _))) => Either::Left(done),
+                    Some(Either::Right((batch, _))) => Either::Right(batch),
+                    None => Either::Left(None),
+                }
+            };
+            match event {
+                Either::Left(None) => {}
+                Either::Left(Some((id, result))) => {
+                    if result == Ok(true) {
+                        self.report.expired(self.counts.overdue(id, host.now()));
+                    }
+                    self.last_error = result.err();
+                    self.counts.repeat(id, host.now());
+                }
+                Either::Right(None) => return Ok(()),
+                Either::Right(Some(batch)) => {
+                    self.take(batch?, host.now());
+                    let leads = self.counts.len() > 0 && leases.leads().await;
+                    delay = if leads { Duration::ZERO } else { FOLLOWER_DELAY };
+                }
+            }
+        }
+    }
+
+    fn take(&mut self, batch: Batch, now: Instant) {
+        self.watch_error = batch.stall.map(|stall| stall.to_string());
+        if let Some(resolved) = batch.resolved {
+            self.counts.mark(resolved, now);
+        }
+        let records = &self.leases.records;
+        for change in batch.changes {
+            let id = id_in(&change.key).filter(|id| records.countdown(*id) == change.key);
+            let countdown = change.value.as_deref().and_then(Countdown::decode);
+            if change.value.is_some() && id.zip(countdown).is_none() {
+                warn!(self.report.logger, "the reaper of key leases skips a key"; "reason" => %foreign(&change.key));
+            }
+            id.into_iter().for_each(|id| self.counts.see(id, countdown, now));
+        }
+    }
+
+    fn publish(&self) {
+        let now = self.leases.client.host().now();
+        let silence = now.since(self.counts.heard_at());
+        let first = self.counts.first();
+        let overdue = first.and_then(|id| self.counts.overdue(id, now)).unwrap_or_default();
+        self.leases.records.counted.store(self.counts.len(), Ordering::Relaxed);
+        self.report.metrics.leases.set(self.counts.len() as i64);
+        self.report.metrics.lag.set(overdue.max(silence.saturating_sub(TICK)).as_secs() as i64);
+        self.report.trouble(if silence > MAX_LAG {
+            let cause = self.watch_error.as_deref().unwrap_or("the region of the records does not answer");
+            Some(format!("the watch of the leases has stood still for {} s: {cause}", silence.as_secs()))
+        } else {
+            first.filter(|_| overdue > MAX_LAG).map(|id| {
+                let many = || "more leases expire than the cluster can revoke; let keys share a lease".to_owned();
+                let cause = self.last_error.as_ref().map_or_else(many, Error::to_string);
+                format!("lease {id} should have ended {} s ago: {cause}", overdue.as_secs())
+            })
+        });
+    }
+}
+
+struct Report {
+    metrics: LeaseMetrics,
+    logger: Logger,
+    trouble: Arc<Mutex<Option<String>>>,
+}
+
+impl Report {
+    fn expired(&self, lateness: Option<Duration>) {
+        self.metrics.expired.inc();
+        lateness.into_iter().for_each(|lateness| self.metrics.lateness.observe(lateness.as_secs_f64()));
+    }
+
+    /// The log gets only the beginning and the end of a trouble.
+    fn trouble(&self, trouble: Option<String>) {
+        let before = std::mem::replace(&mut *self.trouble.lock(), trouble.clone());
+        match (before, trouble) {
+            (None, Some(reason)) => warn!(self.logger, "key leases do not expire"; "reason" => reason),
+            (Some(reason), None) => info!(self.logger, "key leases expire again"; "after" => reason),
+            _ => {}
+        }
+    }
+}

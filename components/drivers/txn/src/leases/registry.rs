@@ -1,0 +1,171 @@
+//! The leases below one prefix, by their ids: renewals and questions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::BoxFuture;
+use types::range::HexKey;
+use types::{ClusterId, KeyRange, planted, successor};
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::lease_records::{Countdown, LeaseId, Ownership, Records, id_in};
+use crate::snapshot::Snapshot;
+use crate::transaction::{Transaction, TxnOptions};
+
+/// How many values of leased keys are in memory at a time.
+const VALUES_AT_A_TIME: usize = 64;
+
+/// The key leases whose records lie below one prefix. Cheap to clone.
+#[derive(Clone)]
+pub struct Leases {
+    pub(super) client: Client,
+    pub(super) cluster: ClusterId,
+    pub(super) records: Arc<Records>,
+}
+
+/// How long a lease lives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TimeToLive {
+    /// The time that each renewal gives.
+    pub granted: Duration,
+    /// An estimate of the rest, by the cluster's timestamps. After an outage the lease lives longer than this.
+    pub left: Duration,
+}
+
+/// What a lease's list says of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// The key has the value that it has got with this lease.
+    Holds,
+    /// A plain write has replaced or deleted that value.
+    Overwritten,
+    /// The key has another lease, or none.
+    Moved,
+}
+
+impl Leases {
+    /// Starts nothing: leases expire only while some process runs a reaper for the prefix.
+    pub fn new(client: &Client, cluster: ClusterId, prefix: Bytes) -> Self {
+        let records = Arc::new(Records::new(prefix));
+        Self { client: client.with_lease_records(Arc::clone(&records)), cluster, records }
+    }
+
+    /// The client whose transactions can use these leases.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Gives a lease its whole time to live again, counted from this call. Returns that time.
+    ///
+    /// # Errors
+    /// `LeaseEnded`, and those of a transaction. After any other error the call may simply be repeated.
+    pub fn keep_alive(&self, id: LeaseId) -> BoxFuture<'_, Result<Duration, Error>> {
+        Box::pin(async move {
+            let renew = |txn: Transaction| async move {
+                // The read is the rule: a blind put would bring a revoked lease back (X9).
+                let found = self.countdown(&txn, id).await?.filter(|countdown| !countdown.has_ended());
+                let start_ts = txn.start().await?;
+                planted!("renewal-blind", found = found.or(Some(Countdown::full(crate::MIN_LEASE_TTL, start_ts))));
+                let ttl = found.ok_or(Error::LeaseEnded { lease: id })?.ttl;
+                txn.put(self.records.countdown(id), Countdown::full(ttl, start_ts).encode());
+                Ok(ttl)
+            };
+            self.client.transact_with(options(), renew).await
+        })
+    }
+
+    /// `None` if the lease has ended.
+    ///
+    /// # Errors
+    /// Those of a read. The same holds for the other questions.
+    pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
+        let txn = self.client.begin(options()).await?;
+        let now = txn.start().await?;
+        let living = self.countdown(&txn, id).await?.filter(|countdown| !countdown.has_ended());
+        Ok(living.map(|countdown| {
+            // A greater age is a jump of the timestamps or an outage, or a reaper would have written a checkpoint.
+            let age = now.since(countdown.written).min(countdown.checkpoint_period());
+            TimeToLive { granted: countdown.ttl, left: countdown.left.saturating_sub(age) }
+        }))
+    }
+
+    /// The first `limit` keys that the end of a lease would delete now, in their order.
+    pub async fn keys(&self, id: LeaseId, limit: usize) -> Result<Vec<Bytes>, Error> {
+        let snapshot = self.snapshot().await?;
+        let mut rest = Some(KeyRange::prefix(self.records.listed(id, &[])));
+        let mut keys = Vec::new();
+        while let Some(range) = rest.filter(|_| keys.len() < limit) {
+            let (listed, beyond) = snapshot.scan_page(range).await?;
+            let claims = self.claims(&snapshot, id, &listed).await?;
+            keys.extend(claims.into_iter().filter(|(_, claim)| *claim == Claim::Holds).map(|(key, _)| key));
+            rest = beyond;
+        }
+        keys.truncate(limit);
+        Ok(keys)
+    }
+
+    /// The first `limit` living leases whose ids lie above `after`, in the order of their ids.
+    pub async fn list(&self, after: Option<LeaseId>, limit: usize) -> Result<Vec<LeaseId>, Error> {
+        let all = self.records.all_living();
+        let start = after.map_or(all.start, |after| successor(&self.records.living(after)));
+        let living = self.snapshot().await?.scan(KeyRange::new(start, all.end), limit).await?;
+        Ok(living.iter().filter_map(|(key, _)| id_in(key)).collect())
+    }
+
+    /// The same leases, with another [timeout](Client::with_timeout).
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { client: self.client.with_timeout(timeout), ..self.clone() }
+    }
+
+    pub(super) async fn snapshot(&self) -> Result<Snapshot, Error> {
+        Ok(self.client.snapshot(self.client.timestamp().await?))
+    }
+
+    pub(super) async fn countdown(&self, txn: &Transaction, id: LeaseId) -> Result<Option<Countdown>, Error> {
+        let key = self.records.countdown(id);
+        let Some(value) = txn.get(&key).await? else { return Ok(None) };
+        Countdown::decode(&value).map(Some).ok_or_else(|| foreign(&key))
+    }
+
+    /// The keys in some pairs of a lease's list, and whether the lease still has them.
+    pub(super) async fn claims(
+        &self,
+        snapshot: &Snapshot,
+        id: LeaseId,
+        listed: &[(Bytes, Bytes)],
+    ) -> Result<Vec<(Bytes, Claim)>, Error> {
+        let head = self.records.listed(id, &[]).len();
+        let mut claims = Vec::new();
+        for part in listed.chunks(VALUES_AT_A_TIME) {
+            let keys: Vec<Bytes> = part.iter().map(|(entry, _)| entry.slice(head..)).collect();
+            let wanted = keys.iter().flat_map(|key| [key.clone(), self.records.ownership(key)]).collect();
+            let found = snapshot.read_all(wanted).await?;
+            claims.extend(keys.into_iter().map(|key| {
+                let ownership = found.get(&self.records.ownership(&key)).and_then(|value| Ownership::decode(value));
+                let claim = match ownership.filter(|ownership| ownership.lease == id) {
+                    None => Claim::Moved,
+                    own if own == found.get(&key).map(|value| Ownership::new(id, value)) => Claim::Holds,
+                    Some(_) => Claim::Overwritten,
+                };
+                (key, claim)
+            }));
+        }
+        Ok(claims)
+    }
+}
+
+/// For the transactions on leases. The locks of a dead process stop the reapers' watches, so those locks are short.
+pub(super) fn options() -> TxnOptions {
+    TxnOptions { lock_ttl: Some(Duration::from_secs(1)), ..TxnOptions::default() }
+}
+
+pub(super) fn foreign(key: &[u8]) -> Error {
+    Error::aborted(format!(
+        "key {} is no record of a lease: delete it, and write nothing below that prefix",
+        HexKey(key)
+    ))
+}

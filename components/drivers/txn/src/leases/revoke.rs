@@ -1,0 +1,122 @@
+//! Ends a lease, and deletes its keys (X9, X10).
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use layer::BoxFuture;
+use parking_lot::Mutex;
+use types::{KeyRange, Timestamp, planted};
+
+use super::registry::{Claim, Leases, options};
+use crate::error::Error;
+use crate::lease_records::{Countdown, LeaseId};
+use crate::transaction::Transaction;
+
+/// The most keys that one transaction of a revoke deletes.
+const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
+/// After so many conflicts a revoke first ends the lease alone. Otherwise a stream of leased puts could keep the lease for ever.
+const MAX_CONFLICTS: usize = 4;
+
+/// Says whether a revoke may go on, when its transaction has read the record.
+pub(super) type Condition<'a> = &'a (dyn Fn(Option<&Countdown>) -> bool + Send + Sync);
+
+impl Leases {
+    /// Ends a lease, and deletes its keys. Returns the timestamp of the last delete; `None` if there was no such lease. A grant of this
+    /// id whose outcome was unknown cannot take effect afterwards.
+    ///
+    /// # Errors
+    /// Those of a transaction. The call may simply be repeated.
+    pub async fn revoke(&self, id: LeaseId) -> Result<Option<Timestamp>, Error> {
+        self.revoke_if(id, &|_| true).await
+    }
+
+    /// The first step of a [revoke](Self::revoke), in a serializable transaction of the caller. Returns whether no key remains.
+    /// A reaper deletes the remaining keys.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub fn revoke_in<'a>(&'a self, txn: &'a Transaction, id: LeaseId) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            let found = self.countdown(txn, id).await?;
+            self.delete(txn, id, found, MAX_KEYS_AT_ONCE).await
+        })
+    }
+
+    /// The condition reads `r/id`, and the revoke writes it. So a renewal in between is a conflict (X10).
+    pub(super) fn revoke_if<'a>(
+        &'a self,
+        id: LeaseId,
+        condition: Condition<'a>,
+    ) -> BoxFuture<'a, Result<Option<Timestamp>, Error>> {
+        Box::pin(async move {
+            let Some((mut commit_ts, mut is_done)) = self.step(id, condition).await? else { return Ok(None) };
+            while !is_done {
+                // Another process may finish the revoke, and the id may then be granted again.
+                let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await?;
+                (commit_ts, is_done) = next.unwrap_or((commit_ts, true));
+            }
+            Ok(Some(commit_ts))
+        })
+    }
+
+    /// One transaction. Gives its commit timestamp, and whether no key remains; `None` if it has found no lease to end.
+    async fn step(&self, id: LeaseId, condition: Condition<'_>) -> Result<Option<(Timestamp, bool)>, Error> {
+        let runs = &AtomicUsize::new(0);
+        let last = &Mutex::new(None);
+        let body = |txn: Transaction| async move {
+            let has_lost_often = runs.fetch_add(1, Ordering::Relaxed) >= MAX_CONFLICTS;
+            *last.lock() = Some(txn.clone());
+            let found = self.countdown(&txn, id).await?;
+            if !condition(found.as_ref()) {
+                return Ok(None);
+            }
+            let is_living = found.is_some_and(|countdown| !countdown.has_ended());
+            let limit = if has_lost_often && is_living { 0 } else { MAX_KEYS_AT_ONCE };
+            let is_done = self.delete(&txn, id, found, limit).await?;
+            Ok::<_, Error>(found.map(|_| is_done))
+        };
+        let is_done = self.client.transact_with(options(), body).await?;
+        let commit_ts = last.lock().as_ref().and_then(Transaction::commit_ts);
+        Ok(commit_ts.zip(is_done))
+    }
+
+    /// Ends the lease, and deletes up to `limit` keys. Returns whether no key remains.
+    async fn delete(
+        &self,
+        txn: &Transaction,
+        id: LeaseId,
+        found: Option<Countdown>,
+        limit: usize,
+    ) -> Result<bool, Error> {
+        let records = &self.records;
+        let start_ts = txn.start().await?;
+        let snapshot = self.client.snapshot(txn.read_ts().unwrap_or(start_ts));
+        let list = KeyRange::prefix(records.listed(id, &[]));
+        // The commit validates this scan, so no key can join the lease meanwhile (T24).
+        let listed = match limit {
+            _ if planted!("revoke-unvalidated") => snapshot.scan(list, limit).await?,
+            _ => txn.scan(list, limit).await?,
+        };
+        // These reads need no validation: the prewrite checks each key that is deleted. A key that stays may change all the time.
+        for (key, claim) in self.claims(&snapshot, id, &listed).await? {
+            txn.delete(records.listed(id, &key));
+            if claim != Claim::Moved {
+                txn.delete(records.ownership(&key));
+            }
+            if claim == Claim::Holds || planted!("revoke-ignores-value") {
+                txn.delete(key);
+            }
+        }
+        // Also without a lease: a grant that is still on its way conflicts with this write (F4).
+        txn.delete(records.living(id));
+        let is_done = listed.len() < limit;
+        if is_done {
+            txn.delete(records.countdown(id));
+        } else {
+            // The record stays until the last key is gone, so the reapers go on if this process dies.
+            let countdown = found.unwrap_or(Countdown::full(Duration::ZERO, start_ts));
+            txn.put(records.countdown(id), Countdown { left: Duration::ZERO, written: start_ts, ..countdown }.encode());
+        }
+        Ok(is_done)
+    }
+}

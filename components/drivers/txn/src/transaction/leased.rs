@@ -1,0 +1,188 @@
+//! What a transaction does with key leases: it gives them keys, and makes its commit depend on them (X9, F2).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::try_join;
+use mvcc::MAX_KEY_BYTES;
+use types::range::{HexKey, copied};
+use types::{Timestamp, planted};
+
+use super::Transaction;
+use crate::error::Error;
+use crate::lease_records::{Countdown, LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Ownership, Records, SharedLease};
+use crate::pending::{Pending, TxnOperation};
+
+/// The most leases below one prefix. Each reaper keeps all of them in its memory.
+const MAX_LEASES: usize = 1_000_000;
+
+impl Transaction {
+    /// Sets the value of a key, and gives the key to a lease: when the lease ends, the key is deleted. The key leaves its earlier
+    /// lease. A later `put` of another value frees the key too, but a `put` of the same value does not: see [`unlease`](Self::unlease).
+    ///
+    /// # Errors
+    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction.
+    pub fn put_leased(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        lease: impl Into<LeaseId>,
+    ) -> TxnOperation<'_, ()> {
+        let key = copied(key);
+        let value = copied(value);
+        let lease = lease.into();
+        self.or_fail(async move {
+            self.check_leased_key(&key)?;
+            self.attach(&key, &value, lease).await
+        })
+    }
+
+    /// Sets the value of a key, and has the key deleted after `ttl`, counted from this call. Keys with similar ends share a lease, so
+    /// the key may stay longer: by 1 % of `ttl`, or by one second if that is more.
+    ///
+    /// # Errors
+    /// `Request` if `ttl` is zero or too long, and those of a read. Each error ends the transaction.
+    pub fn put_for(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'_, ()> {
+        let key = copied(key);
+        let value = copied(value);
+        self.or_fail(async move {
+            self.check_leased_key(&key)?;
+            check_ttl(ttl, Duration::from_millis(1))?;
+            let lease = self.shared_lease(ttl).await?;
+            self.attach(&key, &value, lease).await
+        })
+    }
+
+    /// Takes a key from its lease, or from the end that [`put_for`](Self::put_for) has given. The key keeps its value.
+    ///
+    /// # Errors
+    /// Those of a read. Each error ends the transaction.
+    pub fn unlease(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, ()> {
+        let key = copied(key);
+        self.or_fail(async move {
+            let records = self.records()?;
+            if let Some(lease) = self.lease_of(&key).await? {
+                self.delete(records.listed(lease, &key));
+                self.delete(records.ownership(&key));
+            }
+            Ok(())
+        })
+    }
+
+    /// Lets the transaction commit only while a lease lives, or while a lock is held. Give the lease, the lock or its token.
+    ///
+    /// If the lease ends between this call and the commit, the commit fails with a conflict, and the next run gets `LeaseEnded`.
+    /// That holds for each [`Isolation`](crate::Isolation).
+    ///
+    /// # Errors
+    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction.
+    pub fn guard(&self, lease: impl Into<LeaseId>) -> TxnOperation<'_, ()> {
+        self.or_fail(self.require(lease.into()))
+    }
+
+    /// A caller that ignores the error must not commit the other writes.
+    fn or_fail<'a>(&'a self, work: impl Future<Output = Result<(), Error>> + Send + 'a) -> TxnOperation<'a, ()> {
+        Pending(work.map(|result| result.inspect_err(|error| self.0.fail(error.clone()))).boxed())
+    }
+
+    fn records(&self) -> Result<&Arc<Records>, Error> {
+        self.0.cluster.lease_records()
+    }
+
+    fn check_leased_key(&self, key: &[u8]) -> Result<(), Error> {
+        let records = self.records()?;
+        let longest = MAX_KEY_BYTES.saturating_sub(records.listed(LeaseId(0), &[]).len());
+        if key.len() > longest {
+            let bytes = key.len();
+            return Err(Error::invalid(format!(
+                "a leased key has at most {longest} bytes, and not {bytes}: shorten it"
+            )));
+        } else if records.is_record(key) {
+            return Err(Error::invalid(format!("key {} has the prefix of the leases: use another key", HexKey(key))));
+        }
+        Ok(())
+    }
+
+    async fn require(&self, lease: LeaseId) -> Result<(), Error> {
+        let living = self.records()?.living(lease);
+        self.get(&living).await?.ok_or(Error::LeaseEnded { lease })?;
+        if planted!("guard-unvalidated") {
+            return Ok(());
+        }
+        // The commit validates this read also under snapshot isolation (T24).
+        self.0.with_open(|open| open.buffer.note_key(living))
+    }
+
+    async fn lease_of(&self, key: &[u8]) -> Result<Option<LeaseId>, Error> {
+        let value = self.get(self.records()?.ownership(key)).await?;
+        Ok(value.and_then(|value| Ownership::decode(&value)).map(|ownership| ownership.lease))
+    }
+
+    /// Writes only after its last read, so a dropped future leaves no part of the records.
+    pub(crate) async fn attach(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
+        let records = self.records()?;
+        let ((), earlier) = try_join(self.require(lease), self.lease_of(key)).await?;
+        if let Some(earlier) = earlier {
+            self.delete(records.listed(earlier, key));
+        }
+        self.put(records.listed(lease, key), []);
+        self.put(records.ownership(key), Ownership::new(lease, value).encode());
+        self.put(key, value);
+        Ok(())
+    }
+
+    /// The start timestamp. A transaction that has none takes it now.
+    pub(crate) async fn start(&self) -> Result<Timestamp, Error> {
+        self.0.start().await
+    }
+
+    /// Writes a new lease. If the id is in use, the commit fails with `AlreadyExists`.
+    pub(crate) async fn grant(&self, id: LeaseId, ttl: Duration) -> Result<(), Error> {
+        let records = self.records()?;
+        check_ttl(ttl, MIN_LEASE_TTL)?;
+        if records.counted.load(Ordering::Relaxed) >= MAX_LEASES {
+            return Err(Error::invalid(format!(
+                "there are {MAX_LEASES} leases: revoke some, or let keys share a lease"
+            )));
+        }
+        let start_ts = self.start().await?;
+        self.insert(records.living(id), []);
+        self.insert(records.countdown(id), Countdown::full(ttl, start_ts).encode());
+        Ok(())
+    }
+
+    /// A lease that ends soon after `ttl`. A new one is part of this transaction: the snapshot would not show a separate grant.
+    async fn shared_lease(&self, ttl: Duration) -> Result<LeaseId, Error> {
+        let records = self.records()?;
+        let cluster = &self.0.cluster;
+        let longest = (ttl + (ttl / 100).max(MIN_LEASE_TTL)).min(MAX_LEASE_TTL);
+        let now = cluster.host().now();
+        let ends = (now + ttl, now + longest);
+        let own = self.0.with_open(|open| SharedLease::join(open.shared_leases.iter_mut(), ends))?;
+        if let Some(id) = own {
+            return Ok(id);
+        }
+        let start_ts = self.start().await?;
+        let shared = records.join_shared(ends, start_ts);
+        if let Some(id) = shared {
+            if self.get(records.living(id)).await?.is_some() {
+                return Ok(id);
+            }
+            records.forget_shared(id);
+        }
+        let id = LeaseId(cluster.timestamp().await?.get());
+        self.grant(id, longest).await?;
+        self.0.with_open(|open| open.shared_leases.push(SharedLease::new(id, ends.1)))?;
+        Ok(id)
+    }
+}
+
+fn check_ttl(ttl: Duration, shortest: Duration) -> Result<(), Error> {
+    if !(shortest..=MAX_LEASE_TTL).contains(&ttl) {
+        return Err(Error::invalid(format!("the time to live is {ttl:?}: give {shortest:?} to {MAX_LEASE_TTL:?}")));
+    }
+    Ok(())
+}
