@@ -204,11 +204,16 @@ impl CtlError {
             Self::Txn(txn::Error::Undetermined { .. }) => STATUS_UNREACHABLE,
             Self::Txn(_) => STATUS_REFUSED,
             Self::Backup(error) => match error {
-                BackupError::Usage(_) | BackupError::Line { .. } | BackupError::NoBackup(_) => STATUS_USAGE,
+                BackupError::Usage(_)
+                | BackupError::Line { .. }
+                | BackupError::NoBackup(_)
+                | BackupError::Key { .. }
+                | BackupError::NotCovered { .. } => STATUS_USAGE,
                 BackupError::NotServed(_) => STATUS_UNREACHABLE,
                 BackupError::NotEmpty(_)
                 | BackupError::WrongKind { .. }
                 | BackupError::HasData { .. }
+                | BackupError::OtherFollower(_)
                 | BackupError::Refused(_) => STATUS_REFUSED,
                 _ => STATUS_FAILED,
             },

@@ -1,16 +1,19 @@
 //! The arguments of `backup`, `restore`, `import` and `export`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use backup::{Notation, TextOptions};
 use clap::{Args, Subcommand};
+use types::Timestamp;
 
+use super::time;
 use crate::ctl::range::RangeArgs;
 
 /// The commands that move many keys.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BulkCommand {
-    /// Make a backup, or check one.
+    /// Make a backup, keep one close behind the cluster, or check one.
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Write a backup into this cluster, and compare the result. Keep all clients away until it has ended.
@@ -22,6 +25,9 @@ pub enum BulkCommand {
         /// Delete the cluster's own data in the range. Also continues an interrupted restore.
         #[arg(long)]
         replace: bool,
+        /// The time whose state is restored: '2026-03-01 14:30:05 +01:00', '10 minutes ago', or a timestamp. Without it, the newest.
+        #[arg(long, value_name = "TIME", value_parser = time::parse)]
+        at: Option<Timestamp>,
         /// The most bytes that are written in a second, such as 100MB; 0 for no limit.
         #[arg(long, value_name = "SIZE", default_value = "0", value_parser = size)]
         rate: u64,
@@ -88,22 +94,56 @@ Text stands for its bytes in UTF-8, without escapes of ctl. The fields key_hex a
 #[derive(Clone, Debug, Subcommand)]
 pub enum BackupCommand {
     /// Copy the cluster's keys into an empty folder, and read them back.
-    Create {
+    Create(CopyArgs),
+    /// Keep a backup of a transactional cluster at most 15 s behind, so that any second can be restored. Runs until it is stopped.
+    Follow(FollowArgs),
+    /// Show which times of a backup can be restored. Needs no cluster.
+    List {
         #[command(flatten)]
         folder: FolderArgs,
-        #[command(flatten)]
-        range: RangeArgs,
-        /// The most bytes that are read in a second, such as 100MB; 0 for no limit.
-        #[arg(long, value_name = "SIZE", default_value_t = backup::DEFAULT_RATE, value_parser = size)]
-        rate: u64,
-        #[command(flatten)]
-        deletes: RangeDeleteArgs,
     },
     /// Read and check every file of a backup. Needs no cluster.
     Verify {
         #[command(flatten)]
         folder: FolderArgs,
     },
+}
+
+/// What is copied, and where to.
+#[derive(Clone, Debug, Args)]
+pub struct CopyArgs {
+    #[command(flatten)]
+    pub folder: FolderArgs,
+    #[command(flatten)]
+    pub range: RangeArgs,
+    /// The most bytes that are read in a second, such as 100MB; 0 for no limit.
+    #[arg(long, value_name = "SIZE", default_value_t = backup::DEFAULT_RATE, value_parser = size)]
+    pub rate: u64,
+    #[command(flatten)]
+    pub deletes: RangeDeleteArgs,
+}
+
+/// The choices of a follower.
+#[derive(Clone, Debug, Args)]
+pub struct FollowArgs {
+    #[command(flatten)]
+    pub copy: CopyArgs,
+    /// Save the changes since the last run, and end: an incremental backup.
+    #[arg(long)]
+    pub once: bool,
+    /// The time between two saves, from 100ms to 30s.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    pub every: Duration,
+    /// Begin a new generation, with a full copy, when the last one is so old.
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration)]
+    pub renew: Duration,
+    /// Remove the generations that ended so long ago, such as 7d. Without it, all stay.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub keep: Option<Duration>,
+    /// How long the cluster keeps old versions for a follower that has stopped. With --once, give more than twice the time between
+    /// two runs.
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration)]
+    pub hold: Duration,
 }
 
 /// The place of a backup.
@@ -115,6 +155,13 @@ pub struct FolderArgs {
     /// For S3: if the environment has no credentials, ask the metadata service of this machine.
     #[arg(long)]
     pub instance_role: bool,
+    /// The backup is encrypted with the key in this file: 32 random bytes, or 64 digits of hex.
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    types::units::duration(text).ok_or("give a duration, such as 30s, 12h or 7d")
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {

@@ -1,10 +1,12 @@
 //! `raftyard ctl backup`, `restore`, `import` and `export`. This program moves the data; the crate `backup` does the work.
 
 mod args;
+mod generations;
 mod input;
 mod progress;
 mod regions;
 mod sink;
+mod time;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -14,14 +16,15 @@ use std::time::{Duration, Instant};
 use backup::{
     Backup, BackupError, BackupOptions, ClusterAccess, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
 };
-use folders::S3Options;
+use folders::{Encrypted, Key, S3Options};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
 use types::range::HexKey;
 use types::{ClusterKind, KeyRange, Timestamp};
 
 pub use self::args::{BackupCommand, BulkCommand};
-use self::args::{FolderArgs, ImportArgs, RangeDeleteArgs};
+use self::args::{CopyArgs, FolderArgs, ImportArgs, RangeDeleteArgs};
+use self::generations::{span_fields, span_text, tell_times};
 use self::input::Input;
 use self::regions::ClusterRegions;
 pub use self::sink::{mark_export_at_sigterm, mark_failed_export};
@@ -60,11 +63,13 @@ pub async fn run(
 ) -> Result<(), CtlError> {
     let bulk = Bulk { args, admin, output, began: Instant::now() };
     match command {
-        BulkCommand::Backup(BackupCommand::Create { folder, range, rate, deletes }) => {
-            bulk.create(folder, range, *rate, *deletes).await
-        }
+        BulkCommand::Backup(BackupCommand::Create(copy)) => bulk.create(copy).await,
+        BulkCommand::Backup(BackupCommand::Follow(follow)) => bulk.follow(follow).await,
+        BulkCommand::Backup(BackupCommand::List { folder }) => bulk.list(folder).await,
         BulkCommand::Backup(BackupCommand::Verify { folder }) => bulk.verify(folder).await,
-        BulkCommand::Restore { folder, range, replace, rate } => bulk.restore(folder, range, *replace, *rate).await,
+        BulkCommand::Restore { folder, range, replace, at, rate } => {
+            bulk.restore(folder, range, *replace, *at, *rate).await
+        }
         BulkCommand::Import(input) => bulk.import(input).await,
         BulkCommand::Export { file, range, deletes } => bulk.export(file.as_deref(), range, *deletes).await,
     }
@@ -80,11 +85,17 @@ fn failed(file: &Path) -> impl Fn(io::Error) -> BackupError {
     move |error| BackupError::Io { file: file.display().to_string(), cause: error.to_string() }
 }
 
-fn open(FolderArgs { folder, instance_role }: &FolderArgs) -> Result<Box<dyn Folder>, BackupError> {
-    folders::open(
-        folder,
-        &S3Options { instance_role: *instance_role, on_trouble: Some(progress::tell), ..S3Options::default() },
-    )
+fn open(FolderArgs { folder, instance_role, key_file }: &FolderArgs) -> Result<Box<dyn Folder>, BackupError> {
+    let options = S3Options { instance_role: *instance_role, on_trouble: Some(progress::tell), ..S3Options::default() };
+    let folder = folders::open(folder, &options)?;
+    Ok(match key_file {
+        Some(file) => Box::new(Encrypted::new(folder, Key::from_file(file)?)),
+        None => folder,
+    })
+}
+
+fn new_run() -> Run {
+    Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() }
 }
 
 fn limit(rate: u64) -> Option<u64> {
@@ -92,8 +103,8 @@ fn limit(rate: u64) -> Option<u64> {
 }
 
 /// Applications store timestamps in their values, and expect later ones from the cluster.
-fn clock_warning(header: &Header, now: Option<Timestamp>) -> Option<String> {
-    let (saved, now) = header.timestamp.zip(now).filter(|(saved, now)| saved > now)?;
+fn clock_warning(saved: Option<Timestamp>, now: Option<Timestamp>) -> Option<String> {
+    let (saved, now) = saved.zip(now).filter(|(saved, now)| saved > now)?;
     Some(format!(
         "warning: this cluster's timestamps are {} behind the backup's: check its clocks; if an application stores timestamps, \
          keep it away for that time",
@@ -102,59 +113,95 @@ fn clock_warning(header: &Header, now: Option<Timestamp>) -> Option<String> {
 }
 
 impl Bulk<'_> {
-    async fn create(
+    fn backup_options(&self, args: &CopyArgs) -> Result<BackupOptions, CtlError> {
+        Ok(BackupOptions {
+            range: args.range.parse(self.output.keys)?,
+            rate: limit(args.rate),
+            allow_range_deletes: args.deletes.allow_range_deletes,
+            progress: None,
+        })
+    }
+
+    async fn create(&self, args: &CopyArgs) -> Result<(), CtlError> {
+        let folder = open(&args.folder)?;
+        let mut options = self.backup_options(args)?;
+        let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
+        options.progress = Some(progress::listener());
+        let backup = backup::create(&cluster, &*folder, &options, new_run()).await?;
+        drop(options);
+        let (answer, text) = self.describe("made and verified", &backup);
+        output.show(&answer, || text)
+    }
+
+    /// A follower's folder gives the answer for its newest generation, and those for all under `generations`.
+    async fn verify(&self, folder: &FolderArgs) -> Result<(), CtlError> {
+        let folder = open(folder)?;
+        let newest = Backup::open(&*folder).await?;
+        newest.verify(Some(&progress::listener())).await?;
+        let (mut answer, mut text) = self.describe("verified", &newest);
+        if newest.folder().name() != folder.name() {
+            let mut all = vec![answer.clone()];
+            for generation in backup::list(&*folder).await?.iter().rev().filter(|one| !one.is_unfinished()) {
+                generation.damage.clone().map_or(Ok(()), Err)?;
+                let inner = folder.child(&generation.name).map_err(failed(generation.name.as_ref()))?;
+                if inner.name() != newest.folder().name() {
+                    let older = Backup::open(&*inner).await?;
+                    older.verify(Some(&progress::listener())).await?;
+                    let (fields, card) = self.describe("verified", &older);
+                    all.insert(0, fields);
+                    text = format!("{card}\n\n{text}");
+                }
+            }
+            answer["generations"] = all.into();
+        }
+        self.output.show(&answer, || text)
+    }
+
+    async fn restore(
         &self,
         folder: &FolderArgs,
         range: &RangeArgs,
+        replace: bool,
+        at: Option<Timestamp>,
         rate: u64,
-        deletes: RangeDeleteArgs,
     ) -> Result<(), CtlError> {
-        let folder = open(folder)?;
-        let range = range.parse(self.output.keys)?;
-        let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
-        let run = Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
-        let options = BackupOptions {
-            range,
-            rate: limit(rate),
-            allow_range_deletes: deletes.allow_range_deletes,
-            progress: Some(progress::listener()),
-        };
-        let backup = backup::create(&cluster, &*folder, &options, run).await?;
-        drop(options);
-        self.show_backup(output, "made and verified", &*folder, &backup)
-    }
-
-    async fn verify(&self, folder: &FolderArgs) -> Result<(), CtlError> {
-        let folder = open(folder)?;
-        let backup = Backup::open(&*folder).await?;
-        backup.verify(Some(&progress::listener())).await?;
-        self.show_backup(self.output, "verified", &*folder, &backup)
-    }
-
-    async fn restore(&self, folder: &FolderArgs, range: &RangeArgs, replace: bool, rate: u64) -> Result<(), CtlError> {
         if replace {
             range.refuse_empty_keys()?;
         }
         let folder = open(folder)?;
         let wanted = range.parse(self.output.keys)?;
-        let backup = Backup::open(&*folder).await?;
+        let backup = Backup::open_at(&*folder, at).await.inspect_err(tell_times)?;
+        let at = at.or(backup.span().map(|span| *span.end()));
+        let moment = at.map(|at| format!(", as of {}", time::show(at))).unwrap_or_default();
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
         let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
-        if let Some(warning) = clock_warning(backup.header(), cluster.timestamp().await?) {
+        if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             progress::tell(&warning);
         }
         if replace {
             let id = output.cluster.unwrap_or_default();
-            confirm(self.args.yes, &format!("The backup replaces all data of cluster {id} in the range {keys}."))?;
+            confirm(
+                self.args.yes,
+                &format!("The backup replaces all data of cluster {id} in the range {keys}{moment}."),
+            )?;
         }
-        let options = RestoreOptions { range, replace, rate: limit(rate), progress: Some(progress::listener()) };
+        let options = RestoreOptions {
+            range,
+            replace,
+            rate: limit(rate),
+            progress: Some(progress::listener()),
+            at,
+            set_bytes: None,
+        };
         let contents = backup::restore(&cluster, &backup, &options).await?;
         let mut answer = self.amounts(contents);
         answer["start_key"] = json!(HexKey(&options.range.start).to_string());
         answer["end_key"] = json!(HexKey(&options.range.end).to_string());
+        answer["timestamp"] = json!(at.map(Timestamp::get));
         drop(options);
-        output.show(&answer, || format!("restored and compared {}; the keys are {keys}", self.summary(contents)))
+        output
+            .show(&answer, || format!("restored and compared {}; the keys are {keys}{moment}", self.summary(contents)))
     }
 
     fn restored_range(&self, header: &Header, wanted: &KeyRange) -> Result<KeyRange, CtlError> {
@@ -249,13 +296,9 @@ impl Bulk<'_> {
         format!("{pairs} pairs, {}, in {} ({})", bytes(amount), duration(elapsed), progress::rate(amount, elapsed))
     }
 
-    fn show_backup(
-        &self,
-        output: Output,
-        done: &str,
-        folder: &dyn Folder,
-        backup: &Backup<'_>,
-    ) -> Result<(), CtlError> {
+    /// The answer for programs, and the one for people.
+    fn describe(&self, done: &str, backup: &Backup<'_>) -> (Value, String) {
+        let folder = backup.folder();
         let header = backup.header();
         let mut answer = self.amounts(backup.contents());
         for (name, value) in [
@@ -266,21 +309,26 @@ impl Bulk<'_> {
             ("began_ms", json!(header.began_ms)),
             ("timestamp", json!(header.timestamp.map(Timestamp::get))),
             ("stored_bytes", json!(backup.stored_bytes())),
+            ("changes", json!(backup.changes())),
+            ("span", json!(backup.span().as_ref().map(span_fields))),
         ] {
             answer[name] = value;
         }
         let age = Duration::from_millis(SystemWallClock.unix_ms().saturating_sub(header.began_ms));
         let kind =
             header.timestamp.map_or("raw".to_owned(), |timestamp| format!("transactional, at timestamp {timestamp}"));
-        let rows = [
+        let mut rows = vec![
             ("backup", folder.name()),
             ("kind", kind),
-            ("keys", output.keys.range(&header.range)),
+            ("keys", self.output.keys.range(&header.range)),
             ("began", format!("{} ago", duration(age))),
             ("files", bytes(backup.stored_bytes())),
             (done, self.summary(backup.contents())),
         ];
-        output.show(&answer, || card(&rows))
+        if let Some(span) = backup.span().filter(|span| span.start() < span.end()) {
+            rows.extend([("changes", backup.changes().to_string()), ("restores", span_text(&span))]);
+        }
+        (answer, card(&rows))
     }
 }
 
@@ -291,8 +339,7 @@ mod tests {
     #[test]
     fn a_cluster_whose_timestamps_are_behind_the_backup_gets_a_warning() {
         let at = |seconds: u64| Some(Timestamp::from_parts(seconds * 1000, 0));
-        let header = Header { id: 1, kind: ClusterKind::TXN, range: KeyRange::all(), began_ms: 0, timestamp: at(100) };
-        assert!(clock_warning(&header, at(10)).is_some_and(|warning| warning.contains("1 min 30 s behind")));
-        assert_eq!([at(100), at(101), None].map(|now| clock_warning(&header, now)), [None, None, None]);
+        assert!(clock_warning(at(100), at(10)).is_some_and(|warning| warning.contains("1 min 30 s behind")));
+        assert_eq!([at(100), at(101), None].map(|now| clock_warning(at(100), now)), [None, None, None]);
     }
 }

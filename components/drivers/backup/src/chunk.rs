@@ -1,4 +1,4 @@
-//! A chunk: sorted pairs of one column family, packed with Zstandard (K3, K5).
+//! A chunk: sorted pairs of one column family, or the changes of a segment, packed with Zstandard (K3, K5).
 
 use bytes::{Buf, BufMut, Bytes};
 use ring::digest::{SHA256, digest};
@@ -7,6 +7,8 @@ use types::range::HexKey;
 use types::{ClusterKind, KeyRange};
 
 use crate::cluster::Pair;
+use crate::error::BackupError;
+use crate::folder::{Folder, damaged, failed, unreadable};
 
 /// A chunk ends with the pair that reaches this size.
 pub(crate) const FULL_BYTES: usize = 16 << 20;
@@ -79,6 +81,19 @@ impl ChunkWriter {
         self.plain.len()
     }
 
+    /// The pairs, which were added in the order of their keys.
+    pub(crate) fn into_pairs(self) -> Pairs {
+        Pairs(self.plain.into())
+    }
+
+    /// Writes the file, whose name begins with `id`.
+    pub(crate) async fn write(self, folder: &dyn Folder, id: u64, number: u64) -> Result<Chunk, BackupError> {
+        let (chunk, content) = self.pack(number);
+        let file = chunk.file(id);
+        folder.put(&file, content).await.map_err(|error| failed(folder, &file, &error))?;
+        Ok(chunk)
+    }
+
     /// The chunk and its file.
     pub(crate) fn pack(self, number: u64) -> (Chunk, Bytes) {
         let mut packed = Vec::with_capacity(zstd_safe::compress_bound(self.plain.len()));
@@ -95,8 +110,44 @@ impl Chunk {
         self.plain_bytes - self.pairs * LENGTH_BYTES as u64
     }
 
-    /// The pairs of a file, which must lie in `range`. The error names the check that has failed.
+    pub(crate) fn file(&self, id: u64) -> String {
+        format!("{id:016x}-{:06}.zst", self.number)
+    }
+
+    pub(crate) async fn read(
+        &self,
+        folder: &dyn Folder,
+        id: u64,
+        unpack: impl FnOnce(&[u8]) -> Result<Pairs, String>,
+    ) -> Result<Pairs, BackupError> {
+        let file = self.file(id);
+        let packed = folder.get(&file, self.packed_bytes as usize).await;
+        let packed = packed.map_err(|error| unreadable(folder, &file, &error))?;
+        unpack(&packed).map_err(|cause| damaged(folder, &file, cause))
+    }
+
+    /// The pairs of a file, which must ascend and lie in `range`. The error names the check that has failed.
     pub(crate) fn unpack(&self, file: &[u8], range: &KeyRange, limits: Limits) -> Result<Pairs, String> {
+        let mut last: Option<Vec<u8>> = None;
+        self.unpack_with(file, |key, value| {
+            if key.len() > limits.key || value.len() > limits.value {
+                return Err("a pair has a key or a value past the limits".to_owned());
+            } else if !range.contains(key) {
+                return Err(format!("key {} lies outside of its range {range}", HexKey(key)));
+            } else if last.as_deref() >= Some(key) {
+                return Err(format!("key {} is out of order", HexKey(key)));
+            }
+            key.clone_into(last.get_or_insert_default());
+            Ok(())
+        })
+    }
+
+    /// The pairs of a file, each of which has passed the check.
+    pub(crate) fn unpack_with(
+        &self,
+        file: &[u8],
+        mut check: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
+    ) -> Result<Pairs, String> {
         if sha256(file) != self.sha256 {
             return Err("its SHA-256 differs from the one in the manifest".to_owned());
         }
@@ -107,29 +158,19 @@ impl Chunk {
         if plain.len() as u64 != self.plain_bytes {
             return Err(format!("it unpacks to {} bytes, and the manifest says {}", plain.len(), self.plain_bytes));
         }
-        match check(&plain, range, limits)? {
-            pairs if pairs == self.pairs => Ok(Pairs(plain.into())),
-            pairs => Err(format!("it has {pairs} pairs, and the manifest says {}", self.pairs)),
+        let mut pairs = 0;
+        let mut rest = &plain[..];
+        while !rest.is_empty() {
+            let (key, value) = first(rest).ok_or("it ends in the middle of a pair")?;
+            check(key, value)?;
+            pairs += 1;
+            rest = &rest[LENGTH_BYTES + key.len() + value.len()..];
         }
-    }
-}
-
-/// Counts the pairs, and checks each of them.
-fn check(mut plain: &[u8], range: &KeyRange, limits: Limits) -> Result<u64, String> {
-    let mut pairs = 0;
-    let mut last = None;
-    while !plain.is_empty() {
-        let (key, value) = first(plain).ok_or("it ends in the middle of a pair")?;
-        if key.len() > limits.key || value.len() > limits.value {
-            return Err(format!("pair {} has a key or a value past the limits", pairs + 1));
-        } else if !range.contains(key) {
-            return Err(format!("key {} lies outside of its range {range}", HexKey(key)));
-        } else if last >= Some(key) {
-            return Err(format!("key {} is out of order", HexKey(key)));
+        if pairs != self.pairs {
+            return Err(format!("it has {pairs} pairs, and the manifest says {}", self.pairs));
         }
-        (pairs, last, plain) = (pairs + 1, Some(key), &plain[LENGTH_BYTES + key.len() + value.len()..]);
+        Ok(Pairs(plain.into()))
     }
-    Ok(pairs)
 }
 
 /// The first pair, if it is whole.
@@ -140,7 +181,7 @@ fn first(mut plain: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((key, rest.get(..value as usize)?))
 }
 
-/// Checked pairs, in the order of their keys. Cheap to clone.
+/// Checked pairs. Those of a base are in the order of their keys. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pairs(Bytes);
 

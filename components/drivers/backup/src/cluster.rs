@@ -142,6 +142,12 @@ impl ClusterAccess {
         if self.transactions.is_some() { ClusterKind::TXN } else { ClusterKind::Raw }
     }
 
+    /// The client of a transactional cluster.
+    pub(crate) fn client(&self) -> Result<&txn::Client> {
+        let problem = "a raw cluster has no versions, and so no points in time: make full backups";
+        self.transactions.as_ref().ok_or_else(|| BackupError::Usage(problem.to_owned()))
+    }
+
     /// A new timestamp; `None` in a raw cluster.
     ///
     /// # Errors

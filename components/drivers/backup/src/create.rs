@@ -14,6 +14,7 @@ use crate::chunk::{self, ChunkWriter, WORKERS};
 use crate::cluster::{ClusterAccess, Pair, behind_key, behind_part, retry};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, failed};
+use crate::frame::{self, Need};
 use crate::manifest::{self, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::reader::Backup;
@@ -46,6 +47,16 @@ impl Default for BackupOptions {
     }
 }
 
+impl BackupOptions {
+    pub(crate) fn check(&self, cluster: &ClusterAccess) -> Result<()> {
+        if self.range.is_empty() || self.range.start.len().max(self.range.end.len()) > MAX_KEY_BYTES {
+            let problem = format!("the range must start below its end, and its keys may have {MAX_KEY_BYTES} bytes");
+            return Err(BackupError::Usage(problem));
+        }
+        Pace::new(&*cluster.regions, self.rate).map(drop)
+    }
+}
+
 /// What only the caller can know of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Run {
@@ -73,18 +84,27 @@ pub(crate) async fn create_with<'a>(
     cluster: &ClusterAccess,
     folder: &'a dyn Folder,
     options: &BackupOptions,
-    Run { id, began_ms }: Run,
+    run: Run,
     chunk_bytes: usize,
 ) -> Result<Backup<'a>> {
-    let range = options.range.clone();
-    if range.is_empty() || range.start.len().max(range.end.len()) > MAX_KEY_BYTES {
-        let problem = format!("the range must start below its end, and its keys may have {MAX_KEY_BYTES} bytes");
-        return Err(BackupError::Usage(problem));
-    }
-    let pace = Pace::new(&*cluster.regions, options.rate)?;
+    options.check(cluster)?;
     if !folder.is_empty().await.map_err(|error| failed(folder, "", &error))? {
         return Err(BackupError::NotEmpty(folder.name()));
     }
+    write_base(cluster, folder, options, run, chunk_bytes, Vec::new()).await
+}
+
+/// Writes the chunks and the manifest, also beside other files.
+pub(crate) async fn write_base<'a>(
+    cluster: &ClusterAccess,
+    folder: &'a dyn Folder,
+    options: &BackupOptions,
+    Run { id, began_ms }: Run,
+    chunk_bytes: usize,
+    needs: Vec<Need>,
+) -> Result<Backup<'a>> {
+    let range = options.range.clone();
+    let pace = Pace::new(&*cluster.regions, options.rate)?;
     let parts = parts(cluster, &range).await?;
     let source = Source::begin(cluster, &range, options.allow_range_deletes).await?;
     let header = Header { id, kind: cluster.kind(), range, began_ms, timestamp: source.timestamp() };
@@ -95,8 +115,9 @@ pub(crate) async fn create_with<'a>(
     copy.source.end().await;
     copied?;
 
-    let text = Bytes::from(Manifest { header: copy.header, entries: ordered(copy.entries.into_inner().0) }.encode());
-    let backup = Backup::of(folder, &text)?;
+    let entries = ordered(copy.entries.into_inner().0);
+    let text = Bytes::from(Manifest { header: copy.header, needs, entries }.encode());
+    let backup = Backup::of(folder, Manifest::decode(&text).map_err(|fault| fault.at(folder, manifest::FILE))?);
     backup.verify(options.progress.as_ref()).await?;
     // Last: a backup exists when its manifest does (K4).
     folder.put(manifest::FILE, text).await.map_err(|error| failed(folder, manifest::FILE, &error))?;
@@ -290,10 +311,8 @@ impl Copying<'_> {
         }
         let mut entry = Entry { family: series.family, range, chunk: None };
         if series.open.len() > 0 {
-            let (chunk, content) = std::mem::take(&mut series.open).pack(self.chunks.fetch_add(1, Ordering::Relaxed));
-            let file = self.header.file_of(&chunk);
-            self.folder.put(&file, content).await.map_err(|error| failed(self.folder, &file, &error))?;
-            entry.chunk = Some(chunk);
+            let number = self.chunks.fetch_add(1, Ordering::Relaxed);
+            entry.chunk = Some(std::mem::take(&mut series.open).write(self.folder, self.header.id, number).await?);
         }
         series.entries.push(entry);
         Ok(())
@@ -304,7 +323,7 @@ impl Copying<'_> {
         *bytes += new.iter().map(|entry| entry.line().len()).sum::<usize>();
         entries.extend(new);
         let fits = |entries: &[Entry], bytes| {
-            entries.len() <= manifest::MAX_ENTRIES && bytes + MANIFEST_FRAME_BYTES <= manifest::MAX_BYTES
+            entries.len() <= frame::MAX_ENTRIES && bytes + MANIFEST_FRAME_BYTES <= frame::MAX_BYTES
         };
         if !fits(entries, *bytes) {
             *entries = ordered(std::mem::take(entries));

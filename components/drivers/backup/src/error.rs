@@ -1,8 +1,10 @@
 //! Why a backup, a restore, an import or an export has failed.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use types::range::HexKey;
-use types::{ClusterKind, ColumnFamily, ErrorCode};
+use types::{ClusterKind, ColumnFamily, ErrorCode, Timestamp};
 
 /// Why a backup, a restore, an import or an export has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +89,29 @@ pub enum BackupError {
         /// The fault, and the way out.
         cause: String,
     },
+    /// The key is missing or wrong, or a file is not encrypted although a key was given.
+    #[error("{file} cannot be read: {cause}")]
+    Key {
+        /// The file, with its folder.
+        file: String,
+        /// The fault, and the way out.
+        cause: String,
+    },
+    /// The backup does not have the wanted time.
+    #[error("the backup does not have the timestamp {at}: choose one of the timestamps {}", spans_text(.spans))]
+    NotCovered {
+        /// The wanted timestamp.
+        at: Timestamp,
+        /// The timestamps that can be restored.
+        spans: Vec<RangeInclusive<Timestamp>>,
+    },
+    /// Another follower has written the next file.
+    #[error("another follower has written {0}: stop one of the two, or give each a folder of its own")]
+    OtherFollower(String),
+}
+
+fn spans_text(spans: &[RangeInclusive<Timestamp>]) -> String {
+    spans.iter().map(|span| format!("from {} to {}", span.start(), span.end())).collect::<Vec<_>>().join(", or ")
 }
 
 impl BackupError {
@@ -105,6 +130,9 @@ impl BackupError {
             Self::NotServed(_) => "RY-BACKUP-010",
             Self::Refused(_) => "RY-BACKUP-011",
             Self::Line { .. } => "RY-BACKUP-012",
+            Self::Key { .. } => "RY-BACKUP-013",
+            Self::NotCovered { .. } => "RY-BACKUP-014",
+            Self::OtherFollower(_) => "RY-BACKUP-015",
         })
     }
 }

@@ -1,22 +1,16 @@
 //! The manifest: a header, a line for each range of keys, and the hash of these lines (K3, K5).
 
-use std::fmt::Write;
-
 use serde::{Deserialize, Serialize};
 use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex};
 
-use crate::chunk::{self, Chunk, sha256};
+use crate::chunk::Chunk;
+use crate::error::BackupError;
+use crate::folder::Folder;
+use crate::frame::{self, ChunkField, Fault, Need};
 
 pub(crate) const FILE: &str = "manifest.jsonl";
-/// Enough for about 200,000 chunks.
-pub(crate) const MAX_BYTES: usize = 48 << 20;
-/// Short lines take more memory as entries than as text.
-pub(crate) const MAX_ENTRIES: usize = 1 << 18;
-const MAX_LINE_BYTES: usize = 128 << 10;
-const FORMAT: &str = "raftyard-backup";
-const VERSION: u64 = 1;
 
 /// What a backup is a copy of.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,21 +49,8 @@ pub(crate) struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Manifest {
     pub(crate) header: Header,
+    pub(crate) needs: Vec<Need>,
     pub(crate) entries: Vec<Entry>,
-}
-
-/// Why a manifest is refused.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
-    Damaged(String),
-    Newer(u64),
-}
-
-/// The fields of the first line that all formats have.
-#[derive(Deserialize)]
-struct FormatLine {
-    format: String,
-    version: u64,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -77,6 +58,8 @@ struct FormatLine {
 struct HeaderLine {
     format: String,
     version: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    needs: Vec<Need>,
     id: String,
     kind: String,
     from: String,
@@ -94,16 +77,6 @@ struct EntryLine {
     chunk: Option<ChunkField>,
 }
 
-#[derive(Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-struct ChunkField {
-    number: u64,
-    pairs: u64,
-    plain: u64,
-    packed: u64,
-    sha256: String,
-}
-
 impl Header {
     /// The keys that a restore of `wanted` writes. An empty bound stands for the backup's bound. `None` if another bound lies outside of
     /// the backup's range.
@@ -117,10 +90,6 @@ impl Header {
     pub(crate) fn families(&self) -> &'static [ColumnFamily] {
         families(self.kind)
     }
-
-    pub(crate) fn file_of(&self, chunk: &Chunk) -> String {
-        format!("{:016x}-{:06}.zst", self.id, chunk.number)
-    }
 }
 
 pub(crate) fn families(kind: ClusterKind) -> &'static [ColumnFamily] {
@@ -129,15 +98,9 @@ pub(crate) fn families(kind: ClusterKind) -> &'static [ColumnFamily] {
 
 impl Entry {
     pub(crate) fn line(&self) -> String {
-        let chunk = self.chunk.as_ref().map(|chunk| ChunkField {
-            number: chunk.number,
-            pairs: chunk.pairs,
-            plain: chunk.plain_bytes,
-            packed: chunk.packed_bytes,
-            sha256: hash_text(&chunk.sha256),
-        });
+        let chunk = self.chunk.as_ref().map(ChunkField::of);
         let (from, to) = borders(&self.range);
-        line(&EntryLine { cf: self.family.name().to_owned(), from, to, chunk })
+        frame::line(&EntryLine { cf: self.family.name().to_owned(), from, to, chunk })
     }
 
     pub(crate) fn user_bytes(&self) -> u64 {
@@ -146,47 +109,38 @@ impl Entry {
 }
 
 impl Manifest {
+    /// `None` if the folder has no manifest.
+    pub(crate) async fn read(folder: &dyn Folder) -> Result<Option<Self>, BackupError> {
+        let text = frame::read(folder, FILE).await?;
+        text.map(|text| Self::decode(&text).map_err(|fault| fault.at(folder, FILE))).transpose()
+    }
+
+    pub(crate) fn has_segments(&self) -> bool {
+        self.needs.contains(&Need::Segments)
+    }
+
     pub(crate) fn encode(&self) -> String {
         let Header { id, kind, range, began_ms, timestamp } = &self.header;
         let (from, to) = borders(range);
-        let mut text = line(&HeaderLine {
-            format: FORMAT.to_owned(),
-            version: VERSION,
-            id: format!("{id:016x}"),
+        let first = HeaderLine {
+            format: frame::FORMAT.to_owned(),
+            version: frame::version(&self.needs),
+            needs: self.needs.clone(),
+            id: frame::id_text(*id),
             kind: kind.to_string(),
             from,
             to,
             began_ms: *began_ms,
             timestamp: timestamp.map(Timestamp::get),
-        });
-        text.extend(self.entries.iter().map(Entry::line));
-        let last = last_line(text.as_bytes());
-        text + &last
+        };
+        frame::encode(&first, self.entries.iter().map(Entry::line))
     }
 
     /// Checks the whole text before it gives any part of it.
     pub(crate) fn decode(text: &[u8]) -> Result<Self, Fault> {
-        let damaged = |cause: &str| Fault::Damaged(cause.to_owned());
-        let first = text.split(|byte| *byte == b'\n').next().filter(|first| first.len() <= MAX_LINE_BYTES);
-        let format = first.and_then(|first| serde_json::from_slice::<FormatLine>(first).ok());
-        match format.filter(|line| line.format == FORMAT).map(|line| line.version) {
-            None | Some(0) => return Err(damaged("its first line is not that of a Raftyard backup")),
-            Some(VERSION) => {}
-            Some(version) => return Err(Fault::Newer(version)),
-        }
-        let (body, last) = text.split_at(text.len().saturating_sub(last_line(b"").len()));
-        let is_whole = last == last_line(body).as_bytes();
-        if !is_whole || !body.ends_with(b"\n") {
-            return Err(damaged("its last line is not the SHA-256 of the other lines, so it is cut or changed"));
-        }
-        if body.iter().filter(|byte| **byte == b'\n').count() > 1 + MAX_ENTRIES {
-            return Err(Fault::Damaged(format!("it has more than {MAX_ENTRIES} ranges")));
-        }
-        let mut lines = body.split_inclusive(|byte| *byte == b'\n').zip(1..);
-        let at = |number: u64| move |cause: String| Fault::Damaged(format!("line {number}: {cause}"));
-        let header = header(lines.next().map_or(b"", |(line, _)| line)).map_err(at(1))?;
-        let entries = lines.map(|(line, number)| entry(line).map_err(at(number))).collect::<Result<_, _>>()?;
-        let manifest = Self { header, entries };
+        let (first, others) = frame::decode(text)?;
+        let (header, needs) = first.parse(header)?;
+        let manifest = Self { header, needs, entries: others.map(|line| line.parse(entry)).collect::<Result<_, _>>()? };
         manifest.check_cover().map_err(Fault::Damaged)?;
         Ok(manifest)
     }
@@ -211,32 +165,8 @@ impl Manifest {
     }
 }
 
-fn line(fields: &impl Serialize) -> String {
-    serde_json::to_string(fields).expect("the fields are numbers and texts") + "\n"
-}
-
-fn last_line(body: &[u8]) -> String {
-    format!("{{\"sha256\":\"{}\"}}\n", hash_text(&sha256(body)))
-}
-
-/// In lower case, as `sha256sum` prints it.
-fn hash_text(hash: &[u8]) -> String {
-    hash.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a text takes all");
-        text
-    })
-}
-
 fn borders(range: &KeyRange) -> (String, String) {
     (HexKey(&range.start).to_string(), HexKey(&range.end).to_string())
-}
-
-fn fields<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, String> {
-    if line.len() > MAX_LINE_BYTES {
-        return Err(format!("it is longer than {MAX_LINE_BYTES} bytes"));
-    }
-    // Not the parser's own words: they repeat text of the file.
-    serde_json::from_slice(line).map_err(|error| format!("it has wrong fields at column {}", error.column()))
 }
 
 fn range(from: &str, to: &str) -> Result<KeyRange, String> {
@@ -246,32 +176,19 @@ fn range(from: &str, to: &str) -> Result<KeyRange, String> {
     range.filter(|range| !range.is_empty()).ok_or_else(|| "`from` and `to` are no range of keys in hex".to_owned())
 }
 
-fn header(line: &[u8]) -> Result<Header, String> {
-    let HeaderLine { id, kind, from, to, began_ms, timestamp, .. } = fields(line)?;
-    let id = hex::decode(&id).and_then(|id| id.try_into().ok()).ok_or("`id` is not 16 digits of hex")?;
+fn header(line: HeaderLine) -> Result<(Header, Vec<Need>), String> {
+    let HeaderLine { needs, id, kind, from, to, began_ms, timestamp, .. } = line;
+    let id = frame::id("id", &id)?;
     let kind = match (kind.as_str(), timestamp) {
         ("raw", None) => ClusterKind::Raw,
         ("txn", Some(_)) => ClusterKind::TXN,
         _ => return Err("`kind` is neither raw without a timestamp, nor txn with one".to_owned()),
     };
-    let id = u64::from_be_bytes(id);
     let timestamp = timestamp.map(Timestamp);
-    Ok(Header { id, kind, range: range(&from, &to)?, began_ms, timestamp })
+    Ok((Header { id, kind, range: range(&from, &to)?, began_ms, timestamp }, needs))
 }
 
-fn entry(line: &[u8]) -> Result<Entry, String> {
-    let EntryLine { cf, from, to, chunk } = fields(line)?;
+fn entry(EntryLine { cf, from, to, chunk }: EntryLine) -> Result<Entry, String> {
     let family = ColumnFamily::ALL.into_iter().find(|family| family.name() == cf).ok_or("`cf` is no column family")?;
-    Ok(Entry { family, range: range(&from, &to)?, chunk: chunk.map(checked_chunk).transpose()? })
-}
-
-fn checked_chunk(ChunkField { number, pairs, plain, packed, sha256 }: ChunkField) -> Result<Chunk, String> {
-    if plain.max(packed) > chunk::MAX_BYTES {
-        return Err(format!("its chunk is larger than {} bytes", chunk::MAX_BYTES));
-    } else if pairs == 0 || packed == 0 || pairs > plain / chunk::LENGTH_BYTES as u64 {
-        return Err("the sizes of its chunk contradict each other".to_owned());
-    }
-    let sha256 =
-        hex::decode(&sha256).and_then(|hash| hash.try_into().ok()).ok_or("`sha256` is not 64 digits of hex")?;
-    Ok(Chunk { number, pairs, plain_bytes: plain, packed_bytes: packed, sha256 })
+    Ok(Entry { family, range: range(&from, &to)?, chunk: chunk.map(ChunkField::checked).transpose()? })
 }

@@ -1,77 +1,133 @@
 //! The one reader of backups, which trusts nothing (K5).
 
-use std::io;
+use std::ops::RangeInclusive;
 
 use futures::TryStreamExt;
+use futures::future::join_all;
 use layer::in_parallel;
-use types::KeyRange;
+use types::{KeyRange, Timestamp};
 
 use crate::chunk::{Chunk, Limits, Pairs, WORKERS};
 use crate::error::{BackupError, Result};
-use crate::folder::{Folder, failed, path};
-use crate::manifest::{self, Contents, Entry, Fault, Header, Manifest};
+use crate::folder::{Folder, REQUESTS, child, damaged, path, unreadable};
+use crate::generation::{self, segment_numbers};
+use crate::manifest::{self, Contents, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Stage};
+use crate::segment::{self, Segment};
 
-/// The questions for the sizes of files that are under way at a time.
-const SIZE_CHECKS: usize = 16;
-
-/// A backup with a checked manifest.
+/// A backup with checked manifests: a base, and the segments that follow it.
 pub struct Backup<'a> {
-    folder: &'a dyn Folder,
+    root: &'a dyn Folder,
+    /// The generation's folder within the root.
+    child: Option<Box<dyn Folder>>,
     manifest: Manifest,
+    segments: Vec<Segment>,
 }
 
 impl<'a> Backup<'a> {
-    /// Reads and checks the manifest, and no other file.
+    /// Reads and checks the manifests, and no other file. Of a follower's folder this is the newest generation.
     ///
     /// # Errors
-    /// `NoBackup`, `Damaged`, `Newer`, or `Io`.
+    /// `NoBackup`, `Damaged`, `Key`, `Newer`, or `Io`.
     pub async fn open(folder: &'a dyn Folder) -> Result<Self> {
-        let io_error = |error: io::Error| match error.kind() {
-            io::ErrorKind::NotFound => BackupError::NoBackup(path(folder, manifest::FILE)),
-            _ => failed(folder, manifest::FILE, &error),
+        Self::open_at(folder, None).await
+    }
+
+    /// The same for the generation that has a timestamp. The segments behind the timestamp are not read, and may be damaged.
+    ///
+    /// # Errors
+    /// Also `NotCovered`.
+    pub async fn open_at(root: &'a dyn Folder, at: Option<Timestamp>) -> Result<Self> {
+        let mut backup = match Manifest::read(root).await? {
+            Some(manifest) => Self::of(root, manifest),
+            None => {
+                let folder = child(root, &generation::choose(root, &generation::list(root).await?, at)?)?;
+                let no_backup = || BackupError::NoBackup(path(&*folder, manifest::FILE));
+                let manifest = Manifest::read(&*folder).await?.ok_or_else(no_backup)?;
+                Self { child: Some(folder), ..Self::of(root, manifest) }
+            }
         };
-        let size = folder.size(manifest::FILE).await.map_err(io_error)?;
-        if !(1..=manifest::MAX_BYTES as u64).contains(&size) {
-            let cause = format!("it has {size} bytes, and a manifest has 1 to {}", manifest::MAX_BYTES);
-            return Err(BackupError::Damaged { file: path(folder, manifest::FILE), cause });
+        if backup.manifest.has_segments() {
+            backup.read_segments(at).await?;
         }
-        Self::of(folder, &folder.get(manifest::FILE, size as usize).await.map_err(io_error)?)
+        backup.check_time(at)?;
+        Ok(backup)
     }
 
-    pub(crate) fn of(folder: &'a dyn Folder, manifest: &[u8]) -> Result<Self> {
-        let file = path(folder, manifest::FILE);
-        match Manifest::decode(manifest) {
-            Ok(manifest) => Ok(Self { folder, manifest }),
-            Err(Fault::Damaged(cause)) => Err(BackupError::Damaged { file, cause }),
-            Err(Fault::Newer(version)) => Err(BackupError::Newer { file, version }),
+    pub(crate) fn of(root: &'a dyn Folder, manifest: Manifest) -> Self {
+        Self { root, child: None, manifest, segments: Vec::new() }
+    }
+
+    /// Reads the chain up to the segment that has a timestamp, or to its end (K13).
+    async fn read_segments(&mut self, at: Option<Timestamp>) -> Result<()> {
+        let last = segment_numbers(self.folder()).await?.pop_last().unwrap_or(0);
+        for first in (0..=last).step_by(REQUESTS) {
+            let reads = (first..=last).take(REQUESTS).map(|number| Segment::read(self.folder(), number));
+            for segment in join_all(reads).await {
+                let segment = segment?;
+                let fits = match self.segments.last() {
+                    Some(previous) => segment.follows(previous),
+                    None => segment.origin.base == self.header().id && Some(segment.after) <= self.header().timestamp,
+                };
+                if !fits {
+                    let cause = "it does not continue the file before it, so one of the two is of another backup";
+                    return Err(damaged(self.folder(), &segment::file_of(segment.number), cause.to_owned()));
+                }
+                self.segments.push(segment);
+                if self.span().zip(at).is_some_and(|(span, at)| span.contains(&at)) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_time(&self, at: Option<Timestamp>) -> Result<()> {
+        match (at, self.span()) {
+            (Some(_), None) => Err(BackupError::Usage("a raw backup has no points in time: give no time".to_owned())),
+            (Some(at), Some(span)) if !span.contains(&at) => Err(BackupError::NotCovered { at, spans: vec![span] }),
+            _ => Ok(()),
         }
     }
 
-    /// What the backup is a copy of.
+    /// The folder with the backup's files.
+    pub fn folder(&self) -> &dyn Folder {
+        self.child.as_deref().unwrap_or(self.root)
+    }
+
+    /// What the base is a copy of.
     pub fn header(&self) -> &Header {
         &self.manifest.header
     }
 
-    /// Its pairs, by the manifest.
+    /// The timestamps that can be restored; `None` for a raw backup.
+    pub fn span(&self) -> Option<RangeInclusive<Timestamp>> {
+        let first = self.header().timestamp?;
+        Some(first..=self.segments.last().map_or(first, |last| last.resolved.max(first)))
+    }
+
+    /// The pairs of the base, by the manifest.
     pub fn contents(&self) -> Contents {
-        let sum = |count: fn(&Chunk) -> u64| self.chunks().map(count).sum();
-        Contents { pairs: sum(|chunk| chunk.pairs), bytes: sum(Chunk::user_bytes) }
+        let chunks = || self.manifest.entries.iter().filter_map(|entry| entry.chunk.as_ref());
+        Contents { pairs: chunks().map(|chunk| chunk.pairs).sum(), bytes: chunks().map(Chunk::user_bytes).sum() }
+    }
+
+    /// The number of puts and deletes in the segments.
+    pub fn changes(&self) -> u64 {
+        self.segment_chunks().map(|(_, chunk)| chunk.pairs).sum()
     }
 
     /// The bytes of its chunks in the folder.
     pub fn stored_bytes(&self) -> u64 {
-        self.chunks().map(|chunk| chunk.packed_bytes).sum()
+        self.files(&self.entries(&self.header().range)).iter().map(|(_, chunk)| chunk.packed_bytes).sum()
     }
 
     /// Reads and checks every chunk.
     ///
     /// # Errors
-    /// `Damaged` with the first bad file, or `Io`.
+    /// `Damaged` with the first bad file, `Key`, or `Io`.
     pub async fn verify(&self, progress: Option<&OnProgress>) -> Result<()> {
-        let entries = self.entries(&self.header().range);
-        self.check_sizes(&entries).await?;
-        self.check_chunks(&entries, progress).await
+        self.check(&self.entries(&self.header().range), progress).await
     }
 
     /// The entries with keys of a range.
@@ -79,56 +135,57 @@ impl<'a> Backup<'a> {
         self.manifest.entries.iter().filter(|entry| entry.range.overlaps(range)).collect()
     }
 
-    /// Finds a missing or cut file without the time that all bytes would take.
-    pub(crate) async fn check_sizes(&self, entries: &[&Entry]) -> Result<()> {
-        let chunks = entries.iter().filter_map(|entry| entry.chunk.as_ref());
-        in_parallel(SIZE_CHECKS, chunks.map(|chunk| self.check_size(chunk))).try_collect().await
+    /// The chunks of the segments, the oldest first.
+    pub(crate) fn segment_chunks(&self) -> impl Iterator<Item = (&Segment, &Chunk)> + Send {
+        self.segments.iter().flat_map(|segment| segment.chunks.iter().map(move |chunk| (segment, chunk)))
     }
 
-    async fn check_size(&self, chunk: &Chunk) -> Result<()> {
-        let file = self.header().file_of(chunk);
-        match self.folder.size(&file).await.map_err(|error| self.unreadable(&file, &error))? {
-            size if size == chunk.packed_bytes => Ok(()),
-            size => {
-                Err(self.damaged(&file, format!("it has {size} bytes, and the manifest says {}", chunk.packed_bytes)))
-            }
-        }
+    /// The chunks of these entries and of all segments, each with the id in its name.
+    fn files<'b>(&'b self, entries: &[&'b Entry]) -> Vec<(u64, &'b Chunk)> {
+        let base = entries.iter().filter_map(|entry| Some((self.header().id, entry.chunk.as_ref()?)));
+        base.chain(self.segment_chunks().map(|(segment, chunk)| (segment.id, chunk))).collect()
     }
 
-    pub(crate) async fn check_chunks(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<()> {
-        let meter = &Meter::begin(Stage::Verifying, user_bytes(entries), progress);
-        let checks = entries.iter().map(|entry| async move {
-            self.read(entry).await?;
-            meter.add(entry.user_bytes(), entry.user_bytes());
-            Ok(())
+    /// Reads and checks the chunks of these entries, and those of all segments.
+    pub(crate) async fn check(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<()> {
+        let files = self.files(entries);
+        // First the sizes: they show a missing or cut file without the time that all bytes would take.
+        in_parallel(REQUESTS, files.iter().map(|(id, chunk)| self.check_size(*id, chunk))).try_collect::<()>().await?;
+        let meter = &Meter::begin(Stage::Verifying, files.iter().map(|(_, chunk)| chunk.user_bytes()).sum(), progress);
+        let base = entries.iter().map(|entry| async move {
+            self.read(entry).await.map(|_| meter.add(entry.user_bytes(), entry.user_bytes()))
         });
-        in_parallel(WORKERS, checks).try_collect().await
+        in_parallel(WORKERS, base).try_collect::<()>().await?;
+        let segments = self.segment_chunks().map(|(segment, chunk)| async move {
+            self.read_changes(segment, chunk).await.map(|_| meter.add(chunk.user_bytes(), chunk.user_bytes()))
+        });
+        in_parallel(WORKERS, segments).try_collect().await
+    }
+
+    async fn check_size(&self, id: u64, chunk: &Chunk) -> Result<()> {
+        let folder = self.folder();
+        let file = chunk.file(id);
+        match folder.size(&file).await.map_err(|error| unreadable(folder, &file, &error))? {
+            size if size == chunk.packed_bytes => Ok(()),
+            size => Err(damaged(
+                folder,
+                &file,
+                format!("it has {size} bytes, and the manifest says {}", chunk.packed_bytes),
+            )),
+        }
     }
 
     /// The checked pairs of an entry.
     pub(crate) async fn read(&self, entry: &Entry) -> Result<Pairs> {
         let Some(chunk) = &entry.chunk else { return Ok(Pairs::default()) };
-        let file = self.header().file_of(chunk);
-        let packed = self.folder.get(&file, chunk.packed_bytes as usize).await;
-        let packed = packed.map_err(|error| self.unreadable(&file, &error))?;
-        chunk
-            .unpack(&packed, &entry.range.for_users(entry.family), Limits::of(self.header().kind))
-            .map_err(|cause| self.damaged(&file, cause))
+        let range = entry.range.for_users(entry.family);
+        let limits = Limits::of(self.header().kind);
+        chunk.read(self.folder(), self.header().id, |file| chunk.unpack(file, &range, limits)).await
     }
 
-    fn chunks(&self) -> impl Iterator<Item = &Chunk> {
-        self.manifest.entries.iter().filter_map(|entry| entry.chunk.as_ref())
-    }
-
-    fn unreadable(&self, file: &str, error: &io::Error) -> BackupError {
-        match error.kind() {
-            io::ErrorKind::NotFound => self.damaged(file, "it is missing".to_owned()),
-            _ => failed(self.folder, file, error),
-        }
-    }
-
-    fn damaged(&self, file: &str, cause: String) -> BackupError {
-        BackupError::Damaged { file: path(self.folder, file), cause }
+    /// The checked changes in a chunk of a segment.
+    pub(crate) async fn read_changes(&self, segment: &Segment, chunk: &Chunk) -> Result<Pairs> {
+        segment.read_chunk(self.folder(), chunk, &self.header().range).await
     }
 }
 

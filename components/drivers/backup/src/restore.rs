@@ -1,4 +1,4 @@
-//! Writes a backup into a cluster, and compares the result (K6 to K8).
+//! Writes a backup into a cluster, and compares the result (K6 to K8, K15).
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::lock::Mutex;
 use layer::in_parallel;
-use types::{ClusterKind, ColumnFamily, KeyRange};
+use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
 use crate::cluster::{ClusterAccess, Pair, behind_part};
@@ -15,6 +15,7 @@ use crate::loader::{Loader, size};
 use crate::manifest::{Contents, Entry};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::reader::{Backup, user_bytes};
+use crate::replay::{ChangeSet, Replay, SET_BYTES};
 
 /// A new region is made for about so many bytes. That is below the size at which stores split by default.
 const REGION_BYTES: u64 = 48 << 20;
@@ -31,12 +32,17 @@ pub struct RestoreOptions {
     pub rate: Option<u64>,
     /// Gets the progress.
     pub progress: Option<OnProgress>,
+    /// The timestamp whose state is restored; the newest one of the backup by default.
+    pub at: Option<Timestamp>,
+    /// The size at which a set of changes is full. For tests.
+    #[doc(hidden)]
+    pub set_bytes: Option<usize>,
 }
 
 /// Gives a range of a cluster the pairs of a backup, and returns their amount. Not atomic: clients must stay away until the end.
 ///
 /// # Errors
-/// `WrongKind` and `HasData` change nothing. With `replace`, `Damaged` changes nothing either, unless the files change during the
+/// `WrongKind`, `NotCovered` and `HasData` change nothing. `Damaged` and `Key` change nothing either, unless the files change during the
 /// restore. After any other error, a restore with `replace` goes on.
 pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
     let header = backup.header();
@@ -52,19 +58,24 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     };
     let entries = backup.entries(&range);
     let pace = Pace::new(&*cluster.regions, options.rate)?;
-    backup.check_sizes(&entries).await?;
-    if options.replace {
-        // Before the first delete: a damaged backup must not cost the last copy of any data.
-        backup.check_chunks(&entries, progress).await?;
-    }
+    backup.check_time(options.at)?;
     // Before the first split, which would make an open cluster raw: a transactional read makes it transactional (T21).
     if let Some((family, key)) = first_key(cluster, header.families(), &range).await?.filter(|_| !options.replace) {
         return Err(BackupError::HasData { family, key });
     }
+    // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
+    backup.check(&entries, progress).await?;
+    let mut replay = Replay::new(backup, range.clone(), options.at, options.set_bytes.unwrap_or(SET_BYTES));
+    let changes = replay.next().await?;
     let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, user_bytes(&entries), progress) };
-    let restore = Restore { backup, range, replace: options.replace, loader, fenced: Mutex::default() };
+    let mut restore = Restore { backup, changes, range, replace: options.replace, loader, fenced: Mutex::default() };
     restore.write(&entries).await?;
-    restore.compare(&entries, progress).await
+    let mut contents = restore.compare(&entries, progress).await?;
+    restore.loader.meter = Meter::begin(Stage::Writing, 0, progress.filter(|_| replay.has_more()));
+    while replay.has_more() {
+        contents = replay.next().await?.write(&restore.loader, contents).await?;
+    }
+    Ok(contents)
 }
 
 /// A key that the cluster has in a range.
@@ -104,6 +115,8 @@ fn borders<'a>(entries: &[&'a Entry]) -> Vec<Option<&'a Bytes>> {
 
 struct Restore<'a> {
     backup: &'a Backup<'a>,
+    /// The first changes behind the base.
+    changes: ChangeSet,
     range: KeyRange,
     replace: bool,
     loader: Loader<'a>,
@@ -208,7 +221,8 @@ impl Restore<'_> {
 
     async fn scan(&self, entry: &Entry) -> Result<EntryScan> {
         let range = entry.range.intersect(&self.range);
-        Ok(EntryScan { family: entry.family, wanted: self.backup.read(entry).await?.within(&range), rest: Some(range) })
+        let wanted = self.changes.over(self.backup.read(entry).await?.within(&range), &range);
+        Ok(EntryScan { family: entry.family, wanted, rest: Some(range) })
     }
 }
 

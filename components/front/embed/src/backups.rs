@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::{
-    Backup, BackupError, BackupOptions, Batch, ClusterAccess, Contents, Failure, Folder, Pair, Record, Regions,
-    RestoreOptions, Run, Served,
+    Backup, BackupError, BackupOptions, Batch, ClusterAccess, Contents, Failure, Folder, FollowOptions, Pair, Record,
+    Regions, RestoreOptions, Run, Served,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use proto::backup::{Export, Page};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use txn::Pending;
 use types::seed::Seed;
-use types::{ClusterKind, ColumnFamily, Instant, KeyGroups, KeyRange, RequestError, successor};
+use types::{ClusterKind, ColumnFamily, Instant, KeyGroups, KeyRange, RequestError, Timestamp, successor};
 
 use crate::store::Store;
 
@@ -49,13 +49,39 @@ impl Store {
         operation(async move { backup::create(&cluster?, folder, &options, run).await })
     }
 
+    /// Keeps the backup in a folder close behind this transactional cluster, so that it can be restored [at](RestoreOptions::at) any
+    /// time. One member follows, until the operation is dropped. With [`once`](FollowOptions::once) the operation ends, and gives the
+    /// timestamp up to which the backup reaches.
+    ///
+    /// ```no_run
+    /// use embed::backup::{Directory, Encrypted, FollowOptions, Key, RestoreOptions};
+    /// # fn example(store: &embed::Store, other: &embed::Store) -> Result<(), embed::backup::BackupError> {
+    /// let folder = Encrypted::new(Box::new(Directory::new("backups")), Key::from_file("backup.key")?);
+    /// let until = store.follow_backup(&folder, FollowOptions { once: true, ..Default::default() }).wait()?;
+    /// other.restore(&folder, RestoreOptions { at: Some(until), ..Default::default() }).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`BackupError`]. A follower that stays outlasts failures of the folder and of the cluster, and tells them as
+    /// [events](FollowOptions::events).
+    pub fn follow_backup<'a>(&self, folder: &'a dyn Folder, options: FollowOptions) -> BackupOperation<'a, Timestamp> {
+        let cluster = self.whole_cluster();
+        let id = self.handle().ident().cluster;
+        let run = self.new_run();
+        operation(async move { backup::follow(&cluster?, id, folder, &options, run).await })
+    }
+
     /// Writes a backup into this cluster, which may have any size, and compares the result. Keep all other writers away until the end.
     ///
     /// # Errors
     /// See [`BackupError`]. After an interruption, a restore with [`replace`](RestoreOptions::replace) goes on.
     pub fn restore<'a>(&self, folder: &'a dyn Folder, options: RestoreOptions) -> BackupOperation<'a, Contents> {
         let cluster = self.whole_cluster();
-        operation(async move { backup::restore(&cluster?, &Backup::open(folder).await?, &options).await })
+        operation(
+            async move { backup::restore(&cluster?, &Backup::open_at(folder, options.at).await?, &options).await },
+        )
     }
 
     /// Writes many pairs, which may come in any order. The last value of a key wins. The whole is not atomic.

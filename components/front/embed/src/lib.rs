@@ -51,15 +51,15 @@ pub mod transactions;
 mod upgraded;
 pub mod watch;
 
-/// The folders, options and errors of [`Store::backup`], [`Store::restore`] and [`Store::import`].
+/// The folders, options and errors of [`Store::backup`], [`Store::follow_backup`], [`Store::restore`] and [`Store::import`].
 pub mod backup {
     pub use backup::{
-        Backup, BackupError, BackupOptions, Contents, Folder, Header, MemoryFolder, OnProgress, Progress, Record,
-        RestoreOptions, Stage, Stored,
+        Backup, BackupError, BackupOptions, Contents, Folder, FollowEvent, FollowOptions, Generation, Header,
+        MemoryFolder, OnEvent, OnProgress, Progress, Record, RestoreOptions, Stage, Stored, list,
     };
     #[cfg(feature = "s3")]
     pub use folders::S3;
-    pub use folders::{Directory, S3Options, open};
+    pub use folders::{Directory, Encrypted, Key, S3Options, open};
 
     pub use crate::backups::BackupOperation;
 }

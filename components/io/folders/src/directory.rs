@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use backup::{Folder, Stored};
 use bytes::Bytes;
 use futures::channel::oneshot;
+use runtime::clock::entropy_seed;
 use runtime::spawn::{Spawner, ThreadSpawner};
 
 /// A directory for one backup. It is made with the first file, and only its owner may read the files.
@@ -69,7 +70,8 @@ impl Folder for Directory {
         self.work(move |directory| {
             make(&std::path::absolute(directory)?)?;
             // The file gets its name only when it is whole, because a manifest says that its backup is whole (K4).
-            let partial = directory.join(format!("{file}.partial"));
+            // A follower writes the same file again after a crash, and must not meet the remains.
+            let partial = directory.join(format!("{file}.{:x}.partial", entropy_seed()));
             let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
             let named = new
                 .write_all(&content)
@@ -78,6 +80,29 @@ impl Folder for Directory {
             drop(fs::remove_file(partial));
             named?;
             File::open(directory)?.sync_all()
+        })
+    }
+
+    fn list(&self) -> Stored<'_, Vec<String>> {
+        self.work(|directory| match fs::read_dir(directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+        })
+    }
+
+    fn child(&self, name: &str) -> io::Result<Box<dyn Folder>> {
+        Ok(Box::new(Self(self.0.join(name))))
+    }
+
+    fn remove<'a>(&'a self, name: &'a str) -> Stored<'a, ()> {
+        let name = name.to_owned();
+        self.work(move |directory| {
+            let path = directory.join(name);
+            match fs::symlink_metadata(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                Ok(metadata) if metadata.is_dir() => fs::remove_dir(path),
+                _ => fs::remove_file(path),
+            }
         })
     }
 }
@@ -131,6 +156,17 @@ pub(crate) mod tests {
         assert!(!block_on(folder.is_empty()).unwrap());
         assert_eq!(block_on(folder.size("a-1.zst")).unwrap(), 5);
         assert_eq!([3, 5, 9].map(|bytes| block_on(folder.get("a-1.zst", bytes)).unwrap()), ["fir", "first", "first"]);
+
+        let names = |folder: &dyn Folder| std::collections::BTreeSet::from_iter(block_on(folder.list()).unwrap());
+        let inner = folder.child("inner").unwrap();
+        assert!(names(&*inner).is_empty());
+        block_on(inner.put("b-1.zst", "second".into())).unwrap();
+        assert!(names(folder).iter().eq(["a-1.zst", "inner"]) && names(&*inner).iter().eq(["b-1.zst"]));
+        for _ in 0..2 {
+            block_on(inner.remove("b-1.zst")).unwrap();
+            block_on(folder.remove("inner")).unwrap();
+        }
+        assert!(names(folder).iter().eq(["a-1.zst"]));
     }
 
     #[test]
@@ -141,6 +177,11 @@ pub(crate) mod tests {
         assert_eq!(path.read_dir().unwrap().count(), 1);
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(&path.join("a-1.zst"))), (0o700, 0o600));
+    }
+
+    #[test]
+    fn a_folder_in_memory_keeps_the_contract() {
+        check_contract(&backup::MemoryFolder::default());
     }
 
     #[test]

@@ -1,14 +1,16 @@
-//! The places of backups: a [`Directory`], or with the feature `s3` a prefix in a bucket.
+//! The places of backups: a [`Directory`], or with the feature `s3` a prefix in a bucket. [`Encrypted`] goes around either.
 //!
 //! Invariants:
 //! - No file is ever replaced, and a written file is durable.
-//! - Calls do not block, and need no particular runtime: the work runs on threads of this crate.
+//! - Calls do not block, and need no particular runtime: the IO runs on threads of this crate.
 
 mod directory;
+mod encrypted;
 #[cfg(feature = "s3")]
 mod s3;
 
 pub use directory::Directory;
+pub use encrypted::{Encrypted, Key};
 #[cfg(feature = "s3")]
 pub use s3::S3;
 

@@ -10,18 +10,22 @@ use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex};
 
 use super::model::{Model, numbered, replacing, some_model};
 use crate::chunk::{self, Chunk, ChunkWriter, Limits, sha256};
-use crate::manifest::{Entry, FILE, MAX_ENTRIES, Manifest};
-use crate::{Backup, BackupError, MemoryFolder};
+use crate::frame::MAX_ENTRIES;
+use crate::manifest::{Entry, FILE, Manifest};
+use crate::{Backup, BackupError, MemoryFolder, RestoreOptions};
 
 type Files = BTreeMap<String, Bytes>;
 
-/// The verdict of `verify`. A restore with `replace` must come to the same one, and change nothing.
+/// The verdict of `verify`. Each restore must come to the same one, and change nothing.
 fn refusal(files: Files) -> BackupError {
     let folder = MemoryFolder::from(files);
     let target = Model::with(numbered(30, "precious"), &[]);
     let verdict = block_on(async { Backup::open(&folder).await?.verify(None).await }).unwrap_err();
     assert_eq!(target.restore(&folder, replacing()).unwrap_err(), verdict);
     assert_eq!(target.data(), numbered(30, "precious"));
+    let empty = Model::default();
+    assert_eq!(empty.restore(&folder, RestoreOptions::default()).unwrap_err(), verdict);
+    assert_eq!(empty.state().writes, 0);
     verdict
 }
 
@@ -78,7 +82,7 @@ fn with_keys(entry: usize, keys: &[&[u8]]) -> String {
         let mut writer = ChunkWriter::default();
         keys.iter().for_each(|key| writer.add(key, b""));
         let (chunk, content) = writer.pack(99);
-        files.insert(manifest.header.file_of(&chunk), content);
+        files.insert(chunk.file(manifest.header.id), content);
         manifest.entries[entry].chunk = Some(chunk);
     })
 }
@@ -158,10 +162,11 @@ fn a_foreign_backup_is_refused() {
     let only = |text: &'static str| refusal([(FILE.to_owned(), Bytes::from(text))].into());
     assert!(matches!(refusal(Files::new()), BackupError::NoBackup(_)));
     assert!(only("{\"name\":\"another tool\"}\n").to_string().contains("not that of a Raftyard backup"));
-    assert!(matches!(
-        only("{\"format\":\"raftyard-backup\",\"version\":2,\"new\":1}\n"),
-        BackupError::Newer { version: 2, .. }
-    ));
+    for later in
+        [r#"{"format":"raftyard-backup","version":3}"#, r#"{"format":"raftyard-backup","version":2,"needs":["more"]}"#]
+    {
+        assert!(matches!(only(later), BackupError::Newer { .. }), "{later}");
+    }
 
     let (mut files, mut manifest) = sample();
     (manifest.header.kind, manifest.header.timestamp) = (ClusterKind::TXN, Some(Timestamp(1)));

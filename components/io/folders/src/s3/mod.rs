@@ -21,24 +21,29 @@ use self::retries::{Retries, Times, TryError};
 use crate::S3Options;
 
 /// The environment and the options may change these settings.
-const DEFAULTS: [(Key, &str); 2] = [
+const DEFAULTS: [(Key, &str); 3] = [
     // The longest try. A chunk may have 32 MiB.
     (Key::Client(ClientConfigKey::Timeout), "5m"),
     // A bucket with Object Lock refuses an upload without a checksum.
     (Key::Checksum, "sha256"),
+    // Not all services know the request for many objects.
+    (Key::DisableBulkDelete, "true"),
 ];
 /// The checksum for a service that knows none.
 const NO_CHECKSUM: &str = "none";
 
 /// A prefix in a bucket of S3, or of a service with its protocol. The service must support conditional writes.
+#[derive(Clone)]
 pub struct S3 {
     url: String,
     store: AmazonS3,
     prefix: Path,
     retries: Arc<Retries>,
-    /// `None` only while it is dropped.
-    runtime: Option<Runtime>,
+    runtime: Arc<OwnRuntime>,
 }
+
+/// `None` only while it is dropped.
+struct OwnRuntime(Option<Runtime>);
 
 impl S3 {
     /// The folder `s3://bucket/prefix`. Credentials, region and endpoint come from the variables `AWS_…` of the environment. Nothing is
@@ -85,7 +90,7 @@ impl S3 {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("backup-s3").enable_all().build();
         let runtime = runtime.map_err(|error| BackupError::Io { file: url.to_owned(), cause: error.to_string() })?;
         let retries = Arc::new(Retries::new(times, options.on_trouble));
-        Ok(Self { url: url.to_owned(), store, prefix, retries, runtime: Some(runtime) })
+        Ok(Self { url: url.to_owned(), store, prefix, retries, runtime: Arc::new(OwnRuntime(Some(runtime))) })
     }
 
     /// Runs a request that moves so many bytes, with its retries, on the folder's own runtime.
@@ -100,7 +105,7 @@ impl S3 {
         let retries = Arc::clone(&self.retries);
         let tries = async move { retries.run(bytes, move || request(store.clone(), path.clone())).await };
         Box::pin(async move {
-            let runtime = self.runtime.as_ref().expect("it is there until the folder is dropped");
+            let runtime = self.runtime.0.as_ref().expect("it is there until the folder is dropped");
             // The set ends the retries when the caller leaves.
             let mut task = JoinSet::new();
             task.spawn_on(tries, runtime.handle());
@@ -167,6 +172,28 @@ impl Folder for S3 {
     fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()> {
         self.request(Some(file), content.len(), move |store, path| put(store, path, content.clone()))
     }
+
+    fn list(&self) -> Stored<'_, Vec<String>> {
+        self.request(None, 0, |store, prefix| async move {
+            let found = store.list_with_delimiter(Some(&prefix)).await?;
+            let paths = found.objects.into_iter().map(|object| object.location).chain(found.common_prefixes);
+            Ok(paths.filter(|path| *path != prefix).filter_map(|path| path.filename().map(str::to_owned)).collect())
+        })
+    }
+
+    fn child(&self, name: &str) -> std::io::Result<Box<dyn Folder>> {
+        let url = format!("{}/{name}", self.url.trim_end_matches('/'));
+        Ok(Box::new(Self { url, prefix: self.prefix.clone().join(name), ..self.clone() }))
+    }
+
+    fn remove<'a>(&'a self, name: &'a str) -> Stored<'a, ()> {
+        self.request(Some(name), 0, |store, path| async move {
+            match store.delete(&path).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                outcome => Ok(outcome?),
+            }
+        })
+    }
 }
 
 /// May be repeated: a try whose answer was lost has left the same content.
@@ -184,9 +211,9 @@ async fn put(store: AmazonS3, path: Path, content: Bytes) -> Result<(), TryError
     }
 }
 
-impl Drop for S3 {
+impl Drop for OwnRuntime {
     fn drop(&mut self) {
         // Also on a thread of another runtime.
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }

@@ -106,6 +106,10 @@ fn answer(stream: &TcpStream, objects: &mut BTreeMap<String, Vec<u8>>, fault: Op
             objects.insert(path.to_owned(), body);
             (200, DATE.to_owned(), vec![])
         }
+        ("DELETE", _) => {
+            objects.remove(path);
+            (204, String::new(), vec![])
+        }
         (_, None) => (404, String::new(), vec![]),
         ("HEAD", Some(object)) => (200, DATE.to_owned(), object.clone()),
         (_, Some(object)) => {
@@ -131,8 +135,11 @@ fn list(path: &str, objects: &BTreeMap<String, Vec<u8>>) -> String {
     let prefix =
         path.split(['?', '&']).find_map(|part| part.strip_prefix("prefix=")).unwrap_or_default().replace("%2F", "/");
     let keys = objects.keys().filter_map(|key| key.strip_prefix("/bucket/")).filter(|key| key.starts_with(&prefix));
-    let row = |key| {
-        format!("<Contents><Key>{key}</Key><Size>1</Size><LastModified>2024-01-01T00:00:00Z</LastModified></Contents>")
+    let row = |key: &str| match key[prefix.len()..].split_once('/').filter(|_| path.contains("delimiter=")) {
+        Some((inner, _)) => format!("<CommonPrefixes><Prefix>{prefix}{inner}/</Prefix></CommonPrefixes>"),
+        None => format!(
+            "<Contents><Key>{key}</Key><Size>1</Size><LastModified>2024-01-01T00:00:00Z</LastModified></Contents>"
+        ),
     };
     format!("<ListBucketResult>{}</ListBucketResult>", keys.map(row).collect::<String>())
 }

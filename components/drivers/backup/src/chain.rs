@@ -1,0 +1,201 @@
+//! Writes the segments of one generation from a watch, and moves the hold behind them (K13, K14).
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use txn::Client;
+use txn::watch::{Batch, Hold, Order, Start, Watch, WatchError, WatchOptions};
+use types::{ClusterId, Instant, Timestamp, planted};
+
+use crate::chunk::ChunkWriter;
+use crate::cluster::Failure;
+use crate::error::BackupError;
+use crate::folder::{Folder, damaged, failed, path};
+use crate::following::{FollowEvent, FollowOptions};
+use crate::segment::{self, Segment, hold_name};
+
+/// A single run ends with an error when the watch is stuck for so long. Otherwise the runs of a timer would pile up.
+const MAX_STALL: Duration = Duration::from_secs(300);
+
+/// Why a chain does not go on.
+pub(crate) enum Stop {
+    /// The cluster cannot give the changes behind the last segment. Only a new base helps.
+    Broken(String),
+    Failed(BackupError),
+}
+
+impl From<BackupError> for Stop {
+    fn from(error: BackupError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<WatchError> for Stop {
+    fn from(error: WatchError) -> Self {
+        match error {
+            WatchError::HistoryGone { .. } | WatchError::LateVersion { .. } => Self::Broken(error.to_string()),
+            WatchError::Failed(error) => Self::Failed(Failure::from(error).into()),
+            WatchError::NeedsUpgrade { .. } => Self::Failed(BackupError::NotServed(error.to_string())),
+            _ => Self::Failed(BackupError::Refused(error.to_string())),
+        }
+    }
+}
+
+impl From<Stop> for BackupError {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Broken(cause) => Self::NotServed(cause),
+            Stop::Failed(error) => error,
+        }
+    }
+}
+
+/// The cluster that is followed.
+#[derive(Clone, Copy)]
+pub(crate) struct Followed<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) id: ClusterId,
+    pub(crate) options: &'a FollowOptions,
+    /// Gives a number that no other follower gets.
+    pub(crate) new_id: &'a (dyn Fn() -> u64 + Sync),
+}
+
+impl Followed<'_> {
+    pub(crate) async fn watch(&self, start: Start) -> Result<Watch, Stop> {
+        let options = WatchOptions::default().order(Order::Cheapest);
+        Ok(self.client.watch(self.id, self.options.base.range.clone(), start, options).await?)
+    }
+
+    /// The next batch of a watch that is not stuck.
+    pub(crate) async fn next(&self, watch: &mut Watch) -> Result<Batch, Stop> {
+        let began = self.now();
+        let mut told = None;
+        loop {
+            let batch = watch.next().await.expect("a watch ends only after an error")?;
+            if batch.misses_range_deletes && !self.options.base.allow_range_deletes {
+                let problem = "a store's range deletes leave no trace, so their keys would return in a restore: set \
+                               txn.range-deletes = \"versions\" at all stores, or allow range deletes if no client sends any";
+                return Err(BackupError::Usage(problem.to_owned()).into());
+            }
+            let Some(stall) = batch.stall.as_ref().map(ToString::to_string) else { return Ok(batch) };
+            if self.options.once && self.now().since(began) > MAX_STALL {
+                return Err(BackupError::NotServed(stall).into());
+            } else if self.now().since(began) > self.options.period && told.as_ref() != Some(&stall) {
+                self.options.tell(FollowEvent::Trouble(format!("the backup waits: {stall}")));
+                told = Some(stall);
+            }
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.client.host().now()
+    }
+}
+
+/// The end of a generation.
+pub(crate) struct Chain<'a> {
+    pub(crate) followed: Followed<'a>,
+    pub(crate) name: String,
+    pub(crate) folder: Box<dyn Folder>,
+    /// It gives the changes behind the last segment.
+    pub(crate) watch: Watch,
+    pub(crate) last: Segment,
+    /// The timestamp of the base, once the base is whole.
+    pub(crate) base: Option<Timestamp>,
+}
+
+impl Chain<'_> {
+    /// Writes segments until the last one ends at a mark that is enough.
+    pub(crate) async fn follow(&mut self, is_enough: &(dyn Fn(Timestamp) -> bool + Sync)) -> Result<(), Stop> {
+        let options = self.followed.options;
+        // The time of the writes counts too, or the backup would be further behind than one period and one write.
+        let mut due = self.followed.now() + options.period;
+        while !is_enough(self.last.resolved) {
+            let segment = self.write_chunks(due, is_enough).await?;
+            due = self.followed.now() + options.period;
+            if planted!("hold-before-manifest") {
+                self.hold(segment.resolved).await?;
+            }
+            write_manifest(&*self.folder, &segment, options).await?;
+            let changes = segment.chunks.iter().map(|chunk| chunk.pairs).sum();
+            self.last = segment;
+            // After the manifest: a crash in between would let the safe point pass changes that are not saved (K14).
+            match self.hold(self.last.resolved).await {
+                Err(Stop::Failed(error)) if !options.once => {
+                    options.tell(FollowEvent::Trouble(format!("the hold was not moved: {error}")));
+                }
+                moved => moved?,
+            }
+            if self.base.is_some() {
+                options.tell(FollowEvent::Saved { generation: self.name.clone(), until: self.last.resolved, changes });
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the cluster's history from a timestamp on. A generation without a base has a barrier instead.
+    pub(crate) async fn hold(&mut self, at: Timestamp) -> Result<(), Stop> {
+        let Followed { client, options, .. } = self.followed;
+        if self.base.is_some() {
+            client
+                .set_hold(&Hold::new(hold_name(self.last.origin.hold, options.once)).lasting(options.hold), at)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the changes up to the first new mark that is due or enough.
+    async fn write_chunks(
+        &mut self,
+        due: Instant,
+        is_enough: &(dyn Fn(Timestamp) -> bool + Sync),
+    ) -> Result<Segment, Stop> {
+        let followed = self.followed;
+        let mut segment = Segment { has_base: self.base.is_some(), ..self.last.next((followed.new_id)()) };
+        let mut open = ChunkWriter::default();
+        loop {
+            let batch = followed.next(&mut self.watch).await?;
+            for change in &batch.changes {
+                segment::add(&mut open, &change.key, change.commit, change.value.as_deref());
+                if open.len() >= followed.options.chunk_bytes {
+                    close(&*self.folder, &mut segment, &mut open).await?;
+                }
+            }
+            let is_last = |mark: &Timestamp| *mark > segment.after && (followed.now() >= due || is_enough(*mark));
+            if let Some(mark) = batch.resolved.filter(is_last) {
+                segment.resolved = mark;
+                close(&*self.folder, &mut segment, &mut open).await?;
+                return Ok(segment);
+            }
+        }
+    }
+}
+
+async fn close(folder: &dyn Folder, segment: &mut Segment, open: &mut ChunkWriter) -> Result<(), BackupError> {
+    if open.len() > 0 {
+        let number = segment.chunks.len() as u64;
+        segment.chunks.push(std::mem::take(open).write(folder, segment.id, number).await?);
+    }
+    Ok(())
+}
+
+/// Reads the chunks back, writes the manifest, and reads that back too.
+pub(crate) async fn write_manifest(
+    folder: &dyn Folder,
+    segment: &Segment,
+    options: &FollowOptions,
+) -> Result<(), BackupError> {
+    for chunk in &segment.chunks {
+        segment.read_chunk(folder, chunk, &options.base.range).await?;
+    }
+    let file = segment::file_of(segment.number);
+    folder.put(&file, Bytes::from(segment.encode())).await.map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => BackupError::OtherFollower(path(folder, &file)),
+        _ => failed(folder, &file, &error),
+    })?;
+    if Segment::read(folder, segment.number).await? != *segment {
+        return Err(damaged(folder, &file, "it differs from the file that was written".to_owned()));
+    }
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! The generations in a folder: each is a base and its segments, in a folder of its own (K12).
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use futures::TryStreamExt;
+use layer::in_parallel;
+use types::Timestamp;
+
+use crate::error::{BackupError, Result};
+use crate::folder::{Folder, REQUESTS, child, failed, missing, names, path};
+use crate::manifest::{self, Header, Manifest};
+use crate::segment::{self, Segment};
+
+/// A generation, or a single backup. Only its first and last manifests were read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Generation {
+    /// Its folder within the listed folder; empty for the listed folder itself.
+    pub name: String,
+    /// Its base; `None` while the base is not whole.
+    pub base: Option<Header>,
+    /// A file that is missing or damaged. The times in front of the damage can be restored.
+    pub damage: Option<BackupError>,
+    /// The last segment in front of the damage.
+    pub(crate) last: Option<Segment>,
+}
+
+impl Generation {
+    /// The timestamps that can be restored. `None` without a base, and for a raw backup.
+    pub fn span(&self) -> Option<RangeInclusive<Timestamp>> {
+        let first = self.base.as_ref()?.timestamp?;
+        Some(first..=self.last.as_ref().map_or(first, |last| last.resolved.max(first)))
+    }
+
+    /// The names of the folder's hold: for a follower that stays, and for single runs. `None` for a backup without a follower.
+    pub fn holds(&self) -> Option<[String; 2]> {
+        let id = self.last.as_ref()?.origin.hold;
+        Some([false, true].map(|once| segment::hold_name(id, once)))
+    }
+
+    /// Whether the base is still being made, or was interrupted.
+    pub fn is_unfinished(&self) -> bool {
+        self.base.is_none() && self.damage.is_none()
+    }
+
+    async fn read(folder: &dyn Folder, name: String) -> Result<Self> {
+        let mut generation = Self { name, base: None, damage: None, last: None };
+        match generation.fill(folder).await {
+            Err(damage @ BackupError::Damaged { .. }) => Ok(Self { damage: Some(damage), ..generation }),
+            outcome => outcome.map(|()| generation),
+        }
+    }
+
+    async fn fill(&mut self, folder: &dyn Folder) -> Result<()> {
+        // Before the base is read: a follower may finish the base, and say so in a segment, between the two looks.
+        let numbers = segment_numbers(folder).await?;
+        let base = Manifest::read(folder).await;
+        self.base = base.as_ref().ok().and_then(|base| Some(base.as_ref()?.header.clone()));
+        let gap = (0..).find(|number| !numbers.contains(number)).expect("the set is finite");
+        if let Some(last) = gap.checked_sub(1) {
+            self.last = Some(Segment::read(folder, last).await?);
+        }
+        match base? {
+            None if self.last.as_ref().is_some_and(|last| last.has_base) => Err(missing(folder, manifest::FILE)),
+            Some(base) if base.has_segments() && (gap == 0 || gap < numbers.len() as u64) => {
+                Err(missing(folder, &segment::file_of(gap)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes all files. After an interruption the rest counts as unfinished.
+    pub(crate) async fn remove(root: &dyn Folder, name: &str) -> Result<()> {
+        let folder = &*child(root, name)?;
+        let remove =
+            |file: String| async move { folder.remove(&file).await.map_err(|error| failed(folder, &file, &error)) };
+        // These two go first, so that no restore begins with a generation that loses its files.
+        remove(manifest::FILE.to_owned()).await?;
+        remove(segment::file_of(0)).await?;
+        in_parallel(REQUESTS, names(folder).await?.into_iter().map(remove)).try_collect::<()>().await?;
+        root.remove(name).await.map_err(|error| failed(root, name, &error))
+    }
+}
+
+pub(crate) fn name_of(number: u32) -> String {
+    format!("generation-{number:06}")
+}
+
+/// The numbers of the generations among the names in a folder.
+pub(crate) fn numbers_in(names: &[String]) -> BTreeSet<u32> {
+    let number =
+        |name: &String| name.strip_prefix("generation-")?.parse().ok().filter(|number| name_of(*number) == *name);
+    names.iter().filter_map(number).collect()
+}
+
+pub(crate) async fn segment_numbers(folder: &dyn Folder) -> Result<BTreeSet<u64>> {
+    Ok(names(folder).await?.iter().filter_map(|file| segment::number_of(file)).collect())
+}
+
+/// The generations that a follower has written into a folder, the oldest first. The folder of one backup or generation gives this one.
+///
+/// # Errors
+/// `NoBackup` if there is none; `Key`, `Newer` or `Io`.
+pub async fn list(folder: &dyn Folder) -> Result<Vec<Generation>> {
+    let mut generations = Vec::new();
+    for name in numbers_in(&names(folder).await?).into_iter().map(name_of) {
+        generations.push(Generation::read(&*child(folder, &name)?, name).await?);
+    }
+    if generations.is_empty() {
+        generations.push(Generation::read(folder, String::new()).await?);
+        generations.retain(|itself| !itself.is_unfinished() || itself.last.is_some());
+    }
+    if generations.is_empty() { Err(BackupError::NoBackup(path(folder, manifest::FILE))) } else { Ok(generations) }
+}
+
+/// The newest generation that has a timestamp, or the newest of all.
+pub(crate) fn choose(folder: &dyn Folder, generations: &[Generation], at: Option<Timestamp>) -> Result<String> {
+    let mut finished = generations.iter().rev().filter(|generation| !generation.is_unfinished());
+    let Some(at) = at else {
+        let newest = finished.next().ok_or_else(|| BackupError::NoBackup(path(folder, manifest::FILE)))?;
+        return newest.damage.clone().map_or_else(|| Ok(newest.name.clone()), Err);
+    };
+    if let Some(generation) = finished.clone().find(|one| one.span().is_some_and(|span| span.contains(&at))) {
+        return Ok(generation.name.clone());
+    }
+    let before = finished.find(|one| one.span().is_none_or(|span| *span.start() <= at));
+    let spans = generations.iter().filter_map(Generation::span).collect();
+    Err(before.and_then(|generation| generation.damage.clone()).unwrap_or(BackupError::NotCovered { at, spans }))
+}

@@ -1,0 +1,122 @@
+//! `raftyard ctl backup follow` and `list`.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use backup::{BackupError, FollowEvent, FollowOptions, Generation, OnEvent};
+use serde_json::{Value, json};
+use types::range::HexKey;
+use types::{ClusterId, ClusterKind, Timestamp};
+
+use super::args::{FolderArgs, FollowArgs};
+use super::{Bulk, Connected, new_run, open, progress, time};
+use crate::ctl::error::CtlError;
+use crate::ctl::output::{left, printable, table};
+
+impl Bulk<'_> {
+    pub(super) async fn follow(&self, args: &FollowArgs) -> Result<(), CtlError> {
+        let folder = open(&args.copy.folder)?;
+        let mut base = self.backup_options(&args.copy)?;
+        // A bar would stay on the screen between two bases.
+        base.progress = Some(progress::waits());
+        let Connected { cluster, output, was_open } = self.connect(ClusterKind::TXN).await?;
+        if was_open {
+            let problem =
+                "the cluster has no kind yet, and a follower would make it transactional: write the first key first";
+            return Err(CtlError::Usage(problem.to_owned()));
+        }
+        let FollowArgs { once, every: period, renew, keep, hold, .. } = *args;
+        let options =
+            FollowOptions { base, once, period, renew, keep, hold, events: Some(news()), ..FollowOptions::default() };
+        let id = ClusterId(output.cluster.unwrap_or_default());
+        let until = backup::follow(&cluster, id, &*folder, &options, new_run()).await?;
+        let answer = json!({ "folder": folder.name(), "timestamp": until.get(), "time": time::show(until) });
+        output.show(&answer, || format!("{} can be restored up to {}", folder.name(), time::show(until)))
+    }
+
+    pub(super) async fn list(&self, folder: &FolderArgs) -> Result<(), CtlError> {
+        let folder = open(folder)?;
+        let generations = backup::list(&*folder).await?;
+        let answer =
+            json!({ "folder": folder.name(), "generations": generations.iter().map(fields).collect::<Vec<_>>() });
+        let row = |generation: &Generation| {
+            let [from, to] = generation.span().as_ref().map_or(["-", "-"].map(str::to_owned), time::ends);
+            let keys = generation.base.as_ref().map_or("-".to_owned(), |base| self.output.keys.range(&base.range));
+            let name = if generation.name.is_empty() { "." } else { &generation.name };
+            [
+                left("generation", name),
+                left("from", from),
+                left("to", to),
+                left("range", keys),
+                left("state", state(generation)),
+            ]
+        };
+        self.output.show(&answer, || table(generations.iter().map(row), ""))?;
+        generations
+            .iter()
+            .filter_map(|generation| generation.damage.as_ref())
+            .for_each(|damage| tell(&damage.to_string()));
+        Ok(())
+    }
+}
+
+fn state(generation: &Generation) -> &'static str {
+    match (&generation.damage, &generation.base) {
+        (Some(_), _) => "damaged",
+        (None, None) => "unfinished",
+        (None, Some(_)) => "whole",
+    }
+}
+
+fn fields(generation: &Generation) -> Value {
+    let base = generation.base.as_ref();
+    json!({
+        "name": generation.name,
+        "state": state(generation),
+        "damage": generation.damage.as_ref().map(ToString::to_string),
+        "kind": base.map(|base| base.kind.name()),
+        "start_key": base.map(|base| HexKey(&base.range.start).to_string()),
+        "end_key": base.map(|base| HexKey(&base.range.end).to_string()),
+        "began_ms": base.map(|base| base.began_ms),
+        "holds": generation.holds(),
+        "span": generation.span().as_ref().map(span_fields),
+    })
+}
+
+pub(super) fn span_fields(span: &RangeInclusive<Timestamp>) -> Value {
+    let [from, to] = time::ends(span);
+    json!({ "from": from, "to": to, "from_timestamp": span.start().get(), "to_timestamp": span.end().get() })
+}
+
+pub(super) fn span_text(span: &RangeInclusive<Timestamp>) -> String {
+    time::ends(span).join(" to ")
+}
+
+/// Says in times what the error says in timestamps.
+pub(super) fn tell_times(error: &BackupError) {
+    if let BackupError::NotCovered { at, spans } = error {
+        let spans: Vec<_> = spans.iter().map(span_text).collect();
+        tell(&format!("the wanted time is {}; these times can be restored: {}", time::show(*at), spans.join(", ")));
+    }
+}
+
+fn tell(line: &str) {
+    progress::tell(&printable(line));
+}
+
+/// A line for each event, but only for the first segment after any other event.
+fn news() -> OnEvent {
+    let is_steady = parking_lot::Mutex::new(false);
+    Arc::new(move |event| {
+        let was_steady = std::mem::replace(&mut *is_steady.lock(), matches!(event, FollowEvent::Saved { .. }));
+        match event {
+            FollowEvent::Began(generation) => tell(&format!("{generation}: making the base")),
+            FollowEvent::Saved { generation, until, .. } if !was_steady => {
+                tell(&format!("{generation}: saved up to {}", time::show(until)));
+            }
+            FollowEvent::Removed(generation) => tell(&format!("{generation}: removed")),
+            FollowEvent::Trouble(words) => tell(&format!("warning: {words}")),
+            _ => {}
+        }
+    })
+}
