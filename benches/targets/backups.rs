@@ -33,6 +33,7 @@ const FIRST_KEY: &str = "~";
 struct Turn {
     puts: f64,
     backup: f64,
+    encrypted: f64,
     copy: f64,
     restore: f64,
     p99_ratio: f64,
@@ -49,6 +50,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     let mut add =
         |id, what, figure: fn(&Turn) -> f64, goal| report.add(id, what, Spread::of(turns.iter().map(figure)), goal);
     add("BACKUP", "backup without a limit, with its verification, MB/s", |turn| turn.backup, Goal::None);
+    add("", "encrypted ÷ plain backup", |turn| turn.encrypted / turn.backup, Goal::AtLeast(0.9));
     add("", "backup ÷ plain copy, synced", |turn| turn.backup / turn.copy, Goal::None);
     add("", "restore, with its comparison, MB/s", |turn| turn.restore, Goal::None);
     add("", "restore ÷ batch puts", |turn| turn.restore / turn.puts, Goal::AtLeast(1.0));
@@ -72,6 +74,12 @@ fn take_turn(options: &Options) -> Result<Turn, String> {
     let (backup, began) = (speed(began), Instant::now());
     copy(&whole, &folders.path().join("copy"))?;
     let copy = speed(began);
+    let key = folders.path().join("key");
+    std::fs::write(&key, [0x80; 32]).map_err(words)?;
+    let began = Instant::now();
+    let command = ["backup", "create", "--rate", "0", "--key-file", &key.to_string_lossy()];
+    finish(ctl(&source, &command, &folders.path().join("encrypted"))?)?;
+    let encrypted = speed(began);
 
     // Alone before and after, because the compactions of the fill become fewer with time.
     let writer = [source.connect(1, &runtime)?];
@@ -94,7 +102,15 @@ fn take_turn(options: &Options) -> Result<Turn, String> {
     let target = Service::start(Path::new(PROGRAM), data.path(), 1, &runtime)?;
     let began = Instant::now();
     let restore_peak = finish(ctl(&target, &["restore"], &whole)?)?;
-    Ok(Turn { puts, backup, copy, restore: speed(began), p99_ratio, peak_mib: backup_peak.max(restore_peak) })
+    Ok(Turn {
+        puts,
+        backup,
+        encrypted,
+        copy,
+        restore: speed(began),
+        p99_ratio,
+        peak_mib: backup_peak.max(restore_peak),
+    })
 }
 
 /// Writes the pairs in the order of their keys, as a restore does.

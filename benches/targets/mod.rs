@@ -4,6 +4,7 @@ mod backups;
 mod bytes_written;
 mod cores;
 mod fill;
+mod follower;
 mod garbage;
 mod hot_paths;
 mod idle;
@@ -67,6 +68,7 @@ pub const ALL: &[Target] = &[
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },
+    Target { id: "FOLLOW", what: "the age of a log backup, and commits beside it", measure: follower::measure },
     Target {
         id: "TXN",
         what: "transactions against etcd, and their gets against raw gets",

@@ -13,6 +13,7 @@ mod counter;
 #[path = "../../examples/jobs.rs"]
 mod jobs;
 mod layers;
+mod log_backups;
 mod public_api;
 #[path = "../../examples/queue.rs"]
 mod queue;

@@ -6,7 +6,7 @@
 //! - everything that was acknowledged is there, and nothing that no client wrote,
 //! - and all stores hold the same on disk.
 //!
-//! Other rounds run [`transactions`] under the same faults. With every second seed the stores host the coordinator.
+//! Other rounds run [`transactions`] and [`backups`] under the same faults. With every second seed the stores host the coordinator.
 //!
 //! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets fall,
 //! so that a failure comes back with its seed often, not always.
@@ -16,6 +16,7 @@
 //!
 //! Reading order: this file, [`plan`], [`disturber`], [`network`], then the two networks and what is checked.
 
+mod backups;
 mod clocks;
 mod disturber;
 mod namespaces;
@@ -84,6 +85,11 @@ fn transactions_in_namespaces() {
         let round = async |seed, network| transactions::round(&program, seed, network).await;
         rounds("namespaces", || Ok(Box::new(Namespaces::enter(transactions::STORES)?)), round);
     });
+}
+
+#[test]
+fn a_follower_of_a_bank_behind_proxies() {
+    rounds("proxies", proxies, backups::round);
 }
 
 fn proxies() -> Result<Box<dyn Network>, String> {

@@ -1,5 +1,6 @@
 //! What happens in a simulated cluster, as the checkers see it.
 
+pub mod backup;
 pub mod digest;
 pub(crate) mod recorder;
 pub(crate) mod trace;

@@ -11,6 +11,7 @@ use layer::{Access, Mutation, ReadError, Turn, WriteBatch};
 use mvcc::{Answer, Request};
 use types::{ColumnFamily, KeyRange, RegionId, RequestError, SafePoints, Term, Timestamp};
 
+use super::backup::BackupEvent;
 use super::digest::pair_hash;
 
 /// A step of a transaction. `call` and `txn` are numbers that are unique in the run.
@@ -102,6 +103,8 @@ pub enum TxnEvent {
         /// The end.
         end: End,
     },
+    /// A follower has looked at its folder.
+    Backup(BackupEvent),
     /// From now on there are faults, or none.
     Faults(bool),
     /// Clients have ended, and resolve-locks and GC passes have had their time.

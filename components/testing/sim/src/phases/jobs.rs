@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use super::{LIVENESS_BOUND, settle};
 use crate::check::txn::{TxnEvent, garbage};
+use crate::clients::txn::follower::BARRIER_TIME;
 use crate::node::txn::mix::Job;
+use crate::setup::feature::Feature;
 use crate::simulation::Simulation;
 use crate::world::{Wrong, transactions};
 
@@ -67,7 +69,8 @@ fn await_jobs(simulation: &mut Simulation, what: &str) -> Result<(), Wrong> {
 fn await_collection(simulation: &mut Simulation) -> Result<(), Wrong> {
     let Some(transactions) = &simulation.world.transactions else { return Ok(()) };
     let life_time = transactions.shared.mix.gc.life_time;
-    let deadline = simulation.world.now + life_time * COLLECTION_LIFE_TIMES + Duration::from_secs(30);
+    let barrier = if simulation.world.shape.feature == Some(Feature::Backups) { BARRIER_TIME } else { Duration::ZERO };
+    let deadline = simulation.world.now + barrier + life_time * COLLECTION_LIFE_TIMES + Duration::from_secs(30);
     while simulation.world.now < deadline && garbage::left(simulation.world.stores_watch.ledger()).is_some() {
         simulation.pass(life_time / 4)?;
     }

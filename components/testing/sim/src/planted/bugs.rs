@@ -260,6 +260,12 @@ bugs! {
     a_promise_that_is_not_awaited: "no-wait-for-promise", "U3", Calm in a_failed_store_has_a_lease,
         "A successor starts while the lease of a failed store still rests on a survivor.",
         &[("owners", "holds a lease")];
+    a_hold_that_moves_before_its_manifest: "hold-before-manifest", "K14", Calm with Txn using Backups,
+        "A follower lets the history go before the segment with these changes is durable.",
+        &[("restore", "has passed the backup's end")];
+    a_restore_that_takes_whole_segments: "restore-ignores-time", "K15", Calm with Txn using Backups,
+        "A restore takes the changes of its last segment that lie behind its time.",
+        &[("restore", "and the history has")];
     a_format_that_is_not_raised: "format-not-raised", "U3", Calm in a_split_is_never_committed,
         "A store takes a ban, and an earlier release can still start on its disk.",
         &[("upgrade", "an earlier release")];

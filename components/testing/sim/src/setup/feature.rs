@@ -37,6 +37,8 @@ macro_rules! features {
 features! {
     /// Watchers follow the changes of ranges.
     Watches: "watches" with Txn;
+    /// A follower keeps a log backup.
+    Backups: "backups" with Txn;
 }
 
 impl fmt::Display for Feature {

@@ -10,6 +10,7 @@
 //! | `isolation` | what clients read and are told is snapshot isolation or serializable, in the order of real time (T22 to T24) |
 //! | `waits` | without faults a cycle of waits ends soon, and no wait is invented (T16) |
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
+//! | `restore` | a log backup has the history at each of its times, and the cluster keeps the later changes (K13 to K15) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
 //! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers` and `kept`, `isolation` with `purposes`.
@@ -21,6 +22,7 @@ mod isolation;
 mod kept;
 mod kinds;
 mod purposes;
+mod restore;
 mod tenures;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
@@ -65,6 +67,9 @@ impl Transactions {
         self.history.tick();
         if let TxnEvent::Evaluated(evaluation) = event {
             self.tenures.evaluated(evaluation);
+        }
+        if let TxnEvent::Backup(event) = event {
+            restore::observe(event, &self.history)?;
         }
         self.kept.observe(event, &mut self.history)?;
         self.waits.observe(at, event, &self.history)?;

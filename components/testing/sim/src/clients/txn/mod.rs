@@ -11,6 +11,7 @@
 mod attempt;
 mod bodies;
 pub(crate) mod clients;
+pub(crate) mod follower;
 mod foreign;
 mod jobs;
 mod race;
@@ -28,6 +29,7 @@ use crate::check::txn::TxnEvent;
 use crate::node::txn::mix::Mix;
 use crate::node::txn::shared::TxnRun;
 use crate::setup::Settings;
+use crate::setup::feature::Feature;
 use crate::world::happening::Happening;
 use crate::world::transactions::{self, Transactions};
 use crate::world::{World, Wrong, sending};
@@ -37,6 +39,9 @@ impl Clients {
     pub(crate) fn add_transactions(&mut self, world: &mut World, settings: &Settings) {
         let mut dice = Dice::fork(settings.seed, "transactions", settings.api as u64);
         self.add_mix(world, Mix::draw(settings.profile, &mut dice), dice);
+        if let (Some(Feature::Backups), Some(clients)) = (settings.feature, &mut self.transactional) {
+            clients.add_worker(follower::program(&mut Dice::fork(settings.seed, "follower", 0)));
+        }
     }
 
     pub(crate) fn add_mix(&mut self, world: &mut World, mix: Mix, mut dice: Dice) {
