@@ -19,8 +19,12 @@ pub fn lone(data: &Path) -> Config {
 }
 
 pub fn members(data: &Path) -> [Store; 3] {
+    members_with(data, |config| config)
+}
+
+pub fn members_with(data: &Path, change: impl Fn(Config) -> Config) -> [Store; 3] {
     let network = Arc::new(LocalNetwork::new());
-    let config = |id: StoreId| Config::new(id, data.join(id.to_string()), network.clone()).members(MEMBERS);
+    let config = |id: StoreId| change(Config::new(id, data.join(id.to_string()), network.clone())).members(MEMBERS);
     MEMBERS.map(|id| Store::open(config(id).transactions().split_keys(["m"]).timeout(LONG).first_start(true)).unwrap())
 }
 

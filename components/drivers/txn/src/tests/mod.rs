@@ -8,6 +8,7 @@ mod locks;
 mod long_reads;
 mod lost_locks;
 mod moments;
+mod polled;
 mod reads;
 mod timestamps;
 mod watches;

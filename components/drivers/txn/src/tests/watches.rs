@@ -10,6 +10,7 @@ use proto::kvrpcpb::{CommitRequest, Mutation, Op, PrewriteRequest};
 use types::seed::Rng;
 use types::{ClusterId, KeyRange, SafePoints, Timestamp};
 
+use super::polled::PolledStores;
 use super::world::{Fate, SECOND, World};
 use crate::Protocol;
 use crate::watch::{Batch, Change, Cursor, Hold, Limits, Order, Stall, Start, Watch, WatchError, WatchOptions};
@@ -167,7 +168,8 @@ fn a_copy_equals_the_history_at_each_mark_however_often_the_watch_resumes() {
         let mut world = World::new(&["c", "f"]);
         let order = [Order::Commit, Order::Key, Order::Cheapest][seed as usize % 3];
         let limits = Limits { batch_bytes: 1 << rng.below(12), catch_up_bytes: 1 << (6 + rng.below(7)) };
-        let options = options().order(order).limits(limits).slow(rng.one_in(3));
+        let options = options().order(order).limits(limits).slow(rng.one_in(5));
+        let stores = rng.one_in(2).then(|| PolledStores::new(&world, &[("", 1), ("c", 2), ("f", 1)]));
         let mut history = write_at_random(&mut world, rng, 5);
         let mut watch = world.watch(Start::Snapshot, options.clone());
         let mut copy = BTreeMap::new();
@@ -179,6 +181,10 @@ fn a_copy_equals_the_history_at_each_mark_however_often_the_watch_resumes() {
             history.sort();
             let now = world.present();
             while mark < now {
+                if let Some(stores) = stores.as_ref().filter(|_| rng.one_in(4)) {
+                    stores.lead(["", "c", "f"][rng.below(3) as usize], rng.below(3));
+                    stores.0.lock().is_behind = rng.one_in(3);
+                }
                 let batch = world.batch(&mut watch);
                 for Change { commit, key, value, .. } in batch.changes {
                     assert_eq!(batch.is_snapshot, commit <= start, "seed {seed}");
@@ -473,4 +479,82 @@ fn pages_end_inside_many_locks_and_many_keys() {
     world.shared.forget_new_tasks();
     let keys = world.changes(&mut watch).into_iter().map(|change| change.key);
     assert!(keys.eq((0..9000_u32).map(|key| types::range::copied(key.to_be_bytes()))));
+}
+
+/// The time until a watch has given out a put, which begins while the reader waits. No wish for a mark hurries the reader.
+fn time_to_event(world: &mut World, watch: &mut Watch, key: &'static str) -> Duration {
+    let host = world.client.host().clone();
+    let txn = world.begin(Protocol::OnePhase);
+    txn.put(key, "v");
+    let commit = async {
+        host.sleep(SECOND / 10).await;
+        txn.commit().await.unwrap();
+        host.now()
+    };
+    let event = async {
+        while watch.next().await.unwrap().unwrap().changes.is_empty() {}
+        host.now()
+    };
+    let (committed, seen) = world.run(futures::future::join(commit, event));
+    seen.since(committed)
+}
+
+fn scans(world: &World) -> usize {
+    world.count(|request| matches!(request, Request::Changes(_)))
+}
+
+/// W12. A message takes a millisecond here.
+#[test]
+fn an_event_waits_for_no_timer_and_asks_no_region() {
+    let mut world = World::new(&["m"]);
+    let stores = PolledStores::new(&world, &[("", 1), ("m", 2)]);
+    let mut watch = world.watch(Start::Now, options());
+    for (key, leader) in [("a", 2), ("z", 2), ("z", 1), ("z", 3), ("a", 3)] {
+        stores.lead("m", leader);
+        assert!(time_to_event(&mut world, &mut watch, key) < Duration::from_millis(10));
+    }
+    assert_eq!(scans(&world), 0);
+
+    // An idle watch asks only the two leaders.
+    world.shared.sent.lock().clear();
+    let idle = world.present().plus(10 * SECOND);
+    while world.batch(&mut watch).resolved < Some(idle) {}
+    assert!(world.shared.sent.lock().len() <= 2 * (11 + 15), "{}", world.shared.sent.lock().len());
+}
+
+/// W12: `Changes` fills what no cover has, also while a store is silent. Without read leases there is no cover, but there is news.
+#[test]
+fn gaps_between_the_covers_are_filled() {
+    let mut world = World::new(&["m"]);
+    let stores = PolledStores::new(&world, &[("", 1), ("m", 2)]);
+    let mut watch = world.watch(Start::Now, options());
+    world.batch(&mut watch);
+    stores.0.lock().silent = Some(2);
+    assert!(time_to_event(&mut world, &mut watch, "z") < Duration::from_millis(70));
+    world.pass(5 * SECOND);
+    ["", "m"].into_iter().for_each(|start| stores.lead(start, 0));
+    world.batches(&mut watch);
+    assert!(time_to_event(&mut world, &mut watch, "z") < Duration::from_millis(15));
+}
+
+/// W12: the route of the region still leads to the dead store.
+#[test]
+fn a_new_cover_ends_the_wait_for_a_region() {
+    let mut world = World::new(&[]);
+    let stores = PolledStores::new(&world, &[("", 0)]);
+    let mut watch = world.watch(Start::Now, options());
+    world.put(&["a"], "1");
+    world.rule(|request| if matches!(request, Request::Changes(_)) { Fate::Refuse } else { Fate::Serve });
+    assert!(matches!(world.batch(&mut watch).stall, Some(Stall::Unavailable { .. })));
+    stores.lead("", 3);
+    assert_eq!(text(&world.batch(&mut watch).changes), "a=1");
+}
+
+#[test]
+fn a_late_version_ends_the_watch() {
+    let mut world = World::new(&[]);
+    let stores = PolledStores::new(&world, &[("", 1)]);
+    let mut watch = world.watch(Start::Now, options());
+    stores.0.lock().late = Some(proto::txn::Position { commit_ts: 5, key: "k".into() });
+    assert_eq!(world.failure(&mut watch), WatchError::LateVersion { key: "k".into(), commit: Timestamp(5) });
 }

@@ -42,6 +42,8 @@ pub enum Fate {
     Delay,
 }
 
+/// Serves the calls that are for a store.
+pub type StoreCalls = Box<dyn Fn(StoreId, Request) -> Reply<Answer> + Send>;
 type Rule = Box<dyn FnMut(&Request) -> Fate + Send>;
 
 /// The parts that tasks reach.
@@ -60,6 +62,8 @@ pub struct WorldState {
     pub timestamp_questions: AtomicU64,
     /// Whether the store is of a release without watches.
     pub is_released: AtomicBool,
+    /// Without this, a store refuses such calls, and watches ask each region.
+    pub store_calls: Mutex<Option<StoreCalls>>,
     pub sent: Mutex<Vec<Request>>,
     pub delayed: Mutex<Vec<Request>>,
 }
@@ -246,13 +250,17 @@ impl WorldState {
         regions.iter().for_each(|region| region.pass(now.since(before)));
     }
 
-    fn deliver(&self, call: Call<Request>) -> Reply<Answer> {
+    fn deliver(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
         self.sent.lock().push(call.request.clone());
         if self.is_released.load(Ordering::SeqCst)
             && layer::Wire::encode(&call.request).last() > Some(&LAST_RELEASED_KIND)
         {
             let unknown = <Request as layer::Wire>::decode(Bytes::from_static(&[u8::MAX])).unwrap_err();
             return ready(Err(unknown.into())).boxed();
+        }
+        if call.header.region_id == RegionId::default() {
+            let refused = || ready(Err(RequestError::ServerIsBusy { reason: "the store has no journal" })).boxed();
+            return self.store_calls.lock().as_ref().map_or_else(refused, |serve| serve(to, call.request));
         }
         let fate = self.rule.lock().as_mut().map_or(Fate::Serve, |rule| rule(&call.request));
         let regions = self.regions.lock().clone();
@@ -315,9 +323,9 @@ impl Links<Mvcc> for Wire {
         self.answer((self.0.region(seek).region().clone(), Some(PEER)))
     }
 
-    fn send(&self, _: StoreId, call: Call<Request>) -> Reply<Answer> {
+    fn send(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
         let shared = Arc::clone(&self.0);
-        shared.sleep_until(shared.now() + LATENCY).then(move |()| shared.deliver(call)).boxed()
+        shared.sleep_until(shared.now() + LATENCY).then(move |()| shared.deliver(to, call)).boxed()
     }
 
     /// Each prewrite counts as a written key of each region.

@@ -50,15 +50,26 @@ impl Locks {
         pushed.map(|(start_ts, running)| Pushed { start_ts: *start_ts, min_commit_ts: running.min_commit_ts }).collect()
     }
 
-    /// Resolves or pushes those of the locks that are due. `now` is from the oracle. Returns whether a lock has gone or moved.
-    pub(super) async fn clear(&mut self, met: Vec<LockInfo>, now: Timestamp) -> bool {
+    /// Resolves or pushes those of the locks that are due. The oracle has passed `closed`. Returns whether a lock has gone or moved.
+    pub(super) async fn clear(&mut self, met: Vec<LockInfo>, closed: Timestamp) -> bool {
+        let estimate = self.cluster.oracle().estimate().unwrap_or_default().max(closed);
         let asked = self.cluster.host().now();
         self.running.retain(|_, running| asked.since(running.asked) < MEMORY);
         let mut due: BTreeMap<(u64, Bytes), Vec<LockInfo>> = BTreeMap::new();
-        for lock in met.into_iter().filter(|lock| self.is_due(lock, now, asked)) {
+        for lock in met.into_iter().filter(|lock| self.is_due(lock, estimate, asked)) {
             due.entry((lock.lock_version, lock.primary_lock.clone())).or_default().push(lock);
         }
+        if due.is_empty() {
+            return false;
+        }
         let cluster = &self.cluster;
+        let now = match cluster.timestamp().await {
+            Ok(now) => now,
+            Err(error) => {
+                self.handle.set_stall(Some(Stall::Coordinator { reason: error.to_string() }));
+                return false;
+            }
+        };
         let clear = move |locks: Vec<LockInfo>| async move {
             let cleared = clear_regions(cluster, &locks, now.minus(PUSH_AGE), now).await;
             (locks, cleared)

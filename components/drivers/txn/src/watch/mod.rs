@@ -8,7 +8,8 @@
 //! - A watch that cannot show a change ends with an error. It never skips (W14).
 //! - Nothing runs while no caller reads the watch.
 //!
-//! Reading order: `error`, `cursor`, `hold`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`, `reader`, `stream`.
+//! Reading order: `error`, `cursor`, `hold`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`, `stores`, `polls`,
+//! `reader`, `stream`.
 
 mod batch;
 mod cursor;
@@ -18,8 +19,10 @@ mod hold;
 mod locks;
 mod options;
 mod pages;
+mod polls;
 mod reader;
 mod round;
+mod stores;
 mod stream;
 
 pub use self::batch::{Batch, Change, Previous, Stall};

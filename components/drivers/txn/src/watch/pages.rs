@@ -34,7 +34,6 @@ pub(super) struct Pages {
     upgrade_timeout: Duration,
     options: WatchOptions,
     handle: WatchHandle,
-    /// The stores with a peer of the regions that were met, until `take_stores`.
     stores: Mutex<BTreeSet<StoreId>>,
 }
 
@@ -50,6 +49,11 @@ impl Pages {
     /// A new timestamp.
     pub(super) async fn timestamp(&self) -> Result<Timestamp, WatchError> {
         self.persist(&|reason| Stall::Coordinator { reason }, &|| self.cluster.timestamp()).await
+    }
+
+    /// The stores with a peer of the regions that the rounds have asked since the last call.
+    pub(super) fn take_stores(&self) -> BTreeSet<StoreId> {
+        std::mem::take(&mut self.stores.lock())
     }
 
     /// The request for the changes between a point and a timestamp, without its keys.
@@ -122,7 +126,7 @@ impl Pages {
     }
 
     /// The first region's part of a range, as far as the regions are known, and the rest of the range.
-    pub(super) async fn first_part(&self, range: &KeyRange) -> Result<(KeyRange, Option<KeyRange>), WatchError> {
+    async fn first_part(&self, range: &KeyRange) -> Result<(KeyRange, Option<KeyRange>), WatchError> {
         let stall = |reason| Stall::Unavailable { key: range.start.clone(), reason };
         let (region, own) = self.persist(&stall, &|| Box::pin(self.cluster.locate(&range.start))).await?;
         self.stores.lock().extend(region.peers.iter().map(|peer| peer.store_id));

@@ -14,7 +14,9 @@ use super::handle::WatchHandle;
 use super::locks::Locks;
 use super::options::{Order, WatchOptions};
 use super::pages::Pages;
+use super::polls::Polls;
 use super::round::{Ready, Round};
+use super::stores::Stores;
 use crate::cluster::ClusterSession;
 
 /// Without changes, the reader gives out a mark when the last batch is so old.
@@ -32,6 +34,7 @@ pub(super) struct Reader {
     options: WatchOptions,
     handle: WatchHandle,
     pages: Pages,
+    polls: Polls,
     locks: Locks,
     /// Behind the last batch, or further on if no change lies in between.
     cursor: Cursor,
@@ -44,23 +47,30 @@ pub(super) struct Reader {
     owes_mark: bool,
 }
 
-/// A round or a page that has got as far as it could.
+/// A round that has got as far as it could.
 struct Tried {
     began: Instant,
     ended: Instant,
     /// The timestamp that it should have reached.
     wanted: Timestamp,
-    /// The locks in its way, and a timestamp from the oracle.
+    /// The locks that have held it below `closed`.
     locks: Vec<LockInfo>,
-    now: Timestamp,
+    closed: Timestamp,
 }
 
 impl Reader {
-    pub(super) fn new(cluster: &ClusterSession, cursor: Cursor, options: WatchOptions, handle: WatchHandle) -> Self {
+    pub(super) fn new(
+        cluster: &ClusterSession,
+        stores: Stores,
+        cursor: Cursor,
+        options: WatchOptions,
+        handle: WatchHandle,
+    ) -> Self {
         // A watch is no traffic, so quiet regions still merge (T6).
         let background = cluster.in_background();
         Self {
             pages: Pages::new(&background, options.clone(), handle.clone()),
+            polls: Polls::new(cluster.host().clone(), stores, cursor.range.clone(), options.clone(), handle.clone()),
             locks: Locks::new(&background, handle.clone()),
             mark_due: cluster.host().now(),
             cluster: background,
@@ -118,12 +128,19 @@ impl Reader {
 
     /// Runs one round when it is due, or begins a window.
     async fn follow(&mut self, from: Point) -> Result<(), WatchError> {
-        let wanted = self.wait(from.whole()).await;
+        let done = from.whole();
+        self.wait(done).await;
         let began = self.cluster.host().now();
-        let now = self.pages.timestamp().await?;
-        let mut round = Round::new(from.clone(), now, self.options.limits.catch_up_bytes);
-        if self.options.order != Order::Key {
-            round = self.pages.fill(round, vec![self.cursor.range.clone()], &self.locks.pushed()).await?;
+        let wanted = self.handle.wanted().max(self.polls.stores.news(done));
+        let mut round = if self.options.order == Order::Key {
+            Round::new(from.clone(), self.pages.timestamp().await?, 0)
+        } else {
+            let wanted = if wanted > done && wanted.is_finite() { wanted } else { Timestamp::ZERO };
+            self.polls.round(&self.pages, from.clone(), wanted, self.locks.pushed()).await?
+        };
+        let met = self.pages.take_stores();
+        if !self.options.slow {
+            self.polls.stores.add(met);
         }
         let needs_window = self.options.order == Order::Key || self.options.order == Order::Cheapest && round.is_cut;
         if round.has_progress() && needs_window {
@@ -131,28 +148,29 @@ impl Reader {
         } else if round.has_progress() {
             self.ready = Some(round.take());
         }
-        if !round.is_cut || !round.has_progress() {
+        if !round.has_more || !round.has_progress() {
             let ended = self.cluster.host().now();
-            self.last = Some(Tried { began, ended, wanted, locks: round.locks, now: round.now });
+            self.last = Some(Tried { began, ended, wanted, locks: round.locks, closed: round.now });
         }
         Ok(())
     }
 
-    /// Waits until a round is due. The watch has all changes up to `done`. Returns the timestamp that the round should reach.
-    async fn wait(&mut self, done: Timestamp) -> Timestamp {
-        let Some(Tried { began, ended, wanted, locks, now }) = self.last.take() else { return self.handle.wanted() };
-        let has_moved = self.locks.clear(locks, now).await;
+    /// Waits until a round is due. The watch has all changes up to `done`.
+    async fn wait(&mut self, done: Timestamp) {
+        let Some(Tried { began, ended, wanted, locks, closed }) = self.last.take() else { return };
+        let has_moved = self.locks.clear(locks, closed).await;
         if has_moved || wanted <= done {
             self.backoff = FIRST_BACKOFF;
         }
         if !has_moved && wanted > done {
             self.back_off(began).await;
         } else if !has_moved {
-            // A watch of many regions must not keep the stores busy.
-            let pause = (4 * ended.since(began)).clamp(BLIND_PAUSE, IDLE_PAUSE);
-            unless(self.handle.wanted_above(done), self.cluster.host().executor().sleep_until(began + pause)).await;
+            // A blind watch of many regions must not keep the stores busy.
+            let blind_pause = (4 * ended.since(began)).clamp(BLIND_PAUSE, IDLE_PAUSE);
+            let next = began + if self.polls.stores.is_blind() { blind_pause } else { IDLE_PAUSE };
+            let due = unless(self.handle.wanted_above(done), self.polls.stores.await_news(done));
+            self.cluster.host().before(next, due).await;
         }
-        self.handle.wanted()
     }
 
     /// Keeps the tries that a lock stops apart. A try that has waited for the lock itself needs no pause.
@@ -177,14 +195,16 @@ impl Reader {
         let (response, next) = self.pages.page(&request, &rest, scan.next_key_done).await?;
         // W15: earlier keys are out already, so a lock cannot lower the scan's end.
         if response.resolved_ts < scan.until.0 {
-            let now = self.pages.timestamp().await?;
-            let has_moved = self.locks.clear(response.locks, now).await;
+            let has_moved = self.locks.clear(response.locks, scan.until).await;
             if !has_moved {
                 self.back_off(began).await;
             }
             return Ok(None);
         }
         self.backoff = FIRST_BACKOFF;
+        if let Some(round) = &mut self.last {
+            round.ended = self.cluster.host().now();
+        }
         let to = match next {
             Some((next_key, next_key_done)) => Position::Scanning(Scan { next_key, next_key_done, ..scan }),
             None => Position::At(Point::mark(scan.until)),

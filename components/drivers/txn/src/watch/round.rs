@@ -14,10 +14,12 @@ pub(super) struct Round {
     pub(super) from: Point,
     /// Each answer is complete up to this point. No change above it is kept.
     pub(super) until: Point,
-    /// A timestamp that the oracle has given during the round.
+    /// The largest timestamp at which an answer is closed.
     pub(super) now: Timestamp,
-    /// Whether a bound has lowered `until`, so that more changes are ready.
+    /// Whether the round's own bound has lowered `until`.
     pub(super) is_cut: bool,
+    /// Whether any bound has, so that more changes are ready.
+    pub(super) has_more: bool,
     /// The oldest locks that have lowered `until`.
     pub(super) locks: Vec<LockInfo>,
     changes: BTreeMap<Point, Change>,
@@ -28,7 +30,17 @@ pub(super) struct Round {
 impl Round {
     pub(super) fn new(from: Point, now: Timestamp, max_bytes: usize) -> Self {
         let until = Point::mark(now);
-        Self { from, until, now, is_cut: false, locks: Vec::new(), changes: BTreeMap::new(), bytes: 0, max_bytes }
+        Self {
+            from,
+            until,
+            now,
+            is_cut: false,
+            has_more: false,
+            locks: Vec::new(),
+            changes: BTreeMap::new(),
+            bytes: 0,
+            max_bytes,
+        }
     }
 
     /// Takes an answer that is complete up to a point, for its own keys. Answers may overlap.
@@ -44,6 +56,7 @@ impl Round {
                 && let Some(last_but_one) = self.changes.keys().nth_back(1).cloned()
             {
                 self.is_cut = true;
+                self.has_more = true;
                 self.lower(last_but_one);
             }
         }

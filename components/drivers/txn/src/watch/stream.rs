@@ -18,6 +18,7 @@ use super::handle::WatchHandle;
 use super::hold::{Renewal, check_history};
 use super::options::{Order, Start, WatchOptions};
 use super::reader::Reader;
+use super::stores::Stores;
 use crate::client::Client;
 
 /// A consumer waits at most so long for a batch.
@@ -46,7 +47,17 @@ impl Client {
     ///
     /// # Errors
     /// `HistoryGone`, `OtherCluster`, `Invalid`; `Failed` when the coordinator does not answer within the timeout.
-    pub async fn watch(
+    pub fn watch(
+        &self,
+        cluster: ClusterId,
+        range: KeyRange,
+        start: Start,
+        options: WatchOptions,
+    ) -> BoxFuture<'_, Result<Watch, WatchError>> {
+        Box::pin(self.open_watch(cluster, range, start, options))
+    }
+
+    async fn open_watch(
         &self,
         cluster: ClusterId,
         range: KeyRange,
@@ -55,6 +66,11 @@ impl Client {
     ) -> Result<Watch, WatchError> {
         check(cluster, &range, &start)?;
         let is_new = matches!(start, Start::Now | Start::Snapshot);
+        let mut stores = Stores::new(self.cluster(), range.clone());
+        if !options.slow {
+            stores.subscribe().await;
+        }
+        // After the subscriptions: the journals then reach back to a new start, and the watch scans nothing.
         let now = self.timestamp().await?;
         let position = match start {
             Start::Now => Position::At(Point::mark(now)),
@@ -75,7 +91,7 @@ impl Client {
         };
         let repeat = (start <= now).then(|| empty(&cursor, None));
         let handle = WatchHandle::new();
-        let reader = Reader::new(self.cluster(), cursor, options, handle.clone());
+        let reader = Reader::new(self.cluster(), stores, cursor, options, handle.clone());
         let batches = stream::unfold(reader, |mut reader| async move { Some((reader.next().await, reader)) });
         Ok(Watch {
             batches: Some(batches.boxed()),

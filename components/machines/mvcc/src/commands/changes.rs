@@ -87,7 +87,8 @@ impl Page {
             // No version is wanted, so the page needs no scan.
             rest.end = rest.start.clone();
         }
-        let response = ChangesResponse { resolved_ts: resolved.0, locks, ..response };
+        let keeps_range_deletes = context.mvcc.keeps_range_deletes();
+        let response = ChangesResponse { resolved_ts: resolved.0, locks, keeps_range_deletes, ..response };
         let room = usize::try_from(request.max_bytes).unwrap_or(usize::MAX).clamp(1, MAX_PAGE_BYTES);
         let own = rest.intersect(&context.turn.region().range);
         let after = Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()));

@@ -1,0 +1,119 @@
+//! Three stores that answer `News` and `Poll` from the world's regions, with covers that a test chooses. `mvcc` tests the real ones.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use mvcc::{Answer, Request, change_bytes};
+use parking_lot::Mutex;
+use proto::kvrpcpb::KeyRange;
+use proto::txn::{ChangesRequest, NewsRequest, NewsResponse, PollRequest, PollResponse, Position};
+
+use super::world::{World, WorldState};
+use crate::Client;
+
+/// For watches of all keys.
+#[derive(Clone)]
+pub struct PolledStores(pub Arc<Mutex<Script>>);
+
+#[derive(Clone, Default)]
+pub struct Script {
+    /// The store whose cover has the region that starts at a key; 0 for none.
+    leaders: BTreeMap<&'static str, u64>,
+    pub silent: Option<u64>,
+    /// Whether the journal of store 1 is too short.
+    pub is_behind: bool,
+    pub late: Option<Position>,
+    /// The number of writes that the stores have heard of, and a timestamp at or above them.
+    news: (usize, u64),
+}
+
+impl PolledStores {
+    pub fn new(world: &World, leaders: &[(&'static str, u64)]) -> Self {
+        let stores =
+            Self(Arc::new(Mutex::new(Script { leaders: leaders.iter().copied().collect(), ..Script::default() })));
+        let serving = stores.clone();
+        let world_state = Arc::downgrade(&world.shared);
+        *world.shared.store_calls.lock() = Some(Box::new(move |store, request| {
+            let stores = serving.clone();
+            let world = world_state.upgrade().unwrap();
+            let answer = async move {
+                if stores.0.lock().silent == Some(store.0) {
+                    return std::future::pending().await;
+                }
+                match request {
+                    Request::News(request) => Answer::News(stores.news(&world, &world.client(), request).await),
+                    Request::Poll(request) => Answer::Poll(stores.poll(&world, store.0, request).await),
+                    other => panic!("{other:?} is for a region"),
+                }
+            };
+            answer.map(Ok).boxed()
+        }));
+        stores
+    }
+
+    pub fn lead(&self, start: &'static str, store: u64) {
+        self.0.lock().leaders.insert(start, store);
+    }
+
+    async fn news(&self, world: &WorldState, client: &Client, request: NewsRequest) -> NewsResponse {
+        for _ in 0..request.wait_ms / 2 {
+            let writes = world.sent.lock().iter().filter(|sent| matches!(sent, Request::Prewrite(_))).count();
+            if writes > self.0.lock().news.0 {
+                let now = client.timestamp().await.unwrap();
+                self.0.lock().news = (writes, now.0);
+            }
+            let (_, news_ts) = self.0.lock().news;
+            if news_ts > request.after_ts {
+                return NewsResponse { news_ts, stores: Vec::new() };
+            }
+            client.host().sleep(Duration::from_millis(2)).await;
+        }
+        NewsResponse { news_ts: 0, stores: vec![1, 2, 3] }
+    }
+
+    async fn poll(&self, world: &Arc<WorldState>, store: u64, request: PollRequest) -> PollResponse {
+        let closed_ts = world.client().timestamp().await.unwrap().0;
+        let Script { leaders, is_behind, late, .. } = self.0.lock().clone();
+        let cover_changed = vec![KeyRange::default()];
+        let mut answer = PollResponse { closed_ts, resolved_ts: closed_ts, cover_changed, late, ..Default::default() };
+        let ends = leaders.keys().skip(1).copied().chain([""]);
+        for ((start, _), end) in leaders.iter().zip(ends).filter(|((_, leader), _)| **leader == store) {
+            let range = KeyRange { start_key: Bytes::from(*start), end_key: Bytes::from(end) };
+            answer.cover_within.push(range.clone());
+            if is_behind && store == 1 {
+                answer.behind.push(range);
+                continue;
+            }
+            let changes = ChangesRequest {
+                start_key: range.start_key,
+                end_key: range.end_key,
+                after_ts: request.after_ts,
+                after_key: request.after_key.clone(),
+                at_ts: closed_ts,
+                pushed: request.pushed.clone(),
+                max_bytes: u64::MAX,
+                ..Default::default()
+            };
+            let Ok(Answer::Changes(page)) = world.serve(start, changes.into()).await else { panic!("no page") };
+            answer.resolved_ts = answer.resolved_ts.min(page.resolved_ts);
+            answer.changes.extend(page.changes);
+            answer.locks.extend(page.locks);
+        }
+        answer.changes.retain(|change| change.commit_ts <= answer.resolved_ts);
+        answer.changes.sort_by_key(|change| (change.commit_ts, change.key.clone()));
+        let sizes = answer.changes.iter().scan(0, |sum, change| {
+            *sum += change_bytes(change);
+            Some(*sum - change_bytes(change))
+        });
+        let fitting = sizes.take_while(|before| *before < request.max_bytes as usize).count();
+        if fitting < answer.changes.len() {
+            answer.changes.truncate(fitting);
+            answer.full =
+                answer.changes.last().map(|last| Position { commit_ts: last.commit_ts, key: last.key.clone() });
+        }
+        answer
+    }
+}

@@ -1,0 +1,214 @@
+//! One round (W12): the stores answer for their covers, and `Changes` fills the gaps between the covers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use layer::{BoxFuture, Host};
+use mvcc::Mvcc;
+use proto::txn::{PollRequest, PollResponse, Position, Pushed};
+use types::{KeyRange, KeySet, StoreId, Timestamp};
+
+use super::cursor::{Keys, Point};
+use super::error::WatchError;
+use super::handle::WatchHandle;
+use super::options::WatchOptions;
+use super::pages::Pages;
+use super::round::Round;
+use super::stores::{Stores, ranges};
+
+/// A round waits so long for the stores before it asks the regions. Then it polls again after each such time.
+const PATIENCE: Duration = Duration::from_millis(50);
+
+/// The rounds of one watch.
+pub(super) struct Polls {
+    pub(super) stores: Stores,
+    host: Host<Mvcc>,
+    range: KeyRange,
+    options: WatchOptions,
+    handle: WatchHandle,
+    /// Covers that span the range. While they stay, a round need not walk through 100,000 regions.
+    spanning: Vec<Arc<KeySet>>,
+}
+
+/// The polls of one round.
+struct Polling {
+    from: Point,
+    request: PollRequest,
+    /// The stores with a poll in `flying`.
+    asked: BTreeSet<StoreId>,
+    flying: FuturesUnordered<BoxFuture<'static, (StoreId, Option<PollResponse>)>>,
+    /// Each store's last answer, with the keys for which it holds.
+    answers: BTreeMap<StoreId, (Arc<KeySet>, PollResponse)>,
+    /// Whether a journal does not reach back to `from`. No poll can then end the round.
+    is_behind: bool,
+}
+
+impl Polls {
+    pub(super) fn new(
+        host: Host<Mvcc>,
+        stores: Stores,
+        range: KeyRange,
+        options: WatchOptions,
+        handle: WatchHandle,
+    ) -> Self {
+        Self { stores, host, range, options, handle, spanning: Vec::new() }
+    }
+
+    /// The changes behind a point. The stores wait a moment for the locks below `wanted`, unless that is zero.
+    pub(super) async fn round(
+        &mut self,
+        pages: &Pages,
+        from: Point,
+        wanted: Timestamp,
+        pushed: Vec<Pushed>,
+    ) -> Result<Round, WatchError> {
+        let request = PollRequest {
+            after_ts: from.commit.0,
+            after_key: from.key(),
+            wanted_ts: wanted.0,
+            previous: self.options.previous,
+            pushed,
+            max_bytes: u32::try_from(self.options.limits.batch_bytes).unwrap_or(u32::MAX),
+            ..PollRequest::default()
+        };
+        let (asked, flying, answers) = Default::default();
+        let mut polling = Polling { from, request, asked, flying, answers, is_behind: false };
+        let host = self.host.clone();
+        let is_spanned = host.before(host.now() + PATIENCE, self.poll_twice(&mut polling)).await.transpose()?;
+        let filled = if is_spanned == Some(true) { None } else { self.fill(pages, &mut polling).await? };
+        self.stores.note_round(|store| polling.answers.contains_key(&store), filled.is_some());
+        Ok(filled
+            .or_else(|| self.join(polling.from, polling.answers.into_values()))
+            .expect("the answers span the range"))
+    }
+
+    /// The round with `Changes` for the keys without an answer. `None` if further polls have spanned the range first.
+    async fn fill(&mut self, pages: &Pages, polling: &mut Polling) -> Result<Option<Round>, WatchError> {
+        // A full answer would end the round after 1 MiB, and the next round would scan the gaps again.
+        let whole = || polling.answers.values().filter(|(_, answer)| answer.full.is_none());
+        let mut gaps = KeySet::default();
+        gaps.insert(&self.range);
+        whole().flat_map(|(keys, _)| keys.ranges()).for_each(|range| gaps.remove(&range));
+        let answered = self.join(polling.from.clone(), whole().cloned());
+        let from = polling.from.clone();
+        let pushed = polling.request.pushed.clone();
+        let max_bytes = self.options.limits.catch_up_bytes;
+        let filled = async {
+            let round = match answered {
+                Some(round) => round,
+                None => Round::new(from, pages.timestamp().await?, max_bytes),
+            };
+            pages.fill(round, gaps.ranges().collect(), &pushed).await
+        };
+        // `Changes` may hang at a dead leader, whose successor is in a cover already.
+        match select(pin!(filled), pin!(self.poll_on(polling))).await {
+            Either::Left((round, _)) => round.map(Some),
+            Either::Right((spanned, _)) => spanned.map(|()| None),
+        }
+    }
+
+    /// Polls the stores that have led the range, and all stores if a leader has moved. Returns whether the answers span the range.
+    async fn poll_twice(&mut self, polling: &mut Polling) -> Result<bool, WatchError> {
+        for wants_all in [false, true] {
+            self.send(polling, wants_all);
+            let is_spanned = self.receive(polling).await?;
+            if is_spanned || polling.is_behind {
+                return Ok(is_spanned);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Polls until the answers span the range.
+    async fn poll_on(&mut self, polling: &mut Polling) -> Result<(), WatchError> {
+        let host = self.host.clone();
+        while !polling.is_behind && !self.stores.is_blind() {
+            let next = host.now() + PATIENCE;
+            let is_spanned = host.before(next, self.receive(polling)).await.transpose()?;
+            if is_spanned == Some(true) {
+                return Ok(());
+            }
+            host.executor().sleep_until(next).await;
+            self.send(polling, true);
+        }
+        std::future::pending().await
+    }
+
+    fn send(&self, polling: &mut Polling, wants_all: bool) {
+        for store in self.stores.to_poll(wants_all) {
+            let is_free = polling.asked.insert(store);
+            if is_free {
+                polling
+                    .flying
+                    .push(self.stores.poll(store, &polling.request).map(move |answer| (store, answer)).boxed());
+            }
+        }
+    }
+
+    /// Takes answers until they span the range, or no poll is left. Returns whether they span the range.
+    async fn receive(&mut self, polling: &mut Polling) -> Result<bool, WatchError> {
+        while let Some((store, answer)) = polling.flying.next().await {
+            polling.asked.remove(&store);
+            let Some(answer) = answer else { continue };
+            WatchError::check_history(answer.oldest_ts)?;
+            if let Some(Position { commit_ts, key }) = answer.late {
+                return Err(WatchError::LateVersion { key, commit: Timestamp(commit_ts) });
+            }
+            self.handle.note_store(answer.keeps_range_deletes);
+            polling.is_behind |= !answer.behind.is_empty();
+            let mut keys = self.stores.cover(store, &answer);
+            ranges(&answer.unsure)
+                .chain(ranges(&answer.behind))
+                .for_each(|range| Arc::make_mut(&mut keys).remove(&range));
+            // The R of an answer without keys says nothing. An earlier answer of the store still holds.
+            if !keys.is_empty() {
+                polling.answers.insert(store, (keys, answer));
+            }
+            let is_spanned = self.note_spanning(polling.answers.values().map(|(keys, _)| Arc::clone(keys)).collect());
+            if is_spanned {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether some sets span the range.
+    fn note_spanning(&mut self, sets: Vec<Arc<KeySet>>) -> bool {
+        let is_among = |known: &Arc<KeySet>| sets.iter().any(|set| Arc::ptr_eq(set, known));
+        let is_known = !self.spanning.is_empty() && self.spanning.iter().all(is_among);
+        let is_spanned = is_known || spans(&sets, self.range.clone());
+        if is_spanned {
+            self.spanning = sets;
+        }
+        is_spanned
+    }
+
+    /// The round of some answers; `None` without any.
+    fn join(&self, from: Point, answers: impl Iterator<Item = (Arc<KeySet>, PollResponse)>) -> Option<Round> {
+        let answers: Vec<PollResponse> = answers.map(|(_, answer)| answer).collect();
+        let now = Timestamp(answers.iter().map(|answer| answer.closed_ts).max()?);
+        let mut round = Round::new(from, now, self.options.limits.catch_up_bytes);
+        for PollResponse { resolved_ts, full, changes, locks, .. } in answers {
+            round.has_more |= full.is_some();
+            let full = full.map(|last| Point { commit: Timestamp(last.commit_ts), keys: Keys::UpTo(last.key) });
+            round.add(full.unwrap_or(Point::mark(Timestamp(resolved_ts))), changes, locks);
+        }
+        Some(round)
+    }
+}
+
+/// Whether each key of a range is in one of the sets. The walk ends at the first gap.
+fn spans(sets: &[Arc<KeySet>], mut rest: KeyRange) -> bool {
+    loop {
+        let first = |set: &Arc<KeySet>| set.within(&rest).next().filter(|part| part.start == rest.start);
+        match sets.iter().find_map(first) {
+            Some(part) if part.end != rest.end => rest.start = part.end,
+            last => return last.is_some(),
+        }
+    }
+}
