@@ -318,6 +318,30 @@ tests:
       - {eval_time: 55m, expr: *firing, exp_samples: []}
       - {eval_time: 80m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSafePointStandsStill"}', value: 2}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardBackupBehind
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="backup-behind"}', values: 0x29 1x29 0x60}
+    promql_expr_test:
+      - {eval_time: 32m, expr: *firing, exp_samples: []}
+      - {eval_time: 50m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardBackupBehind"}', value: 1}]}
+      - {eval_time: 90m, expr: *firing, exp_samples: []}
+  - name: RaftyardHoldForgotten
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="hold-forgotten"}', values: 0x29 1x29 0x60}
+    promql_expr_test:
+      - {eval_time: 32m, expr: *firing, exp_samples: []}
+      - {eval_time: 50m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardHoldForgotten"}', value: 1}]}
+      - {eval_time: 90m, expr: *firing, exp_samples: []}
+  - name: RaftyardWatchStalled
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="watch-stalled"}', values: 0x29 1x29 0x60}
+    promql_expr_test:
+      - {eval_time: 32m, expr: *firing, exp_samples: []}
+      - {eval_time: 50m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardWatchStalled"}', value: 1}]}
+      - {eval_time: 90m, expr: *firing, exp_samples: []}
   - name: RaftyardSweepsFail
     interval: 1m
     input_series:

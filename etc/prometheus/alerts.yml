@@ -313,6 +313,30 @@ groups:
           summary: "Run `raftyard ctl health`, and remove what holds the GC safe point: old versions fill the disks."
           runbook: docs/alerts.md#old-versions-stay
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#old-versions-stay"
+      - alert: RaftyardBackupBehind
+        expr: sum by (cluster) (raftyard_health_problems{kind="backup-behind"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start the log backup whose hold `raftyard ctl health` names: new writes have no backup."
+          runbook: docs/alerts.md#a-hold-is-old
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-hold-is-old"
+      - alert: RaftyardHoldForgotten
+        expr: sum by (cluster) (raftyard_health_problems{kind="hold-forgotten"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start the watcher whose hold `raftyard ctl health` names, or remove the hold: old versions fill the disks."
+          runbook: docs/alerts.md#a-hold-is-old
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-hold-is-old"
+      - alert: RaftyardWatchStalled
+        expr: sum by (cluster) (raftyard_health_problems{kind="watch-stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`, and remove the cause that it names: a watch gives no changes."
+          runbook: docs/alerts.md#a-watch-stands-still
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-watch-stands-still"
       - alert: RaftyardSweepsFail
         expr: sum by (cluster) (raftyard_health_problems{kind="sweeps-fail"}) > 0
         for: 30m

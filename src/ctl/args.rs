@@ -13,6 +13,7 @@ use super::data::DataCommand;
 use super::error::CtlError;
 use super::range::RangeArgs;
 use super::recover::RecoverArgs;
+use super::watch::WatchArgs;
 
 /// The default addresses of a playground or a single coordinator, and of a server.
 pub const DEFAULT_PD: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:20160"];
@@ -150,6 +151,13 @@ pub enum CtlCommand {
     Top,
     /// Show the locks of transactions that have run for a while, and the transactions that wait for them.
     Locks(LocksArgs),
+    /// Print a JSON line for each put and delete of a range, in the order of their commits.
+    Watch(WatchArgs),
+    /// Show the holds that keep old versions for watchers and log backups, or remove one.
+    Hold {
+        #[command(subcommand)]
+        command: Option<HoldCommand>,
+    },
     /// Show stores, remove a store, or take its leaders away.
     Store(StoreArgs),
     /// Show regions.
@@ -234,6 +242,7 @@ impl CtlCommand {
             Self::Config { command } => matches!(command, Some(ConfigCommand::Set { .. })),
             Self::Scheduler { command } => !matches!(command, None | Some(SchedulerCommand::Show)),
             Self::Rule { command } => !matches!(command, None | Some(RuleCommand::Show)),
+            Self::Hold { command } => matches!(command, Some(HoldCommand::Remove { .. })),
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
@@ -283,6 +292,19 @@ pub struct LocksArgs {
 
 fn age(text: &str) -> Result<Duration, &'static str> {
     types::units::duration(text).ok_or("give a time with a unit, such as 0s, 90s or 30m")
+}
+
+/// What may be done with holds; without any of these, they are shown.
+#[derive(Clone, Debug, Subcommand)]
+pub enum HoldCommand {
+    /// Show all holds, the oldest first.
+    #[command(alias = "show")]
+    List,
+    /// Remove a hold, so that its old versions can be deleted.
+    Remove {
+        /// The hold's name.
+        name: String,
+    },
 }
 
 /// `raftyard ctl store`.

@@ -5,6 +5,7 @@ use std::io;
 use backup::BackupError;
 use client::admin::AskError;
 pub use client::admin::Whom;
+use client::feed::FeedError;
 use client::{ClientError, PdError};
 use coordinator::recovery::RecoverError;
 use types::limits::MAX_VALUE_BYTES;
@@ -46,6 +47,9 @@ pub enum CtlError {
     /// A transaction failed.
     #[error(transparent)]
     Txn(#[from] txn::Error),
+    /// A watch cannot go on.
+    #[error(transparent)]
+    Feed(#[from] FeedError),
     /// A backup, a restore, an import or an export has failed.
     #[error(transparent)]
     Backup(#[from] BackupError),
@@ -148,6 +152,7 @@ impl CtlError {
             Self::Ask(error) => return error.code(),
             Self::Client(error) => return error.code(),
             Self::Txn(error) => return error.code(),
+            Self::Feed(error) => return error.code(),
             Self::Backup(error) => return error.code(),
             Self::Recover(error) => return error.code(),
             Self::Missing(_) => "RY-DATA-001",
@@ -202,7 +207,8 @@ impl CtlError {
             Self::Txn(txn::Error::Request(RequestError::DiskFull { .. })) => STATUS_REFUSED,
             Self::Txn(txn::Error::Request(error)) if error.is_retryable() => STATUS_UNREACHABLE,
             Self::Txn(txn::Error::Undetermined { .. }) => STATUS_UNREACHABLE,
-            Self::Txn(_) => STATUS_REFUSED,
+            Self::Feed(FeedError::Interrupted { .. }) => STATUS_UNREACHABLE,
+            Self::Txn(_) | Self::Feed(_) => STATUS_REFUSED,
             Self::Backup(error) => match error {
                 BackupError::Usage(_)
                 | BackupError::Line { .. }

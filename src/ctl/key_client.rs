@@ -7,9 +7,6 @@ use types::{ClusterKind, KeyRange};
 
 use super::error::CtlError;
 
-/// Keys that one transaction of a range's deletion removes.
-const DELETES_AT_ONCE: usize = 512;
-
 /// A client of the cluster's kind; cheap to clone.
 #[derive(Clone)]
 pub enum KeyClient {
@@ -91,16 +88,7 @@ impl KeyClient {
                 client.region_range(range.start.clone()).await?;
                 client.delete_range(range).await?;
             }
-            Self::Txn(client) => {
-                let mut rest = Some(range);
-                while let Some(range) = rest {
-                    let (pairs, behind) = client.snapshot(client.timestamp().await?).scan_page(range).await?;
-                    for pairs in pairs.chunks(DELETES_AT_ONCE) {
-                        self.write_all(pairs.iter().map(|(key, _)| (key.clone(), None)).collect()).await?;
-                    }
-                    rest = behind;
-                }
-            }
+            Self::Txn(client) => client.delete_range(range).await?,
         }
         Ok(())
     }

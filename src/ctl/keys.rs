@@ -55,6 +55,11 @@ impl Notation {
         }
     }
 
+    /// The notation of JSON lines that goes with this one.
+    pub fn of_files(self) -> backup::Notation {
+        if self == Self::Hex { backup::Notation::Hex } else { backup::Notation::Text }
+    }
+
     /// The lower bound of a range.
     pub fn start(self, key: &[u8]) -> String {
         if key.is_empty() { "(first)".to_owned() } else { self.show(key) }

@@ -16,6 +16,7 @@ pub mod data;
 pub mod error;
 mod everywhere;
 pub mod health;
+mod hold;
 pub mod key_client;
 pub mod keys;
 mod locks;
@@ -30,6 +31,7 @@ mod rule_file;
 pub mod scheduler;
 mod store;
 mod top;
+mod watch;
 
 use std::time::Duration;
 
@@ -58,8 +60,8 @@ use output::{Output, left, right, table, tell_decision};
 /// [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
     let runtime = match args.command {
-        // An export blocks on its pipe, and a task must renew its barrier meanwhile (K9).
-        CtlCommand::Bulk(backup::BulkCommand::Export { .. }) => {
+        // An export blocks on its pipe, and a task must renew its barrier meanwhile (K9). A watch must answer its server's pings.
+        CtlCommand::Bulk(backup::BulkCommand::Export { .. }) | CtlCommand::Watch(_) => {
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?
         }
         _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
@@ -162,6 +164,8 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         CtlCommand::Bulk(command) => backup::run(args, cluster, output, command).await,
         CtlCommand::Recover(wanted) => recover::run(args, cluster, output, wanted).await,
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
+        CtlCommand::Watch(wanted) => watch::run(args, cluster, output, wanted).await,
+        CtlCommand::Hold { command } => hold::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Store(wanted) => store::run(args, cluster, output, wanted).await,
         CtlCommand::Region(wanted) => region::run(cluster, output, wanted).await,
         CtlCommand::Operator { command } => operator::run(args, cluster, output, command.as_ref()).await,

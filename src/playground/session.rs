@@ -260,6 +260,10 @@ impl Session {
     fn ctl(&self, words: &[String]) -> Result<(), PlaygroundError> {
         let pd = self.cluster.coordinator_addresses().0.to_owned();
         match CtlLine::try_parse_from(words) {
+            // It would take the playground's signals, and end its process.
+            Ok(CtlLine { command: ctl::args::CtlCommand::Watch(_), .. }) => {
+                Err(CtlError::Usage(format!("run `raftyard ctl --pd {pd} watch` in another terminal")).into())
+            }
             Ok(line) => {
                 Ok(self.env.wait(ctl::run_async(CtlArgs { yes: line.yes, ..CtlArgs::new(pd, line.command) }))??)
             }

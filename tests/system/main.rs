@@ -29,3 +29,4 @@ mod restarts;
 mod stateful_set;
 mod support;
 mod tikv_client;
+mod watches;

@@ -32,7 +32,6 @@ use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;
 use super::error::CtlError;
-use super::keys::Notation;
 use super::output::{Output, bytes, card, duration, tell_decision};
 use super::range::RangeArgs;
 
@@ -284,7 +283,7 @@ impl Bulk<'_> {
     }
 
     fn notation(&self) -> backup::Notation {
-        if self.output.keys == Notation::Hex { backup::Notation::Hex } else { backup::Notation::Text }
+        self.output.keys.of_files()
     }
 
     fn amounts(&self, contents: Contents) -> Value {

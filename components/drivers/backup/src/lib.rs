@@ -55,5 +55,5 @@ pub use reader::Backup;
 pub use record::Record;
 pub use replay::pairs_at;
 pub use restore::{RestoreOptions, restore};
-pub use text::{FAILED_EXPORT, Notation, Records, TextOptions};
+pub use text::{FAILED_EXPORT, Notation, Records, TextOptions, json_member};
 pub use transfer::{ExportOptions, export, import};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use layer::Host;
+use layer::{BoxFuture, Host};
 use mvcc::Mvcc;
 use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, LockInfo};
 use proto::txn::WaitsRequest;
@@ -17,7 +17,10 @@ use crate::lease_records::Records;
 use crate::oracle::Oracle;
 use crate::resolve_locks::{OldLocks, resolve_locks};
 use crate::snapshot::Snapshot;
-use crate::transaction::{Transaction, TxnOptions};
+use crate::transaction::{Isolation, Transaction, TxnOptions};
+
+/// Most keys that one transaction of a range's deletion removes: as many as fit one request (T22).
+const DELETES_AT_ONCE: usize = 512;
 
 /// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of regions.
 ///
@@ -148,6 +151,37 @@ impl Client {
             }
             retry.pause_or(error).await?;
         }
+    }
+
+    /// Deletes the keys of a range in transactions of at most 512 deletes, so snapshots keep the keys and watches show the deletes
+    /// (W16). A key that is written meanwhile may stay.
+    ///
+    /// # Errors
+    /// When a transaction does not commit within the timeout. A part of the range may be gone then; call again.
+    pub fn delete_range(&self, range: KeyRange) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.delete_keys(range))
+    }
+
+    async fn delete_keys(&self, range: KeyRange) -> Result<(), Error> {
+        let options = TxnOptions { isolation: Isolation::Snapshot, ..TxnOptions::default() };
+        let mut rest = Some(range);
+        let mut retry = self.cluster.retry();
+        while let Some(range) = rest.clone() {
+            // The scan is at the start of the transaction, so of two callers only one deletes a key.
+            let start_ts = self.timestamp().await?;
+            let (pairs, behind) = self.snapshot(start_ts).scan_keys(range, DELETES_AT_ONCE).await?;
+            let txn = Transaction::new(self.cluster.clone(), options.clone(), Some(start_ts));
+            pairs.iter().for_each(|(key, _)| txn.delete(key));
+            match txn.commit().await {
+                Ok(_) => {
+                    rest = behind;
+                    retry = self.cluster.retry();
+                }
+                Err(error) if error.is_conflict() => retry.pause_or(error).await?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Deletes all versions and locks of a range, region by region (T15). This is no transaction: snapshots lose the keys too, and a

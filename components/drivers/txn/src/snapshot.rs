@@ -144,6 +144,12 @@ impl Snapshot {
         self.read_pages(range, limits, Direction::Forward).await
     }
 
+    /// The first keys of a range with empty values, and the rest of the range.
+    pub(crate) async fn scan_keys(&self, range: KeyRange, most: usize) -> Result<(Pairs, Option<KeyRange>), Error> {
+        let limits = Limits { first_page: most, pairs: most, bytes: usize::MAX, keys_only: true };
+        self.read_pages(range, limits, Direction::Forward).await
+    }
+
     /// The value of a key, with its commit timestamp.
     pub async fn get_versioned(&self, key: Bytes) -> Result<Option<Versioned>, Error> {
         let found = self.read_key(key.clone(), true).await?;

@@ -3,6 +3,7 @@
 //! - [`RawClient`] reads and writes keys. It finds the region of each key, asks the region's leader, and retries when
 //!   an answer allows it. Load generators, benches, tests and tools use it.
 //! - [`layer`](mod@crate::layer) carries the calls of a layer, and gives tools a client of transactions.
+//! - [`feed`] reads the stream of a watch, at one server after the other.
 //! - [`PdClient`] talks to the coordinator. Stores register, send reports and learn addresses with it, and
 //!   the other clients find regions with it. For transactions it is the oracle.
 //! - [`http::request`] sends one HTTP request to a store's status port or to the coordinator.
@@ -20,6 +21,7 @@
 //! Reading order: [`pd`], then [`raw`] and [`layer`](mod@crate::layer); [`http`] and [`survey`] are independent.
 
 pub mod admin;
+pub mod feed;
 pub mod http;
 pub mod layer;
 pub mod pd;

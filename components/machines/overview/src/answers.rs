@@ -15,6 +15,7 @@ use types::{PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, hex};
 
 use crate::collection::Collection;
 use crate::condition::RegionCondition;
+use crate::watches::Watches;
 
 /// Stores.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -191,6 +192,9 @@ pub struct StoreNow {
     /// Only a store that serves transactions tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub collection: Option<Collection>,
+    /// Only a store with streams of watches tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watches: Option<Watches>,
     /// Only a store with much garbage in blob files tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blob_garbage: Option<BlobGarbage>,

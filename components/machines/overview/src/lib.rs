@@ -29,6 +29,7 @@ pub mod quorum;
 pub mod selection;
 mod summary;
 pub mod trial;
+pub mod watches;
 
 pub use condition::{Counts, RegionCondition};
 pub use findings::PendingFindings;

@@ -13,9 +13,13 @@ use crate::condition::{Counts, RegionCondition};
 use crate::poll::Poll;
 use crate::problem::{Outage, Problem, find, notices};
 use crate::summary::{RegionSummary, is_missing};
+use crate::watches::HoldRow;
 
 /// Most operators that are shown.
 const MAX_OPERATORS: usize = 100;
+
+/// Most holds that are shown.
+const MAX_HOLDS: usize = 100;
 
 /// A cluster at a glance.
 #[derive(Clone, Debug, Serialize)]
@@ -32,6 +36,8 @@ pub struct Overview {
     pub kind: String,
     /// Only a transactional cluster has them.
     pub safe_points: Option<SafePointsRow>,
+    /// The oldest holds of watches and log backups.
+    pub holds: Vec<HoldRow>,
     /// The most severe first.
     pub problems: Vec<Problem>,
     pub outage: Option<Outage>,
@@ -152,6 +158,7 @@ impl Overview {
             coordinator_voters: poll.hosting.voters.clone(),
             kind: poll.kind.to_string(),
             safe_points: poll.safe_points(),
+            holds: poll.holds.iter().take(MAX_HOLDS).cloned().collect(),
             outage: Outage::find(&problems, summary.counts(), region_count),
             problems,
             notices: notices(poll),

@@ -11,6 +11,7 @@ use crate::collection::{Barrier, Collection, SafePointsRow};
 use crate::hosting::Hosting;
 use crate::quorum::Probes;
 use crate::trial::Trial;
+use crate::watches::HoldRow;
 
 /// A store with an unfinished round of this age proves nothing: its regions' reports are as old as the round.
 pub(crate) const HANGS_MS: u64 = 1000;
@@ -30,6 +31,8 @@ pub struct Poll {
     pub kind: ClusterKind,
     /// What holds the safe points back.
     pub barriers: Vec<Barrier>,
+    /// The holds among the barriers, the oldest first.
+    pub holds: Vec<HoldRow>,
     /// How regions are placed.
     pub settings: Settings,
     /// The schedulers and the rules.

@@ -14,6 +14,7 @@ mod stores;
 #[cfg(test)]
 mod tests;
 mod timestamps;
+mod watches;
 
 use std::collections::BTreeSet;
 
@@ -121,6 +122,12 @@ kinds! {
     EvictionStalled = "eviction-stalled",
     /// The schedulers have waited for reports for long.
     SchedulersWait = "schedulers-wait",
+    /// The hold of a log backup has not moved for long.
+    BackupBehind = "backup-behind",
+    /// A watch has waited for long for a lock, a region or the coordinator.
+    WatchStalled = "watch-stalled",
+    /// The hold of a watcher is older than the life time of old versions.
+    HoldForgotten = "hold-forgotten",
     /// Old versions are not collected.
     SafePointStill = "safe-point-still",
     /// A store cannot delete the old versions of some regions.
@@ -197,6 +204,7 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     problems.extend(clients::find(poll));
     problems.extend(isolation::find(poll, summary));
     problems.extend(timestamps::find(poll));
+    problems.extend(watches::find(poll));
     for (what, cause) in &poll.unanswered {
         problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
     }
@@ -216,12 +224,22 @@ pub(crate) fn notices(poll: &Poll) -> Vec<String> {
         .into_iter()
         .chain(collection::notice(poll))
         .chain(timestamps::notice(poll))
+        .chain(watches::notice(poll))
         .collect()
 }
 
 /// Such as "1 region" and "2 regions".
 fn count(number: u64, word: &str) -> String {
     format!("{number} {word}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Such as "90 seconds" and "3 hours".
+fn time(seconds: u64) -> String {
+    match seconds {
+        0..120 => count(seconds, "second"),
+        120..7200 => count(seconds / 60, "minute"),
+        _ => count(seconds / 3600, "hour"),
+    }
 }
 
 /// The word that agrees with so many ids.

@@ -16,8 +16,8 @@ use types::ClusterKind;
 
 use self::csv::Table;
 pub use self::fields::Notation;
-pub use self::json::FAILED_EXPORT;
 pub(crate) use self::json::json_line;
+pub use self::json::{FAILED_EXPORT, member as json_member};
 use self::lines::{Line, Lines};
 use crate::error::{BackupError, Result};
 use crate::record::Record;

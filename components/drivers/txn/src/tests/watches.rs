@@ -13,7 +13,7 @@ use types::{ClusterId, KeyRange, SafePoints, Timestamp};
 use super::polled::PolledStores;
 use super::world::{Fate, SECOND, World};
 use crate::Protocol;
-use crate::watch::{Batch, Change, Cursor, Hold, Limits, Order, Stall, Start, Watch, WatchError, WatchOptions};
+use crate::watch::{Batch, Change, Cursor, Hold, Limits, Order, Spare, Stall, Start, Watch, WatchError, WatchOptions};
 
 const CLUSTER: ClusterId = ClusterId(7);
 /// Each batch has one change, and each round two.
@@ -557,4 +557,26 @@ fn a_late_version_ends_the_watch() {
     let mut watch = world.watch(Start::Now, options());
     stores.0.lock().late = Some(proto::txn::Position { commit_ts: 5, key: "k".into() });
     assert_eq!(world.failure(&mut watch), WatchError::LateVersion { key: "k".into(), commit: Timestamp(5) });
+}
+
+#[test]
+fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
+    let mut world = World::new(&[]);
+    let start = world.present();
+    (0..12).for_each(|_| world.put(&["a"], "v"));
+    let options = WatchOptions { limits: TINY, slow: true, spare: Some(Spare::new(0)), ..options() };
+    let [mut first, mut second, mut third] = [(); 3].map(|()| world.watch(Start::After(start), options.clone()));
+    let rounds = |world: &mut World, watch: &mut Watch, changes: usize| {
+        let so_far = |world: &World| {
+            world.count(|request| matches!(request, Request::Changes(page) if page.start_key_done_ts == 0))
+        };
+        let before = so_far(world);
+        (0..changes).for_each(|_| assert_eq!(world.batch(watch).changes.len(), 1));
+        so_far(world) - before
+    };
+    assert_eq!(rounds(&mut world, &mut first, 11), 2);
+    assert!(rounds(&mut world, &mut second, 12) > 2, "the first reader has the only loan");
+    world.batches(&mut first);
+    world.batches(&mut first);
+    assert_eq!(rounds(&mut world, &mut third, 12), 2);
 }

@@ -96,6 +96,11 @@ impl WatchHandle {
         self.0.lock().status.stall = stall;
     }
 
+    /// Ends this stall, unless another request has named another one since.
+    pub(super) fn end_stall(&self, stall: &Stall) {
+        self.0.lock().status.stall.take_if(|named| named == stall);
+    }
+
     /// Takes the setting that a store's answer names.
     pub(super) fn note_store(&self, keeps_range_deletes: bool) {
         self.0.lock().misses_range_deletes |= !keeps_range_deletes;

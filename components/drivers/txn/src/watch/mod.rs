@@ -8,7 +8,7 @@
 //! - A watch that cannot show a change ends with an error. It never skips (W14).
 //! - Nothing runs while no caller reads the watch.
 //!
-//! Reading order: `error`, `cursor`, `hold`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`, `stores`, `polls`,
+//! Reading order: `error`, `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`, `stores`, `polls`,
 //! `reader`, `stream`.
 
 mod batch;
@@ -22,6 +22,7 @@ mod pages;
 mod polls;
 mod reader;
 mod round;
+mod spare;
 mod stores;
 mod stream;
 
@@ -31,4 +32,5 @@ pub use self::error::{WatchError, WatchOperation};
 pub use self::handle::{WatchHandle, WatchStatus};
 pub use self::hold::{HOLD_PREFIX, Hold};
 pub use self::options::{Limits, Order, Start, WatchOptions};
+pub use self::spare::Spare;
 pub use self::stream::Watch;

@@ -4,6 +4,7 @@ use types::Timestamp;
 
 use super::cursor::Cursor;
 use super::hold::Hold;
+use super::spare::{CATCH_UP_BYTES, Spare};
 
 /// Where a watch begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +47,9 @@ pub struct WatchOptions {
     pub slow: bool,
     #[doc(hidden)]
     pub limits: Limits,
+    /// A reader whose round was cut borrows memory for larger rounds here.
+    #[doc(hidden)]
+    pub spare: Option<Spare>,
 }
 
 /// The bounds of a watch's memory.
@@ -60,7 +64,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { batch_bytes: 1 << 20, catch_up_bytes: 32 << 20 }
+        Self { batch_bytes: 1 << 20, catch_up_bytes: CATCH_UP_BYTES }
     }
 }
 

@@ -164,23 +164,28 @@ impl Pages {
         let host = self.cluster.host();
         let mut retry = Retry::endless(&**host.executor(), PAUSES);
         let mut reason = "no answer has come yet".to_owned();
-        loop {
+        let mut named = None;
+        let mut name = |reason| self.handle.set_stall(Some(named.insert(stall(reason)).clone()));
+        let answer = loop {
             let mut asked = pin!(ask());
             let early = host.before(host.now() + LONG_WAIT, &mut asked).await;
             if early.is_none() {
-                self.handle.set_stall(Some(stall(reason)));
+                name(reason);
             }
             let answered = match early {
                 Some(answered) => answered,
                 None => asked.await,
             };
             reason = match answered {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => break answer,
                 Err(error) => WatchError::passing(error)?,
             };
-            self.handle.set_stall(Some(stall(reason.clone())));
+            name(reason.clone());
             retry.pause().await;
-        }
+        };
+        // The round may go on for long, and a server ends a stream whose reader seems to be cut off (W19).
+        named.iter().for_each(|stall| self.handle.end_stall(stall));
+        Ok(answer)
     }
 }
 

@@ -27,6 +27,8 @@ const PATIENCE: Duration = Duration::from_millis(50);
 /// The rounds of one watch.
 pub(super) struct Polls {
     pub(super) stores: Stores,
+    /// The next round keeps the oldest changes of this size (W15).
+    pub(super) max_bytes: usize,
     host: Host<Mvcc>,
     range: KeyRange,
     options: WatchOptions,
@@ -56,7 +58,7 @@ impl Polls {
         options: WatchOptions,
         handle: WatchHandle,
     ) -> Self {
-        Self { stores, host, range, options, handle, spanning: Vec::new() }
+        Self { stores, max_bytes: options.limits.catch_up_bytes, host, range, options, handle, spanning: Vec::new() }
     }
 
     /// The changes behind a point. The stores wait a moment for the locks below `wanted`, unless that is zero.
@@ -97,7 +99,7 @@ impl Polls {
         let answered = self.join(polling.from.clone(), whole().cloned());
         let from = polling.from.clone();
         let pushed = polling.request.pushed.clone();
-        let max_bytes = self.options.limits.catch_up_bytes;
+        let max_bytes = self.max_bytes;
         let filled = async {
             let round = match answered {
                 Some(round) => round,
@@ -192,7 +194,7 @@ impl Polls {
     fn join(&self, from: Point, answers: impl Iterator<Item = (Arc<KeySet>, PollResponse)>) -> Option<Round> {
         let answers: Vec<PollResponse> = answers.map(|(_, answer)| answer).collect();
         let now = Timestamp(answers.iter().map(|answer| answer.closed_ts).max()?);
-        let mut round = Round::new(from, now, self.options.limits.catch_up_bytes);
+        let mut round = Round::new(from, now, self.max_bytes);
         for PollResponse { resolved_ts, full, changes, locks, .. } in answers {
             round.has_more |= full.is_some();
             let full = full.map(|last| Point { commit: Timestamp(last.commit_ts), keys: Keys::UpTo(last.key) });

@@ -16,6 +16,7 @@ use super::options::{Order, WatchOptions};
 use super::pages::Pages;
 use super::polls::Polls;
 use super::round::{Ready, Round};
+use super::spare::{CATCH_UP_BYTES, Loan};
 use super::stores::Stores;
 use crate::cluster::ClusterSession;
 
@@ -45,6 +46,9 @@ pub(super) struct Reader {
     mark_due: Instant,
     /// Whether the last batch had no mark. The consumer may need one before it can use the changes.
     owes_mark: bool,
+    /// Whether the last round had more changes than it could keep.
+    was_cut: bool,
+    loan: Option<Loan>,
 }
 
 /// A round that has got as far as it could.
@@ -80,6 +84,8 @@ impl Reader {
             ready: None,
             last: None,
             owes_mark: false,
+            was_cut: false,
+            loan: None,
             backoff: FIRST_BACKOFF,
         }
     }
@@ -136,12 +142,14 @@ impl Reader {
             Round::new(from.clone(), self.pages.timestamp().await?, 0)
         } else {
             let wanted = if wanted > done && wanted.is_finite() { wanted } else { Timestamp::ZERO };
+            self.polls.max_bytes = self.round_bytes();
             self.polls.round(&self.pages, from.clone(), wanted, self.locks.pushed()).await?
         };
         let met = self.pages.take_stores();
         if !self.options.slow {
             self.polls.stores.add(met);
         }
+        self.was_cut = round.is_cut;
         let needs_window = self.options.order == Order::Key || self.options.order == Order::Cheapest && round.is_cut;
         if round.has_progress() && needs_window {
             self.cursor.position = Position::Scanning(Scan::window(&self.cursor.range, from, round.now));
@@ -153,6 +161,13 @@ impl Reader {
             self.last = Some(Tried { began, ended, wanted, locks: round.locks, closed: round.now });
         }
         Ok(())
+    }
+
+    /// The bound of the next round. Call it when the changes of the last round are given out: the loan may end here.
+    fn round_bytes(&mut self) -> usize {
+        let spare = self.options.spare.as_ref().filter(|_| self.was_cut);
+        self.loan = spare.and_then(|spare| self.loan.take().or_else(|| spare.lend()));
+        if self.loan.is_some() { CATCH_UP_BYTES } else { self.options.limits.catch_up_bytes }
     }
 
     /// Waits until a round is due. The watch has all changes up to `done`.

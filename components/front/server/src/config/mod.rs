@@ -23,6 +23,7 @@ mod server;
 mod storage;
 mod text;
 mod tikv;
+mod txn;
 mod value;
 
 use std::path::Path;
@@ -44,6 +45,7 @@ pub use self::raftstore::RaftstoreConfig;
 pub use self::security::SecurityConfig;
 pub use self::server::ServerConfig;
 pub use self::storage::{Api, StorageConfig};
+pub use self::txn::{RangeDeletes, TxnConfig};
 
 /// What environment variables that set configuration keys begin with: `RAFTYARD__<SECTION>__<KEY>`, in capitals, with
 /// underscores for dashes.
@@ -64,6 +66,8 @@ pub struct Config {
     pub coordinator: CoordinatorConfig,
     /// What a store holds.
     pub storage: StorageConfig,
+    /// Transactions and watches.
+    pub txn: TxnConfig,
     /// The collection of old versions.
     pub gc: GcConfig,
     /// Raft and the pollers.
@@ -132,6 +136,7 @@ impl Config {
             self.server.validate(),
             self.coordinator.validate(),
             self.storage.validate(),
+            self.txn.validate(),
             self.gc.validate(),
             self.log.validate(),
             self.security.validate(),
@@ -240,6 +245,7 @@ mod tests {
                 "security.cert-read-only-cn",
             ),
             ("[raftstore]\nregion-split-size = 1_000_000\nregion-max-size = 1_000_000", "raftstore.region-max-size"),
+            ("[txn]\nmax-watches = 5000", "txn.max-watches"),
             ("[gc]\nlife-time = '999ms'", "gc.life-time"),
             ("[gc]\nlife-time = '9000h'", "gc.life-time"),
             ("[raftstore]\nmax-unwritten-bytes = 0", "raftstore.max-unwritten-bytes"),

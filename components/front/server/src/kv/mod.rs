@@ -13,11 +13,12 @@
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
 //! Reading order: `grpc`, `service`, `evaluate` with `header` and `entry`, `raw`, `batch`, `txn`, `split` with [`moves`], `unserved`;
-//! then `limits` and `forward`.
+//! then `feed` with `streams`, `limits` and `forward`.
 
 mod batch;
 mod entry;
 mod evaluate;
+mod feed;
 mod forward;
 mod grpc;
 mod header;
@@ -26,6 +27,7 @@ pub mod moves;
 mod raw;
 mod service;
 mod split;
+mod streams;
 mod txn;
 mod unserved;
 

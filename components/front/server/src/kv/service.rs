@@ -9,6 +9,7 @@ use net::ReadOnly;
 use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
 use proto::backup::exports_server::ExportsServer;
+use proto::feed::feed_server::FeedServer;
 use proto::kvrpcpb::*;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use proto::tikvpb::{
@@ -23,6 +24,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::batch::BatchStream;
 use super::evaluate::Evaluator;
+use super::feed::{self, FeedService};
 use super::forward::Forwarder;
 use super::grpc::Guarded;
 use super::header::WrongCluster;
@@ -57,7 +59,7 @@ impl TikvService {
         Self { evaluator, splits, health }
     }
 
-    /// Adds this service to `routes`, with those for other stores, tools and backups. All three share the store's bounds. Messages up
+    /// Adds this service to `routes`, with those for other stores, tools, backups and watches. All share the store's bounds. Messages up
     /// to [`KvConfig::max_message_bytes`] are taken; the requests in them are checked against smaller bounds.
     pub fn add_to(self, routes: Routes, forwarder: Option<Forwarder>) -> Routes {
         let evaluator = Arc::clone(&self.evaluator);
@@ -65,6 +67,8 @@ impl TikvService {
         let intake = Intake::new(limit);
         let answers = Arc::clone(&evaluator.answers);
         let layers = LayersServer::new(LayersService(Arc::clone(&evaluator))).max_decoding_message_size(limit);
+        let feed = FeedServer::new(FeedService::new(Arc::clone(&evaluator)))
+            .max_decoding_message_size(feed::MAX_REQUEST_BYTES);
         let exports = ExportsServer::new(ExportsService(evaluator));
         let tikv = TikvServer::new(self).max_decoding_message_size(limit);
         routes
@@ -75,6 +79,7 @@ impl TikvService {
                 answers: answers.clone(),
                 forwarder: None,
             })
+            .add_service(Guarded { service: feed, intake: intake.clone(), answers: answers.clone(), forwarder: None })
             .add_service(Guarded { service: tikv, intake, answers, forwarder: forwarder.map(Arc::new) })
     }
 

@@ -224,7 +224,8 @@ async fn start(
         let clock = Arc::clone(&clock);
         let observer = Arc::clone(&observer);
         let lock_bounds = mvcc::LockBounds::new(config.storage.in_memory_locks);
-        Attachment { runtime, clock, observer, registry, logger: &logger, lock_bounds }.attach(&handle, &pd, config.gc)
+        Attachment { runtime, clock, observer, registry, logger: &logger, lock_bounds, txn: config.txn }
+            .attach(&handle, &pd, config.gc)
     });
     runtime.spawn(census::attach(handle.clone(), pd.clone()));
     if let Some(transactions) = &transactions {

@@ -19,7 +19,7 @@ use types::{ClusterKind, Instant};
 
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
-use crate::config::{GcConfig, Walks};
+use crate::config::{GcConfig, TxnConfig, Walks};
 use crate::kv::{Transactions, TxnDependencies};
 
 /// How often an open store looks at its kind. The cluster's first transaction may wait so long.
@@ -37,6 +37,7 @@ pub(super) struct Attachment<'a> {
     pub(super) registry: &'a Registry,
     pub(super) logger: &'a Logger,
     pub(super) lock_bounds: LockBounds,
+    pub(super) txn: TxnConfig,
 }
 
 impl Attachment<'_> {
@@ -49,6 +50,7 @@ impl Attachment<'_> {
             oracle: Arc::new(pd.clone()),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
             lock_bounds: self.lock_bounds,
+            config: self.txn,
         };
         let transactions = Transactions::attach(store, dependencies);
         executor.spawn(Box::pin(start(transactions.clone(), store.clone(), pd.clone(), config, self.logger.clone())));

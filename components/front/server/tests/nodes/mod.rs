@@ -8,3 +8,4 @@ mod read_only;
 mod restarts;
 mod routes;
 mod transactions;
+mod watches;

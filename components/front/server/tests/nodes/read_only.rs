@@ -10,6 +10,8 @@ use futures::stream;
 use net::{Protocol, Security};
 use observe::Registry;
 use overview::problem::Kind;
+use proto::feed::feed_client::FeedClient;
+use proto::feed::{HoldRequest, WatchRequest};
 use proto::kvrpcpb::{CommitRequest, Context, Mutation, PrewriteRequest, ResolveLockRequest};
 use proto::pdpb::{AllocIdRequest, GetRegionRequest, RequestHeader, pd_client};
 use proto::tikvpb::batch_commands_request::{self, request::Cmd};
@@ -297,5 +299,28 @@ fn a_single_coordinator_takes_no_command_of_a_reader() {
     Runtime::new().unwrap().block_on(async {
         assert_eq!(http(node.address(), Method::Get, "/pd/api/v1/ping", &certificates.reader).await, Ok(200));
         assert_refused(http(node.address(), Method::Post, "/pd/api/v1/config", &certificates.reader).await);
+    });
+}
+
+#[test]
+fn a_reader_watches_and_neither_sets_a_hold_nor_decides_the_kind() {
+    let (Certificates { writer, reader, data: _data, .. }, node) = Certificates::start();
+    Runtime::new().unwrap().block_on(async {
+        let mut feed = FeedClient::new(channel(node.address(), &reader).await);
+        assert_eq!(feed.watch(WatchRequest::default()).await.unwrap_err().code(), Code::Unavailable);
+        assert_eq!(node.handle().kind(), ClusterKind::Open);
+        let client = client::layer::transactions(pd(&node, &writer).await).with_timeout(TIMEOUT);
+        let put = |txn: txn::Transaction| async move {
+            txn.put("fruit", "apple");
+            Ok::<_, txn::Error>(())
+        };
+        client.transact(put).await.unwrap();
+        let mut stream = feed.watch(WatchRequest::default()).await.unwrap().into_inner();
+        let cursor = stream.message().await.unwrap().unwrap().cursor;
+        client.transact(put).await.unwrap();
+        while stream.message().await.unwrap().unwrap().changes.is_empty() {}
+        assert_refused(
+            feed.hold(HoldRequest { name: "reports".to_owned(), cursor, ttl_seconds: 0 }).await.map_err(said),
+        );
     });
 }

@@ -18,7 +18,7 @@ fn open(config: &mut Config) {
     config.coordinator.encodes_split_keys = true;
 }
 
-fn connect(cluster: &NodeCluster) -> (PdClient, txn::Client) {
+pub fn connect(cluster: &NodeCluster) -> (PdClient, txn::Client) {
     cluster.runtime.block_on(async {
         let pd = PdClient::connect(PdConfig::new([&cluster.coordinator_address]), logger()).await.unwrap();
         (pd.clone(), client::layer::transactions(pd).with_timeout(Duration::from_secs(60)))

@@ -86,6 +86,7 @@ pub fn attach(store: &StoreHandle, clock: MonotonicClock, oracle: &TestOracle, r
         oracle: Arc::new(oracle.clone()),
         metrics: TxnMetrics::new(registry, store.ident().store),
         lock_bounds: Default::default(),
+        config: Default::default(),
     };
     let transactions = Transactions::attach(store, dependencies);
     transactions.start(GcConfig { walks: false, ..GcConfig::default() }, &observe::discard_logger());

@@ -42,7 +42,10 @@ impl AdminClient {
     }
 
     /// The barriers, and the kind where the coordinator knows one.
-    pub(super) async fn gc_state(&self) -> Result<GcState, AskError> {
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn gc_state(&self) -> Result<GcState, AskError> {
         self.pd_if_known("/gc/safepoint").await?.map_or(Ok(GcState::default()), |answer| read(Whom::Pd, answer))
     }
 

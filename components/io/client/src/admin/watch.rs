@@ -10,6 +10,7 @@ use overview::Poll;
 use overview::answers::{Operator, Region, Store, StoreRegion};
 use overview::collection::GcState;
 use overview::hosting::Hosting;
+use overview::watches::HoldRow;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -145,7 +146,9 @@ impl Watch {
                 poll.coordinator = or_default(coordinator, "its status", &mut poll);
                 poll.hosting = or_default(hosting, "its voters", &mut poll);
                 if poll.kind == ClusterKind::TXN {
-                    poll.barriers = or_default(gc, "its safe points", &mut poll).barriers();
+                    let gc = or_default(gc, "its safe points", &mut poll);
+                    poll.holds = HoldRow::all(&gc, SystemWallClock.unix_ms());
+                    poll.barriers = gc.barriers();
                 }
             }
             Err(error) => {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use types::StoreId;
 
-use super::{Kind, Problem, agree, capital, count, name};
+use super::{Kind, Problem, agree, capital, count, name, time};
 use crate::collection::{Barrier, SafePointsRow};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
+use crate::watches::HOLD_BARRIER;
 
 /// A resolve-locks pass begins when the GC safe point is two life times old (T19). It gets one more life time, and these seconds, to end.
 const LIFE_TIMES: u64 = 3;
@@ -82,6 +83,9 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
 }
 
 fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
+    if let Some(hold) = name.strip_prefix(HOLD_BARRIER) {
+        return format!("The hold {hold:?} keeps them for a watcher or a log backup: `raftyard ctl hold` shows it.");
+    }
     match name.strip_prefix(STORE_BARRIER).and_then(|rest| rest.split('-').next()) {
         Some(store) => {
             format!("A transaction with the timestamp {safe_point} still uses store {store}: end its client.")
@@ -120,12 +124,4 @@ fn stale_locks(poll: &Poll) -> Option<Problem> {
         )
     };
     (locks > 0).then(|| Problem::new(Kind::StaleLocks, text()).of_regions(&regions))
-}
-
-fn time(seconds: u64) -> String {
-    match seconds {
-        0..120 => count(seconds, "second"),
-        120..7200 => count(seconds / 60, "minute"),
-        _ => count(seconds / 3600, "hour"),
-    }
 }

@@ -7,7 +7,9 @@ use crate::collection::{Barrier, Collection, GcState, StaleLocks};
 use crate::findings::GRACE;
 use crate::heat::Measure;
 use crate::hosting::{Address, Clock, Hosting, Mode, Serving};
+use crate::watches::{HoldRow, StalledWatch, Watches};
 use crate::{Overview, PendingFindings, RegionCondition, Selection};
+use types::Timestamp;
 use types::{ClusterKind, Instant};
 
 const NOW_SECONDS: u64 = 1_800_000_000;
@@ -868,4 +870,43 @@ fn regions_are_filtered_and_sorted() {
     assert_eq!(overview.stores.iter().map(|store| store.requests_per_second).collect::<Vec<_>>(), [0, 13, 0]);
     silence(&mut poll, &[2]);
     assert_eq!(lasting(&poll).regions[1].writes_per_second, None, "the last report of a silent store");
+}
+
+#[test]
+fn a_hold_is_a_problem_when_its_owner_should_have_moved_it() {
+    const NOW_S: u64 = 1_000_000;
+    let with_hold = |name: &str, age: u64, left: i64| {
+        let safe_point = Timestamp::from_parts((NOW_S - age) * 1000, 0).get();
+        let barrier = Barrier { name: name.to_owned(), safe_point, expired_at: NOW_S as i64 + left };
+        let state = GcState { entries: Some(vec![barrier]), ..GcState::default() };
+        Poll { holds: HoldRow::all(&state, NOW_S * 1000), ..collecting(|_, _| {}) }
+    };
+    for (name, healthy_age, kind) in [
+        ("raftyard-hold-cache", 750, Kind::HoldForgotten),
+        ("raftyard-hold-backup/7f", 60, Kind::BackupBehind),
+        ("raftyard-hold-backup-once/7f", 5000, Kind::BackupBehind),
+    ] {
+        let shown = format!("{:?}", name.trim_start_matches("raftyard-hold-"));
+        let healthy = lasting(&with_hold(name, healthy_age, 5000));
+        assert!(healthy.problems.is_empty() && healthy.notices[0].contains(&shown), "{healthy:?}");
+        let old = lasting(&with_hold(name, healthy_age + 1, 5000));
+        assert!(
+            old.problems[0].kind == kind && old.problems[0].text.contains(&shown) && old.notices.is_empty(),
+            "{old:?}"
+        );
+        assert_eq!(with_hold(name, 9000, -1).holds, [], "it has expired");
+    }
+    assert_eq!(with_hold("export", 9000, 5000).holds, []);
+}
+
+#[test]
+fn a_watch_that_stands_still_for_long_is_a_problem() {
+    let stalled_for = |seconds| {
+        let mut poll = collecting(|_, _| {});
+        let stalled = vec![StalledWatch { seconds, reason: "key 61 is locked".to_owned() }];
+        poll.probes.answers.get_mut(&StoreId(2)).unwrap().watches = Some(Watches { streams: 3, stalled });
+        Vec::from_iter(find(&poll).into_iter().map(|problem| problem.text))
+    };
+    assert!(stalled_for(9).is_empty());
+    assert_eq!(stalled_for(40), ["A watch at store 2 has stood still for 40 seconds: key 61 is locked."]);
 }

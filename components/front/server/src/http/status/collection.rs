@@ -8,6 +8,7 @@ use engine::{EngineError, IterRange};
 use mvcc::Mvcc;
 use mvcc::record::Lock;
 use overview::collection::{Collection, StaleLocks};
+use overview::watches::Watches;
 use parking_lot::Mutex;
 use slog::{Logger, warn};
 use store::{LayerHandle, StoreHandle};
@@ -65,6 +66,11 @@ impl CollectionStatus {
             }
             sleep(PAUSE.min(config.life_time / 4)).await;
         }
+    }
+
+    /// `None` without a stream of a watch.
+    pub(super) fn watches(&self) -> Option<Watches> {
+        self.transactions.streams().status()
     }
 
     /// `None` until the store serves transactions.

@@ -23,6 +23,7 @@ pub(crate) struct HealthMetrics {
 struct Gauges {
     problems: IntGaugeVec,
     regions: IntGaugeVec,
+    holds: IntGaugeVec,
 }
 
 impl HealthMetrics {
@@ -51,6 +52,10 @@ impl HealthMetrics {
         for condition in RegionCondition::ALL {
             gauges.regions.with_label_values(&[condition.name()]).set(unhealthy.of(condition) as i64);
         }
+        gauges.holds.reset();
+        for hold in &overview.holds {
+            gauges.holds.with_label_values(&[&hold.name]).set(hold.age_seconds as i64);
+        }
         self.with_leader.set(overview.region_count.saturating_sub(unhealthy.of(RegionCondition::NoQuorum)) as i64);
     }
 }
@@ -61,6 +66,11 @@ impl Gauges {
         Self {
             problems: scope.gauge_family("health_problems", "Problems that `raftyard ctl health` shows.", &["kind"]),
             regions: scope.gauge_family("health_unwell_regions", "Unhealthy regions, by reason.", &["ailment"]),
+            holds: scope.gauge_family(
+                "health_hold_age_seconds",
+                "Ages of the 100 oldest holds. One that rises belongs to a watcher or a log backup that has stopped.",
+                &["hold"],
+            ),
         }
     }
 }

@@ -130,6 +130,7 @@ impl StatusSource for StoreStatus {
             regions_without_leader_count: leaderless.len() as u64,
             differing_regions: self.differing.findings().iter().map(differing::shown).collect(),
             collection: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()),
+            watches: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.watches()),
             blob_garbage: self.store.blob_garbage().map(shown_garbage),
             ..StoreNow::default()
         })

@@ -12,6 +12,8 @@ use txn::{Gate, GcConfig, Oracle, Refusal, Tasks};
 use types::{Instant, RequestError, Responder, StoreId};
 
 use super::links::StoreLinks;
+use crate::config::{RangeDeletes, TxnConfig};
+use crate::kv::streams::Streams;
 
 /// What a store's transactions need from their process.
 pub struct TxnDependencies {
@@ -25,6 +27,8 @@ pub struct TxnDependencies {
     pub metrics: TxnMetrics,
     /// The layer's memory for locks.
     pub lock_bounds: LockBounds,
+    /// The settings of the entrance.
+    pub config: TxnConfig,
 }
 
 /// The transactions of one store; cheap to clone.
@@ -36,6 +40,8 @@ struct Parts {
     layer: LayerHandle<Mvcc>,
     client: txn::Client,
     gate: Gate,
+    config: TxnConfig,
+    streams: Streams,
     /// What the tasks take when they start.
     unstarted: Mutex<Option<(Mvcc, TaskQueue)>>,
     tasks: OnceLock<(GcConfig, Tasks)>,
@@ -53,6 +59,7 @@ impl Transactions {
     /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
     pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
         let (mvcc, queue) = Mvcc::with_bounds(dependencies.metrics, dependencies.lock_bounds);
+        mvcc.set_keeps_range_deletes(dependencies.config.range_deletes == RangeDeletes::Versions);
         let layer = store.attach_layer(mvcc.clone());
         let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: dependencies.links };
         let client = txn::Client::new(Host::new(dependencies.executor, Arc::new(links)), dependencies.oracle);
@@ -61,6 +68,8 @@ impl Transactions {
             layer,
             gate: Gate::new(&client),
             client,
+            config: dependencies.config,
+            streams: Streams::default(),
             unstarted: Mutex::new(Some((mvcc, queue))),
             tasks: OnceLock::new(),
         }))
@@ -83,8 +92,18 @@ impl Transactions {
         &self.0.layer
     }
 
+    /// The settings of the entrance.
+    pub(in crate::kv) fn config(&self) -> TxnConfig {
+        self.0.config
+    }
+
+    /// The streams of watches whose readers use the store's client.
+    pub(crate) fn streams(&self) -> &Streams {
+        &self.0.streams
+    }
+
     /// The store's own client.
-    pub(super) fn client(&self) -> &txn::Client {
+    pub(in crate::kv) fn client(&self) -> &txn::Client {
         &self.0.client
     }
 
@@ -116,7 +135,7 @@ impl Parts {
 }
 
 impl Submission {
-    fn deadline(&self) -> Instant {
+    pub(super) fn deadline(&self) -> Instant {
         self.call.deadline.unwrap_or(Instant::ORIGIN)
     }
 }

@@ -14,6 +14,8 @@ use types::{ClusterKind, Instant, RequestError, RequestHeader, Responder};
 use super::attachment::{Submission, Transactions};
 use super::messages;
 use super::outcome::for_client;
+use super::range_deletes::delete_by_versions;
+use crate::config::RangeDeletes;
 use crate::kv::entry::EntryKey;
 use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::{WrongCluster, request_header};
@@ -114,21 +116,30 @@ impl Evaluator {
 
     fn submit(self: &Arc<Self>, submission: Submission) {
         if let Some(transactions) = self.transactions.as_ref().filter(|_| self.store().kind() == ClusterKind::TXN) {
-            return transactions.submit(submission);
+            return self.enter(transactions, submission);
         }
         let evaluator = Arc::clone(self);
         let go_on = Responder::new(move |checked: Result<bool, RequestError>| {
             match checked.and_then(|_| evaluator.attached()) {
-                Ok(transactions) => transactions.submit(submission),
+                Ok(transactions) => evaluator.enter(transactions, submission),
                 Err(error) => submission.responder.respond(Err(error)),
             }
         });
         self.kind.check(Purpose::Transaction, go_on);
     }
 
+    fn enter(&self, transactions: &Transactions, submission: Submission) {
+        if matches!(&submission.call.request, Request::DeleteRange(request) if !request.notify_only)
+            && transactions.config().range_deletes == RangeDeletes::Versions
+        {
+            return delete_by_versions(self.store(), transactions, submission);
+        }
+        transactions.submit(submission);
+    }
+
     /// # Errors
     /// When the service was made without transactions.
-    pub(super) fn attached(&self) -> Result<&Transactions, RequestError> {
+    pub(in crate::kv) fn attached(&self) -> Result<&Transactions, RequestError> {
         let reason = "this store's service was started without transactions";
         self.transactions.as_ref().ok_or_else(|| RequestError::Invalid { reason: reason.to_owned() })
     }

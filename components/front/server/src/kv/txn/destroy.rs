@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use mvcc::key;
 use node::agent::Purpose;
@@ -14,6 +13,8 @@ use proto::kvrpcpb::{UnsafeDestroyRangeRequest, UnsafeDestroyRangeResponse};
 use store::StoreHandle;
 use types::{KeyRange, RequestError};
 
+use super::range_deletes::plain_range;
+use crate::config::RangeDeletes;
 use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::request_header;
 use crate::kv::moves::ask;
@@ -37,12 +38,18 @@ async fn try_destroy(evaluator: &Evaluator, request: UnsafeDestroyRangeRequest) 
         request_header(request.context.as_ref(), evaluator.store_id())?;
         let ticket = evaluator.admit()?;
         ask(|responder| evaluator.kind.check(Purpose::Transaction, responder)).await?;
-        Ok::<_, RequestError>((ticket, evaluator.attached()?.client()))
+        Ok::<_, RequestError>((ticket, evaluator.attached()?))
     };
-    let (_ticket, client) = admitted.await.map_err(txn::Error::Request)?;
+    let (_ticket, transactions) = admitted.await.map_err(txn::Error::Request)?;
     let parts = parts(evaluator.store(), &key::encode_range(&request.start_key, &request.end_key));
     let parts = parts.map_err(txn::Error::Request)?;
-    stream::iter(parts).map(Ok).try_for_each_concurrent(CONCURRENCY, |part| client.destroy_range(part)).await
+    let delete = |part| async move {
+        match transactions.config().range_deletes {
+            RangeDeletes::Destroy => transactions.client().destroy_range(part).await,
+            RangeDeletes::Versions => transactions.client().delete_range(part).await,
+        }
+    };
+    stream::iter(parts).map(Ok).try_for_each_concurrent(CONCURRENCY, delete).await
 }
 
 /// The parts of an encoded range that lie in the store's regions, as plain ranges.
@@ -54,21 +61,11 @@ fn parts(store: &StoreHandle, range: &KeyRange) -> Result<Vec<KeyRange>, Request
         if part.is_empty() {
             break;
         }
-        let start = plain(&part.start)?;
-        let end = plain(&part.end)?;
-        // The row of the empty key may be a border. As a plain end it would mean "no end"; and no key lies before it.
-        if part.end.is_empty() || !end.is_empty() {
-            parts.push(KeyRange { start, end });
-        }
+        parts.extend(plain_range(&part)?);
         if part.start == rest.start {
             break;
         }
         rest.end = part.start;
     }
     Ok(parts)
-}
-
-fn plain(border: &Bytes) -> Result<Bytes, RequestError> {
-    let no_row = || RequestError::Invalid { reason: format!("the border {border:?} of a region is no encoded key") };
-    if border.is_empty() { Ok(Bytes::new()) } else { key::decode(border).ok_or_else(no_row) }
 }

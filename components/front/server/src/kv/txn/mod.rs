@@ -8,7 +8,7 @@
 //! - TiKV's clients never get an answer to a prewrite or a commit with an unknown outcome (T13).
 //! - They never get `ServerIsBusy`, which ends a transaction of client-rust.
 //!
-//! Reading order: `attachment`, `call`, `outcome` with `messages`, `layers`, `reader`, `destroy`, `links`.
+//! Reading order: `attachment`, `call`, `outcome` with `messages`, `layers`, `reader`, `destroy` with `range_deletes`, `links`.
 
 mod attachment;
 mod call;
@@ -17,6 +17,7 @@ mod layers;
 mod links;
 pub(super) mod messages;
 mod outcome;
+mod range_deletes;
 mod reader;
 
 pub use attachment::{Transactions, TxnDependencies};

@@ -50,7 +50,7 @@ impl Evaluator {
     }
 
     /// Succeeds when the store knows a kind other than open.
-    async fn learn_kind(&self) -> Result<(), RequestError> {
+    pub(in crate::kv) async fn learn_kind(&self) -> Result<(), RequestError> {
         let (sender, receiver) = oneshot::channel();
         // A raw read is the question that decides nothing. Its verdict does not count here.
         self.kind.check(Purpose::RawRead, Responder::new(move |verdict| drop(sender.send(verdict))));

@@ -1,0 +1,95 @@
+//! The service `raftyard.feed.Feed`: a server runs the readers of its clients' watches, for all keys of the cluster (W18 to W20).
+//!
+//! Invariants:
+//! - A reader runs only while its stream has room, and a stream whose client takes nothing has no reader.
+//! - The server keeps nothing of a stream that a client needs: each response has a cursor for all servers.
+//!
+//! Reading order: this file, `stream`, `messages`.
+
+mod messages;
+mod stream;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use net::ReadOnly;
+use node::agent::Purpose;
+use proto::feed::feed_server::Feed;
+use proto::feed::{HoldRequest, HoldResponse, WatchRequest, WatchResponse};
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status};
+use txn::watch::{Cursor, Hold, Spare};
+use types::ClusterKind;
+
+use self::messages::{Wish, status_of};
+use self::stream::{Opener, WatchStream};
+use super::evaluate::Evaluator;
+use super::limits::outgoing::with_reservations;
+use super::moves::ask;
+use super::txn::Transactions;
+
+/// The largest request: two keys and a cursor, which has keys too.
+pub(super) const MAX_REQUEST_BYTES: usize = 128 << 10;
+
+/// Serves `raftyard.feed.Feed` for one store.
+pub(super) struct FeedService {
+    evaluator: Arc<Evaluator>,
+    spare: Spare,
+}
+
+#[tonic::async_trait]
+impl Feed for FeedService {
+    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<BoxStream<WatchResponse>>, Status> {
+        let transactions = self.transactions(ReadOnly::of(request.extensions()).is_some()).await?;
+        let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.clone())?;
+        let place = transactions.streams().enter(transactions.config().max_watches, &self.evaluator.metrics)?;
+        let cluster = self.evaluator.store().ident().cluster;
+        let opener = Opener { client: transactions.client().clone(), cluster, range, options };
+        let stream = WatchStream::open(opener, start, place, Arc::clone(&self.evaluator)).await?;
+        let reservations = stream.reservations();
+        Ok(with_reservations(Box::pin(stream), reservations))
+    }
+
+    async fn hold(&self, request: Request<HoldRequest>) -> Result<Response<HoldResponse>, Status> {
+        let client = self.transactions(false).await?.client();
+        let HoldRequest { name, cursor, ttl_seconds } = request.into_inner();
+        if cursor.is_empty() {
+            client.remove_hold(&name).await.map_err(status_of)?;
+            return Ok(Response::new(HoldResponse {}));
+        }
+        let cursor = Cursor::from_bytes(&cursor).map_err(status_of)?;
+        messages::check_cluster(&cursor, self.evaluator.store().ident().cluster)?;
+        let hold = Hold::new(name);
+        let hold = if ttl_seconds == 0 { hold } else { hold.lasting(Duration::from_secs(ttl_seconds)) };
+        client.set_hold(&hold, cursor.timestamp()).await.map_err(status_of)?;
+        Ok(Response::new(HoldResponse {}))
+    }
+}
+
+impl FeedService {
+    pub(super) fn new(evaluator: Arc<Evaluator>) -> Self {
+        Self { spare: Spare::new(evaluator.config.max_answer_bytes), evaluator }
+    }
+
+    /// A watch is a request of transactions, and so decides an open cluster, unless its certificate may only read (T21).
+    async fn transactions(&self, is_read_only: bool) -> Result<&Transactions, Status> {
+        let evaluator = &self.evaluator;
+        let checked = match evaluator.store().kind() {
+            ClusterKind::Open if is_read_only => evaluator.learn_kind().await,
+            ClusterKind::Open => ask(|responder| evaluator.kind.check(Purpose::Transaction, responder)).await.map(drop),
+            _ => Ok(()),
+        };
+        match (evaluator.store().kind(), checked) {
+            (ClusterKind::TXN, _) => {
+                evaluator.attached().map_err(|error| Status::failed_precondition(error.to_string()))
+            }
+            (ClusterKind::Open, Err(error)) => Err(Status::unavailable(error.to_string())),
+            (ClusterKind::Open, Ok(())) => {
+                Err(Status::unavailable("the coordinator has not told the kind of the cluster"))
+            }
+            (kind, _) => Err(Status::failed_precondition(format!(
+                "this cluster is of kind {kind}, and has no commits to watch: only a new cluster can take `--api txn`"
+            ))),
+        }
+    }
+}

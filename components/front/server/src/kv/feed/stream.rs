@@ -1,0 +1,174 @@
+//! One stream of a watch. gRPC polls it only while the client's window has room, and only then does its reader run (W18).
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use prost::Message;
+use proto::feed::WatchResponse;
+use store::MemoryBudget;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+use txn::watch::{Batch, Cursor, Stall, Start, Watch, WatchOptions};
+use types::{ClusterId, KeyRange};
+
+use super::messages::{BATCH_BYTES, response_of, status_of};
+use crate::kv::evaluate::Evaluator;
+use crate::kv::limits::outgoing::Reservations;
+use crate::kv::streams::Place;
+
+/// The opening of a reader takes at most so long. Nothing polls a stream meanwhile, so it must be less than [`UNREAD`].
+const OPENING: Duration = Duration::from_secs(4);
+/// A stream that gRPC has not polled for so long gives its reader up, with the reader's memory and its subscriptions.
+const UNREAD: Duration = Duration::from_secs(5);
+/// A stream ends when its server has reached no leader of a region, or no coordinator, for so long. Another server may reach them.
+const CUT_OFF: Duration = Duration::from_secs(5);
+
+/// Opens the readers of a stream.
+#[derive(Clone)]
+pub(super) struct Opener {
+    pub(super) client: txn::Client,
+    pub(super) cluster: ClusterId,
+    pub(super) range: KeyRange,
+    pub(super) options: WatchOptions,
+}
+
+impl Opener {
+    async fn open(self, start: Start) -> Result<Watch, Status> {
+        let opening = async {
+            // Such a watch would give no batch, so its client could not tell it from a server that hangs.
+            if let Start::After(after) = start {
+                let now = self.client.timestamp().await.map_err(|error| status_of(error.into()))?;
+                if after > now {
+                    let reason = format!("timestamp {after} lies in the future: the cluster's time is {now}");
+                    return Err(Status::invalid_argument(reason));
+                }
+            }
+            self.client.watch(self.cluster, self.range, start, self.options).await.map_err(status_of)
+        };
+        let late = |_| Err(Status::unavailable("the coordinator or a store does not answer this server"));
+        timeout(OPENING, opening).await.unwrap_or_else(late)
+    }
+
+    fn resume(self, cursor: Cursor) -> Batches {
+        stream::once(self.open(Start::Resume(cursor))).map_ok(batches).try_flatten().boxed()
+    }
+}
+
+type Batches = BoxStream<'static, Result<Batch, Status>>;
+
+fn batches(watch: Watch) -> Batches {
+    watch.map_err(status_of).boxed()
+}
+
+/// What a stream shares with the task that looks whether the stream is read.
+struct Shared {
+    reader: Option<Batches>,
+    polled: Instant,
+    place: Place,
+}
+
+/// The responses to one `Watch`. gRPC ends the stream at its first error.
+pub(super) struct WatchStream {
+    shared: Arc<Mutex<Shared>>,
+    opener: Opener,
+    /// Behind the last response.
+    cursor: Cursor,
+    has_begun: bool,
+    misses_range_deletes: bool,
+    cut_off_since: Option<Instant>,
+    evaluator: Arc<Evaluator>,
+    reservations: Reservations,
+}
+
+impl WatchStream {
+    pub(super) async fn open(
+        opener: Opener,
+        start: Start,
+        place: Place,
+        evaluator: Arc<Evaluator>,
+    ) -> Result<Self, Status> {
+        let watch = opener.clone().open(start).await?;
+        let cursor = watch.cursor().cloned().ok_or_else(|| Status::unavailable("the cluster's time has gone back"))?;
+        let shared = Arc::new(Mutex::new(Shared { reader: Some(batches(watch)), polled: Instant::now(), place }));
+        tokio::spawn(pause_while_unread(Arc::downgrade(&shared), Arc::clone(&evaluator)));
+        Ok(Self {
+            shared,
+            opener,
+            cursor,
+            has_begun: false,
+            misses_range_deletes: false,
+            cut_off_since: None,
+            evaluator,
+            reservations: Reservations::default(),
+        })
+    }
+
+    /// Those of the large responses.
+    pub(super) fn reservations(&self) -> Reservations {
+        self.reservations.clone()
+    }
+
+    fn poll_reader(&mut self, cx: &mut Context<'_>) -> Poll<Result<Batch, Status>> {
+        let shared = &mut *self.shared.lock();
+        shared.polled = Instant::now();
+        let resume = || self.opener.clone().resume(self.cursor.clone());
+        let next = ready!(shared.reader.get_or_insert_with(resume).poll_next_unpin(cx));
+        let batch = next.ok_or_else(|| Status::unavailable("the watch has ended"))??;
+        shared.place.note(batch.stall.as_ref().map(Stall::to_string));
+        Poll::Ready(Ok(batch))
+    }
+
+    fn respond(&mut self, batch: Batch) -> Result<WatchResponse, Status> {
+        let cut_off = batch.stall.as_ref().filter(|stall| !matches!(stall, Stall::Lock { .. }));
+        self.cut_off_since = cut_off.map(|_| self.cut_off_since.unwrap_or_else(Instant::now));
+        if let Some((stall, _)) = cut_off.zip(self.cut_off_since).filter(|(_, since)| since.elapsed() >= CUT_OFF) {
+            return Err(Status::unavailable(stall.to_string()));
+        }
+        self.cursor = batch.cursor.clone();
+        self.misses_range_deletes |= batch.misses_range_deletes;
+        let response = WatchResponse { misses_range_deletes: self.misses_range_deletes, ..response_of(batch) };
+        let bytes = response.encoded_len();
+        // A response with a large value is more than a stream's share, and counts like the large answer of a scan.
+        if bytes > 2 * BATCH_BYTES {
+            let reservation = self.evaluator.answers.reserve();
+            reservation.take(bytes).map_err(|error| Status::resource_exhausted(error.to_string()))?;
+            self.reservations.add(Some(reservation));
+        }
+        self.evaluator.metrics.watched_changes.inc_by(response.changes.len() as u64);
+        Ok(response)
+    }
+}
+
+impl Stream for WatchStream {
+    type Item = Result<WatchResponse, Status>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        // The first response has only a cursor, so that a client can save its start before it uses a change.
+        if !this.has_begun {
+            this.has_begun = true;
+            return Poll::Ready(Some(Ok(WatchResponse { cursor: this.cursor.to_bytes(), ..WatchResponse::default() })));
+        }
+        let batch = ready!(this.poll_reader(cx));
+        Poll::Ready(Some(batch.and_then(|batch| this.respond(batch))))
+    }
+}
+
+/// Ends with the stream. A stream with room is polled each second, because its reader then repeats its last mark.
+async fn pause_while_unread(shared: Weak<Mutex<Shared>>, evaluator: Arc<Evaluator>) {
+    loop {
+        sleep(UNREAD / 2).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let mut shared = shared.lock();
+        if shared.polled.elapsed() >= UNREAD && shared.reader.is_some() {
+            shared.reader = None;
+            shared.place.note(None);
+            evaluator.metrics.paused_watches.inc();
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! A range delete as transactions, so that it leaves versions for watches and log backups (W16).
+
+use bytes::Bytes;
+use layer::Call;
+use mvcc::{Answer, Request, key};
+use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse};
+use store::StoreHandle;
+use types::{KeyRange, RequestError};
+
+use super::attachment::{Submission, Transactions};
+use crate::kv::moves::ask;
+
+/// The client repeats its request, and the repeat has fewer keys to delete.
+const UNFINISHED: RequestError = RequestError::ServerIsBusy { reason: "the range delete has not ended yet" };
+
+/// Serves a call with a `DeleteRange`, until its deadline.
+pub(super) fn delete_by_versions(store: &StoreHandle, transactions: &Transactions, submission: Submission) {
+    let store = store.clone();
+    let transactions = transactions.clone();
+    let host = transactions.client().host().clone();
+    host.clone().spawn(async move {
+        let deadline = submission.deadline();
+        let outcome = host.before(deadline, Box::pin(delete(&store, &transactions, submission.call))).await;
+        submission.responder.respond(outcome.unwrap_or(Err(UNFINISHED)));
+    });
+}
+
+async fn delete(store: &StoreHandle, transactions: &Transactions, call: Call<Request>) -> Result<Answer, RequestError> {
+    let Request::DeleteRange(request) = call.request.clone() else { unreachable!("the caller has looked") };
+    let wanted = key::encode_range(&request.start_key, &request.end_key);
+    let header = call.header;
+    // This request deletes nothing, and has the same region errors as the real one.
+    let trial = call.map(|_| DeleteRangeRequest { notify_only: true, ..request }.into());
+    ask(|responder| transactions.layer().call(trial, responder)).await?;
+    let region = store.addressed_region(&header).ok_or(RequestError::StaleCommand { region: header.region_id })?;
+    let outcome = match plain_range(&region.range.intersect(&wanted))? {
+        Some(part) => transactions.client().delete_range(part).await,
+        None => Ok(()),
+    };
+    let error = match outcome {
+        Ok(()) => String::new(),
+        Err(txn::Error::Request(error)) if !error.is_retryable() => error.to_string(),
+        Err(error @ txn::Error::Aborted { .. }) => error.to_string(),
+        Err(_) => return Err(UNFINISHED),
+    };
+    Ok(Answer::DeleteRange(DeleteRangeResponse { error, ..DeleteRangeResponse::default() }))
+}
+
+/// An encoded range as a plain one; `None` if it has no key.
+pub(super) fn plain_range(range: &KeyRange) -> Result<Option<KeyRange>, RequestError> {
+    let start = plain(&range.start)?;
+    let end = plain(&range.end)?;
+    // The row of the empty key may be a border. As a plain end it would mean "no end"; and no key lies before it.
+    let has_keys = !range.is_empty() && (range.end.is_empty() || !end.is_empty());
+    Ok(has_keys.then_some(KeyRange { start, end }))
+}
+
+fn plain(border: &Bytes) -> Result<Bytes, RequestError> {
+    let no_row = || RequestError::Invalid { reason: format!("the border {border:?} of a region is no encoded key") };
+    if border.is_empty() { Ok(Bytes::new()) } else { key::decode(border).ok_or_else(no_row) }
+}

@@ -1,0 +1,57 @@
+//! The watches of a transactional cluster: the holds that keep their history (W14), and the streams of each server.
+
+#![allow(missing_docs, reason = "fields are named as in the answers")]
+
+use serde::{Deserialize, Serialize};
+use types::Timestamp;
+
+use crate::collection::{Barrier, GcState};
+
+/// The barrier of a hold has this name, with the hold's name behind it. The crate `txn` sets such barriers.
+pub const HOLD_BARRIER: &str = "raftyard-hold-";
+
+/// The streams of watches at one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Watches {
+    pub streams: u64,
+    /// The streams that stand still, the longest first, and at most a few of them.
+    pub stalled: Vec<StalledWatch>,
+}
+
+/// A watch that waits for a lock, a region or the coordinator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(default)]
+pub struct StalledWatch {
+    pub seconds: u64,
+    pub reason: String,
+}
+
+/// A named barrier that keeps the history behind a cursor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct HoldRow {
+    pub name: String,
+    pub timestamp: u64,
+    /// Of the timestamp.
+    pub age_seconds: u64,
+    /// Until the hold expires.
+    pub left_seconds: u64,
+}
+
+impl HoldRow {
+    /// The holds among the barriers, the oldest first. The time of day counts only under pd-server, which tells no timestamp.
+    pub fn all(state: &GcState, unix_ms: u64) -> Vec<Self> {
+        let present_ms = if state.present == 0 { unix_ms } else { Timestamp(state.present).physical_ms() };
+        let hold = |barrier: &Barrier| {
+            Some(Self {
+                name: barrier.name.strip_prefix(HOLD_BARRIER)?.to_owned(),
+                timestamp: barrier.safe_point,
+                age_seconds: present_ms.saturating_sub(Timestamp(barrier.safe_point).physical_ms()) / 1000,
+                left_seconds: u64::try_from(barrier.expired_at).ok()?.checked_sub(present_ms / 1000)?,
+            })
+        };
+        let mut holds: Vec<Self> = state.entries.iter().flatten().filter_map(hold).collect();
+        holds.sort_by_key(|hold| hold.timestamp);
+        holds
+    }
+}

@@ -1,0 +1,55 @@
+//! The arguments of `watch`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::ctl::range::RangeArgs;
+
+/// `raftyard ctl watch`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = LINES)]
+pub struct WatchArgs {
+    #[command(flatten)]
+    pub range: RangeArgs,
+    /// Save the position in this file after the lines. If the file has a position, go on from there.
+    #[arg(long, value_name = "FILE")]
+    pub cursor_file: Option<PathBuf>,
+    /// Begin with a line for each present pair.
+    #[arg(long)]
+    pub snapshot: bool,
+    /// Begin behind this timestamp, such as the `commit` of a line, and not now.
+    #[arg(long, value_name = "TIMESTAMP", conflicts_with = "snapshot")]
+    pub after: Option<u64>,
+    /// End when all commits up to the start of the command are shown.
+    #[arg(long)]
+    pub once: bool,
+    /// Add the value that a change has replaced, as `previous`.
+    #[arg(long)]
+    pub previous: bool,
+    /// Add lines such as {"resolved":T}: all changes up to that timestamp stand before the line, and no later one.
+    #[arg(long)]
+    pub marks: bool,
+    /// Old changes may come in the order of their keys, which is much faster in a large range. The changes of a key keep their order.
+    #[arg(long)]
+    pub any_order: bool,
+    /// Keep the history behind the cursor file under this name, also after the end of the command.
+    #[arg(long, value_name = "NAME", requires = "cursor_file")]
+    pub hold: Option<String>,
+    /// For how long the hold lasts after the command has ended, such as 30m or 72h.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = hold_time, requires = "hold")]
+    pub hold_for: Duration,
+}
+
+/// The command moves its hold every few seconds.
+fn hold_time(text: &str) -> Result<Duration, &'static str> {
+    let time = types::units::duration(text).filter(|time| time.as_secs() >= 10);
+    time.ok_or("give at least ten seconds, with a unit, such as 30m or 72h")
+}
+
+const LINES: &str = r#"Lines:
+  {"key":"jobs/7","value":"new","commit":471403118871904258}
+  {"key":"jobs/7","deleted":true,"commit":471403119133523970}
+
+Keys and values are written as by `export`. The command runs until SIGINT or SIGTERM, or until its output is closed. While no server serves the watch it waits, with --timeout only for that time."#;

@@ -1,0 +1,80 @@
+//! The output of `raftyard ctl watch`.
+
+use std::fs::File;
+use std::future::pending;
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+
+use backup::json_member;
+use proto::feed::{Change, WatchResponse};
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
+
+use crate::ctl::keys::Notation;
+
+/// A pipe takes so many bytes whole or not at all. So a killed command cuts only a line that is longer.
+const PIECE_BYTES: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
+
+/// Writes changes and marks to standard output.
+pub struct Lines {
+    out: File,
+    notation: backup::Notation,
+    /// The last mark that was written; `None` if marks are not wanted.
+    mark: Option<u64>,
+    is_file: bool,
+    has_unsynced: bool,
+}
+
+impl Lines {
+    pub fn new(keys: Notation, has_marks: bool) -> io::Result<Self> {
+        let out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let is_file = out.metadata()?.is_file();
+        Ok(Self { out, notation: keys.of_files(), mark: has_marks.then_some(0), is_file, has_unsynced: false })
+    }
+
+    pub fn write(&mut self, response: &WatchResponse) -> io::Result<()> {
+        let is_new_mark = self.mark.is_some_and(|last| last < response.resolved_ts);
+        self.mark = self.mark.map(|last| last.max(response.resolved_ts));
+        let mark = is_new_mark.then(|| format!("{{\"resolved\":{}}}\n", response.resolved_ts).into_bytes());
+        let mut piece = Vec::new();
+        for line in response.changes.iter().map(|change| line(change, self.notation)).chain(mark) {
+            if piece.len() + line.len() > PIECE_BYTES {
+                self.out.write_all(&std::mem::take(&mut piece))?;
+            }
+            piece.extend(line);
+            self.has_unsynced = true;
+        }
+        self.out.write_all(&piece)
+    }
+
+    /// Makes the lines durable, if the output is a file.
+    pub fn sync(&mut self) -> io::Result<()> {
+        let has_unsynced = std::mem::take(&mut self.has_unsynced);
+        if self.is_file && has_unsynced { self.out.sync_data() } else { Ok(()) }
+    }
+}
+
+/// Ends when the output is a pipe without a reader. In a quiet range no write would show that.
+pub async fn closed() {
+    // Unchecked, so that the output stays blocking. A file cannot be registered, and has no reader that could leave.
+    let out = io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
+    let Ok(out) = out else { return pending().await };
+    drop(out.ready(Interest::ERROR).await);
+}
+
+fn line(change: &Change, notation: backup::Notation) -> Vec<u8> {
+    let mut line = Vec::from(b"{");
+    json_member(&mut line, "key", &change.key, notation);
+    line.push(b',');
+    match &change.value {
+        Some(value) => json_member(&mut line, "value", value, notation),
+        None => line.extend(br#""deleted":true"#),
+    }
+    line.extend(format!(r#","commit":{}"#, change.commit_ts).bytes());
+    if let Some(previous) = &change.previous_value {
+        line.push(b',');
+        json_member(&mut line, "previous", previous, notation);
+    }
+    line.extend(b"}\n");
+    line
+}
