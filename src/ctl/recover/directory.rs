@@ -10,10 +10,12 @@ use coordinator::recovery::{Directory, Listed};
 use futures::future::BoxFuture;
 use proto::metapb;
 use tokio::sync::OnceCell;
-use types::{KeyRange, RegionDescriptor, StoreId};
+use types::{KeyRange, RegionDescriptor, SafePoints, StoreId};
 
 use crate::ctl::{AdminClient, CtlArgs, data};
 
+/// The barriers of stores, backups and holds have names with this beginning.
+const OUR_BARRIERS: &str = "raftyard-";
 const PAGE_REGIONS: u32 = 1024;
 /// The longest wait for one call. The driver repeats each call, and a coordinator that is lost too must be reported soon.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,6 +81,21 @@ impl Directory for Outside {
                 Ok(_) | Err(AskError::Refused { status: 404 | 410, .. }) => Ok(()),
                 Err(error) => Err(words(error)),
             }
+        })
+    }
+
+    /// For pd-server and for earlier releases. The barriers of other programs stay.
+    fn end_history(&self) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async move {
+            let pd = self.pd().await?;
+            let now = pd.timestamps(1).await.map_err(words)?;
+            let barriers = self.cluster.gc_state().await.map_err(words)?.barriers();
+            for barrier in barriers.into_iter().filter(|barrier| barrier.name.starts_with(OUR_BARRIERS)) {
+                pd.set_barrier(&barrier.name.into(), now, Duration::ZERO).await.map_err(words)?;
+            }
+            pd.advance_safe_points(SafePoints { txn: now, ..SafePoints::default() }).await.map_err(words)?;
+            // A new question: pd-server v8.5 accepts the target, and still tells the stores only its GC safe point.
+            Ok(pd.safe_points().await.map_err(words)?.txn >= now)
         })
     }
 }

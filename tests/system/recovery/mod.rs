@@ -34,6 +34,12 @@ fn two_of_three_stores_of_a_bank_are_lost() {
 
 #[test]
 #[ignore = "make chaos runs it"]
+fn a_recovery_ends_cursors_and_holds() {
+    run(two_of_three::watched());
+}
+
+#[test]
+#[ignore = "make chaos runs it"]
 fn three_of_five_hosting_stores_are_lost() {
     run(three_of_five::stores(ClusterShape::default().hosted()));
 }

@@ -139,3 +139,24 @@ pub async fn transactional() {
     heal(&mut cluster, 2).await;
     assert_eq!(client.transact(|txn| transfer(txn, 0)).await.unwrap(), (0, transfers + 1));
 }
+
+/// The coordinator outlives the two stores, and still no cursor passes the recovery (U12).
+pub async fn watched() {
+    let mut cluster = Cluster::start(ClusterShape::default().transactional()).await;
+    let failed = Failed::at(&cluster, &[1, 2]).await;
+    let dir = tempfile::tempdir().unwrap();
+    let watch = |cluster: &Cluster, file: &str| {
+        let path = dir.path().join(file);
+        cluster.ctl(&["watch", "--once", "--hold", file, "--cursor-file", path.to_str().unwrap()])
+    };
+    watch(&cluster, "old").unwrap();
+    cluster.stores[1..].iter_mut().for_each(|store| store.kill());
+
+    assert!(!failed.recover(&cluster, "all").await.contains("warning"));
+    assert_eq!(cluster.ctl(&["hold"]).unwrap(), "there is no hold");
+    assert!(watch(&cluster, "old").unwrap_err().contains("RY-TXN-007"));
+    watch(&cluster, "new").unwrap();
+    failed.run(&cluster, &["--accept", "all"], 0);
+    cluster.ctl(&["put", "after", "v"]).unwrap();
+    assert!(watch(&cluster, "new").unwrap().contains(r#"{"key":"after""#), "a repeated command ends no cursor");
+}

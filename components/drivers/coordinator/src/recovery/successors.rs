@@ -10,7 +10,7 @@ use proto::log::RecordChange;
 use proto::recovery::request::Kind;
 use proto::recovery::{Order, Orders};
 use types::reserved::RESERVED_KEY;
-use types::{KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId};
+use types::{ClusterKind, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId};
 
 use super::error::RecoverError;
 use super::plan::{Part, Replica};
@@ -24,6 +24,9 @@ const BATCH: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 /// New ids begin so many times the recovery fence's version above the known ones: billions, and further with each recovery fence.
 const IDS_PER_VERSION: u64 = 1000;
+
+const CURSORS_STAY: &str = "warning: the coordinator keeps its safe point, so watches do not notice the lost writes: begin each \
+    watch and each log backup anew";
 
 /// Makes the order for the region that gives ids, and does not send it. So its refusals come before the first change.
 pub(super) async fn rehearse(stores: &Stores, survey: &Survey, parts: &[Part]) -> Result<(), RecoverError> {
@@ -65,7 +68,14 @@ pub(super) async fn start_successors(
         let order = first_order(stores, survey, version, &part, counter).await?;
         send(stores, version, vec![(counter, order)]).await?;
     }
+    // Before the first successor with keys: no older cursor may go on over the lost writes (U12).
     give_up_stores(stores).await?;
+    if let Some(directory) = directory.as_ref().filter(|_| survey.kind() == ClusterKind::TXN) {
+        let has_ended = stores.retry("the coordinator", || directory.end_history()).await?;
+        if !has_ended {
+            stores.tell(CURSORS_STAY);
+        }
+    }
 
     let needed = 2 * parts.iter().map(|part| part.ranges.len()).sum::<usize>();
     let mut ids = Vec::new();

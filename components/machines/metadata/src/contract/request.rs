@@ -157,7 +157,8 @@ pub enum Change {
         /// Told when it is gone.
         reply: Reply<()>,
     },
-    /// A recovery has banned a store (U7). The store is gone at once, however few stores stay.
+    /// A recovery has banned a store (U7). The store is gone at once, however few stores stay. In a transactional cluster the
+    /// first ban of a store also ends all cursors and transactions (U12).
     BanStore {
         /// The store.
         store: StoreId,

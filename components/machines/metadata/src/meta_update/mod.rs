@@ -62,6 +62,15 @@ pub(crate) struct MetaUpdate<'a> {
 }
 
 impl MetaUpdate<'_> {
+    /// Only the first ban of a store ends the history (U12). A driver repeats its bans after the keys are served again.
+    fn ban_store(&mut self, at: Moment, store: StoreId) {
+        let Some(record) = self.meta.stores.get(&store).map(|record| (**record).clone()) else { return };
+        if record.instance != Some(InstanceId::BANNED) && self.meta.cluster.kind == ClusterKind::TXN {
+            self.end_history(at);
+        }
+        self.set_store(record.banned());
+    }
+
     /// Works a change out. Its writes and its answer stand or fall with the whole transaction.
     pub(crate) fn execute(&mut self, at: Moment, change: Change) -> Held {
         match change {
@@ -71,9 +80,7 @@ impl MetaUpdate<'_> {
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
             Change::BanStore { store, reply } => {
-                if let Some(record) = self.meta.stores.get(&store) {
-                    self.set_store((**record).clone().banned());
-                }
+                self.ban_store(at, store);
                 reply.hold(Ok(()))
             }
             Change::BuryStore { store, reply } => reply.hold(self.bury_store(at.now, store)),

@@ -16,6 +16,8 @@ use crate::records::record::{Record, RecordWrite, barrier_key};
 
 /// Most expired barriers that one change deletes, so that a write stays small.
 const EXPIRE_AT_ONCE: usize = 64;
+/// Most barriers that a recovery removes. Any other ones keep the safe point at its new place until they expire.
+const REMOVE_AT_ONCE: usize = 2048;
 
 impl MetaUpdate<'_> {
     /// Versions that may be collected must not be read, so the transaction safe point comes along.
@@ -35,6 +37,16 @@ impl MetaUpdate<'_> {
         let advance = self.plan_txn(at, target)?;
         self.set_safe_points(at, SafePoints { txn: advance.new, ..self.meta.safe_points });
         Ok(advance)
+    }
+
+    /// Moves the transaction safe point above all given timestamps, past all barriers (U12).
+    pub(super) fn end_history(&mut self, at: Moment) {
+        let names: Vec<Bytes> = self.meta.barriers.keys().take(REMOVE_AT_ONCE).cloned().collect();
+        for name in names {
+            self.delete_barrier(&name);
+        }
+        let txn = self.oracle.present(at).max(self.meta.safe_points.txn).next();
+        self.set_safe_points(at, SafePoints { txn, ..self.meta.safe_points });
     }
 
     /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be timestamps of the oracle.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::{ClusterKind, SafePoints, Timestamp};
 
-use super::bench::{Bench, End, Outcomes, reply};
+use super::bench::{Bench, End, Outcomes, description, reply};
 use crate::allocate::timestamp::{BOUND_AHEAD_MS, FAR_AHEAD};
 use crate::contract::safe_point::MAX_BARRIERS;
 use crate::{Barrier, Change, CoordinatorError, Notice, Request, TxnAdvance};
@@ -239,4 +239,25 @@ fn barriers_are_bounded_and_expired_ones_make_room() {
     bench.pass(MINUTE / 2);
     set_barrier(&mut bench, "one more", 7).unwrap();
     assert_eq!(bench.view().barriers().count(), 3);
+}
+
+#[test]
+fn the_first_ban_of_a_store_ends_the_history_of_a_transactional_cluster() {
+    for kind in [ClusterKind::TXN, ClusterKind::Raw] {
+        let mut bench = Bench::of_kind(kind);
+        let store = bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap().last;
+        bench.put_store(description(store)).unwrap();
+        let cursor = timestamp(&mut bench);
+        set_barrier(&mut bench, "raftyard-hold-cache", cursor.get()).unwrap();
+        let ban = |bench: &mut Bench| {
+            bench.ask(|reply| Change::BanStore { store: store.into(), reply }).unwrap();
+            bench.restart();
+            safe_points(bench).unwrap()
+        };
+        let (gc, txn) = ban(&mut bench);
+        let is_txn = kind == ClusterKind::TXN;
+        assert_eq!((gc, txn > cursor.get(), bench.view().barriers().count() == 0), (0, is_txn, is_txn));
+        assert!(timestamp(&mut bench).get() > txn);
+        assert_eq!(ban(&mut bench), (gc, txn), "a watch that has begun after the recovery goes on");
+    }
 }
