@@ -1,5 +1,6 @@
 //! A bank and lists by client-go's transactions under the faults of a plan, while regions split, merge and move. The program in
-//! `tests/client_go` judges the history. Old versions live for seconds, so resolve-locks and GC passes run too.
+//! `tests/client_go` judges the history. Old versions live for seconds, so resolve-locks and GC passes run too. Two watchers copy all
+//! keys meanwhile, and one of them is killed again and again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -18,6 +19,7 @@ use crate::support::placement::{Placement, check_cover};
 use crate::support::process::DIFFERS;
 use crate::support::settings::minutes;
 use crate::support::wait::until;
+use crate::support::watcher::Watcher;
 use crate::support::{ClusterShape, foreign};
 
 /// One more than a region has replicas.
@@ -26,6 +28,9 @@ pub const STORES: usize = super::STORES + 1;
 const SHORT_LENGTH: Duration = Duration::from_secs(10);
 /// The time between two operators.
 const PAUSE: Duration = Duration::from_millis(100);
+/// A watcher is killed after at most this time, and a scan for a comparison is given up after the other one.
+const LONGEST_RUN_MS: u64 = 3000;
+const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Regions split while there are fewer, and merge while there are more.
 const REGIONS: usize = 8;
 /// The numbers in the program's keys are below these.
@@ -50,20 +55,40 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>) {
     let stores = placement.ids(&disturber.cluster.stores).await;
     let mut mover = Mover { placement, stores, rng: Rng::new(seed), known: BTreeMap::new(), seen: Seen::default() };
 
+    let client = client::layer::transactions(disturber.cluster.pd().await).with_timeout(SCAN_TIMEOUT);
+    let mut watchers = ["steady", "killed"].map(|name| Watcher::start(name, &disturber.cluster.endpoints()));
+    for watcher in &mut watchers {
+        watcher.catch_up(&client).await;
+    }
+
     foreign::under_load(program.command(&disturber.cluster.endpoints(), "disturbed"), async {
         tokio::select! {
             () = disturber.disturb(&steps) => {}
             () = mover.work() => {}
+            () = kill_and_compare(&mut watchers, &client, Rng::new(!seed)) => {}
         }
         until("regions have split, merged and moved under the load", async || mover.turn().await).await;
     })
     .await;
 
     println!("{:?}", mover.seen);
+    for watcher in watchers {
+        watcher.finish(&client).await;
+    }
     mover.placement.settled_on(&mover.stores).await;
     disturber.assert_nobody_gave_up();
     disturber.cluster.assert_no_panic();
     disturber.cluster.stores.iter().for_each(|store| store.assert_never_told(DIFFERS));
+}
+
+/// Never ends. A scan may fail under the faults, or because the hold has passed its mark meanwhile.
+async fn kill_and_compare([steady, killed]: &mut [Watcher; 2], client: &txn::Client, mut rng: Rng) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(rng.below(LONGEST_RUN_MS))).await;
+        killed.kill();
+        drop(killed.compare(client).await);
+        drop(steady.compare(client).await);
+    }
 }
 
 /// Asks for operators at random. Faults end many of them, so it counts the changes that the routes show.

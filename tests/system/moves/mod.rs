@@ -104,6 +104,13 @@ fn a_released_version_with_transactions_is_upgraded() {
     run_within(BOUND, upgrade_hosted::transactional(seed(), &released, &client));
 }
 
+#[test]
+fn a_released_version_is_upgraded_under_a_new_watch() {
+    let Some(released) = released().filter(|program| !is_first_version(program)) else { return };
+    let Some(client) = Program::build() else { return };
+    run_within(BOUND, upgrade_hosted::watched(&released, &client));
+}
+
 /// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.
 fn restless() -> ClusterShape {
     ClusterShape::default()

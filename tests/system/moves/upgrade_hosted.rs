@@ -12,6 +12,7 @@ use crate::client_go::program::Program;
 use crate::support::placement::Placement;
 use crate::support::process::this_version;
 use crate::support::wait::until;
+use crate::support::watcher::Watcher;
 use crate::support::{Cluster, ClusterShape, foreign};
 
 /// Leaderships that are handed over, and peers that are moved, at each step.
@@ -43,6 +44,34 @@ pub async fn transactional(seed: u64, released: &Path, client: &Program) {
     let mut cluster = start(shape, released).await;
     let load = client.command(&cluster.endpoints(), "disturbed");
     foreign::under_load(load, upgrade(&mut cluster, seed, released)).await;
+    check_logs(&cluster);
+}
+
+/// A watch begins when only the first server knows watches. It waits for the others, and then has all changes since its start.
+pub async fn watched(released: &Path, program: &Program) {
+    let split_keys = ["account/08", "account/16", "list/", "list/06"].map(String::from).to_vec();
+    let mut cluster = start(ClusterShape { split_keys, ..ClusterShape::default().transactional() }, released).await;
+    let client = client::layer::transactions(cluster.pd().await);
+    let mut watcher = None;
+    foreign::under_load(program.command(&cluster.endpoints(), "disturbed"), async {
+        replace(&mut cluster.stores[0], &this_version()).await;
+        let watcher = watcher.insert(Watcher::start("upgrade", &cluster.endpoints()));
+        // A released version may have watches itself.
+        let state = until("the watch waits or runs", async || match watcher.compare(&client).await {
+            Ok(mark) => Ok(format!("it is at {mark}")),
+            Err(said) if said.contains("waiting: ") => Ok(said),
+            Err(said) => Err(said),
+        });
+        println!("the watch beside two released servers: {}", state.await.trim());
+        for store in 1..cluster.stores.len() {
+            replace(&mut cluster.stores[store], &this_version()).await;
+            cluster.leaders_known().await;
+        }
+        watcher.catch_up(&client).await;
+        watcher.kill();
+    })
+    .await;
+    watcher.unwrap().finish(&client).await;
     check_logs(&cluster);
 }
 

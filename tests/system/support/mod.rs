@@ -31,6 +31,7 @@ pub mod secured;
 pub mod settings;
 pub mod timestamps;
 pub mod wait;
+pub mod watcher;
 
 use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
