@@ -239,6 +239,16 @@ impl Service {
         &self.endpoints
     }
 
+    /// The gRPC address of a store, by its place.
+    pub fn address(&self, store: usize) -> &str {
+        &self.addresses[store].0
+    }
+
+    /// Kills a store of a cluster with a single coordinator, by its place.
+    pub fn kill_store(&mut self, store: usize) {
+        drop(self.processes.remove(1 + store));
+    }
+
     /// The stores and the coordinator.
     pub fn processes(&self) -> &[Process] {
         &self.processes

@@ -25,6 +25,7 @@ mod transactions;
 mod turns;
 mod unavailability;
 mod walks;
+mod watches;
 mod writes;
 
 use crate::harness::options::Options;
@@ -81,6 +82,7 @@ pub const ALL: &[Target] = &[
     },
     Target { id: "SWEEPS", what: "updates with GC against updates without", measure: transactions::sweeps },
     Target { id: "WALKS", what: "regions that a resolve-locks pass wakes", measure: walks::measure },
+    Target { id: "WATCH", what: "from a commit to its event, and what watches cost", measure: watches::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },
     Target { id: "PLACEMENT", what: "placement against a model of a large cluster", measure: placement::measure },
 ];

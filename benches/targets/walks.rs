@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::runtime::Runtime;
+
 use super::turns::directory;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
@@ -13,7 +15,7 @@ use crate::harness::{clients, wait};
 use crate::sides::service::Service;
 
 /// The usual number of regions, and the most that a new cluster can have.
-const REGIONS: (u64, u64) = (2000, 16_000);
+pub const REGIONS: (u64, u64) = (2000, 16_000);
 /// The stores ask for the safe point eight times in a life time, and then run GC.
 const LIFE_TIME: &str = "8s";
 /// The time without a message after which all regions count as asleep, and the time that GC passes get after the resolve-locks pass.
@@ -31,11 +33,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     let messages = || service.metric("raftyard_raft_sent_message_total", &runtime);
     let awake = || service.metric("raftyard_awake_regions", &runtime);
 
-    let mut before = messages()?;
-    wait::until("all regions to sleep", SETTLE, || {
-        wait::pause(QUIET);
-        messages().is_ok_and(|now| std::mem::replace(&mut before, now) == now) && awake() == Ok(0.0)
-    })?;
+    let before = await_sleep(&service, &runtime)?;
     let (safe_point, began) =
         (runtime.block_on(client.timestamp()).map_err(|error| error.to_string())?, Instant::now());
     let walk = runtime.spawn(async move { (client.collect(safe_point).await, began.elapsed()) });
@@ -56,4 +54,16 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     report.add("", "raft messages meanwhile", Spread::of([messages()? - before]), Goal::AtMost(0.0));
     report.add("", "seconds of the resolve-locks pass", Spread::of([time.as_secs_f64()]), Goal::None);
     Ok(())
+}
+
+/// Waits until all regions sleep. Gives the number of raft messages so far.
+pub fn await_sleep(service: &Service, runtime: &Runtime) -> Result<f64, String> {
+    let messages = || service.metric("raftyard_raft_sent_message_total", runtime);
+    let mut before = messages()?;
+    wait::until("all regions to sleep", SETTLE, || {
+        wait::pause(QUIET);
+        let is_quiet = messages().is_ok_and(|now| std::mem::replace(&mut before, now) == now);
+        is_quiet && service.metric("raftyard_awake_regions", runtime) == Ok(0.0)
+    })?;
+    Ok(before)
 }

@@ -49,6 +49,12 @@ impl Batched {
         self.commit_in_two_phases(groups.into_iter().map(|pairs| prewrite(pairs, &primary, start)).collect()).await
     }
 
+    /// Leaves the lock of a two-phase commit behind, as a client that dies.
+    pub async fn lock_and_die(&self, key: Bytes) -> Option<()> {
+        let request = prewrite(vec![(key.clone(), key.clone())], &key, self.timestamp().await?);
+        self.prewrite(&request).await?.errors.is_empty().then_some(())
+    }
+
     /// Locks new keys one after the other, each at a new timestamp, and then writes them. One group is committed in one phase.
     pub async fn put_pessimistically(&self, groups: &[Vec<Bytes>], value: &Bytes) -> Option<()> {
         let primary = &groups[0][0];
