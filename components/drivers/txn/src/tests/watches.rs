@@ -458,6 +458,25 @@ fn marks_come_each_second_and_on_demand() {
 }
 
 #[test]
+fn news_without_a_change_keeps_no_mark_back() {
+    let mut world = World::new(&[]);
+    PolledStores::new(&world, &[("", 1)]);
+    let mut watch = world.watch(Start::Now, options());
+    world.batch(&mut watch);
+    let locking = world.begin(Protocol::OnePhase);
+    world.run(locking.get_for_update("a")).unwrap();
+    let commit = world.run(locking.commit()).unwrap();
+    let host = world.client.host().clone();
+    let handle = watch.handle();
+    let wish = async {
+        host.sleep(SECOND / 10).await;
+        host.before(host.now() + SECOND / 10, handle.reached(commit)).await
+    };
+    let reading = async { while watch.next().await.is_some() {} };
+    assert!(world.run(layer::unless(reading, wish)).flatten().flatten() >= Some(commit));
+}
+
+#[test]
 fn a_start_in_the_future_is_awaited() {
     let mut world = World::new(&[]);
     let start = world.present().plus(3 * SECOND);

@@ -20,9 +20,9 @@ use super::spare::{CATCH_UP_BYTES, Loan};
 use super::stores::Stores;
 use crate::cluster::ClusterSession;
 
-/// Without changes, the reader gives out a mark when the last batch is so old.
+/// Without changes, a blind reader gives out a mark when the last batch is so old.
 const MARK_PERIOD: Duration = Duration::from_millis(500);
-/// The time from one round to the next while no store can tell of news.
+/// The time from one round to the next while the reader is *blind*: no store can tell it of news.
 const BLIND_PAUSE: Duration = Duration::from_millis(50);
 /// The longest time from one round to the next.
 const IDLE_PAUSE: Duration = Duration::from_millis(750);
@@ -107,7 +107,8 @@ impl Reader {
 
     fn is_worth_giving(&self, batch: &Batch) -> bool {
         let is_wanted = self.handle.wanted() > self.handle.status().resolved.unwrap_or_default();
-        let is_awaited = batch.resolved.is_some() && (is_wanted || self.owes_mark);
+        // A wish for a mark that was kept back begins no round. So only a blind reader keeps marks back: its next round comes soon.
+        let is_awaited = batch.resolved.is_some() && (is_wanted || self.owes_mark || !self.polls.stores.is_blind());
         !batch.changes.is_empty() || is_awaited || self.cluster.host().now() >= self.mark_due
     }
 
