@@ -12,7 +12,7 @@ use embed::layer::Layer;
 use embed::parts::node::layers::AnyLayer;
 use embed::parts::placement::config::MAX_REPLICAS;
 use embed::transactions::{border, check_lease_prefix};
-use sim::{Guests, Members, Profile, Report, Settings};
+use sim::{Feature, Guests, Members, Profile, Report, Settings};
 use types::{Instant, KeyGroups, StoreId};
 
 use super::node::Node;
@@ -103,6 +103,12 @@ impl Scenario {
         self
     }
 
+    /// Lets raw keys expire, like [`Config::expiry`](crate::Config::expiry). They do so by the simulation's clock.
+    pub fn expiry(mut self) -> Self {
+        self.settings.feature = Some(Feature::Expiry);
+        self
+    }
+
     /// Gives the stores a coordinator of their own, like [`Config::replicas`](crate::Config::replicas). Members can then
     /// [join](Cluster::join) and [leave](Cluster::remove). A member that loses its disk is removed, and a new one joins in its place.
     pub fn replicas(mut self, replicas: usize) -> Self {
@@ -137,6 +143,9 @@ impl Scenario {
             }
             (Service::Raw | Service::Layer(_), _) if self.lease_prefix.is_some() => {
                 Err("Scenario::leases needs Scenario::transactions: say both".to_owned())
+            }
+            (Service::Layer(_) | Service::Transactions(_), _) if self.settings.feature == Some(Feature::Expiry) => {
+                Err("Scenario::expiry is for raw keys: leave it out beside a layer or transactions".to_owned())
             }
             (Service::Layer(layer), _) => layer.check(&self.split_keys).map_err(|error| error.to_string()),
             _ => Ok(()),

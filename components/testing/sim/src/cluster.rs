@@ -14,6 +14,7 @@ use crate::outcome::{Failure, Report, caught};
 use crate::phases::{self, LIVENESS_BOUND, founding, probe, rest, settle};
 use crate::profiles::static_mode::{self, growth};
 use crate::setup::Settings;
+use crate::setup::feature::Feature;
 use crate::setup::profile::Profile;
 use crate::setup::shape::Shape;
 use crate::simulation::Simulation;
@@ -84,12 +85,17 @@ fn shape(settings: &Settings, split_keys: Vec<Bytes>, kind: ClusterKind) -> Shap
     // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
     shape.store.reads.max_inline_keys = 0;
     shape.kind = kind;
+    shape.feature = settings.feature;
     shape
 }
 
 fn prepare(settings: &Settings, shape: Shape, guests: Box<dyn Guests>) -> Simulation {
     let faults = Faults::new(Profile::Calm, Dice::fork(settings.seed, "faults", 0));
-    Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose)
+    let mut simulation = Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose);
+    if settings.feature == Some(Feature::Expiry) {
+        faults::expiry::enable(&mut simulation.world);
+    }
+    simulation
 }
 
 /// A running cluster. Time passes in it only while one of these functions runs.

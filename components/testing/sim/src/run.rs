@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::chance::Dice;
 use crate::clients::draw_workload;
 use crate::clients::workload::Workload;
-use crate::faults::Faults;
 use crate::faults::directives::Directives;
 use crate::faults::moves::Moves;
+use crate::faults::{Faults, expiry};
 use crate::node::guests::NoGuests;
 use crate::outcome::{Failure, Report, caught};
 use crate::phases::{self, founding};
@@ -16,6 +16,7 @@ use crate::profiles::static_mode;
 use crate::scenes::Scene;
 use crate::setup::Settings;
 use crate::setup::api::Api;
+use crate::setup::feature::Feature;
 use crate::setup::profile::Profile;
 use crate::setup::shape::{Shape, draw_splits};
 use crate::simulation::Simulation;
@@ -45,6 +46,9 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
     let is_balance = settings.profile == Profile::Balance;
     let mut simulation = if is_balance { phases::rebalance::prepare(settings) } else { prepare_cluster(settings) };
     simulation.world.shape.feature = settings.feature;
+    if settings.feature == Some(Feature::Expiry) {
+        expiry::enable_some(&mut simulation.world, Dice::fork(settings.seed, "expiry", 0));
+    }
     if simulation.world.static_cluster.is_none() {
         founding::choose_way(&mut simulation, settings.coordinator, settings.seed);
     }
@@ -77,6 +81,7 @@ fn prepare_cluster(settings: &Settings) -> Simulation {
     let faults = Faults::new(settings.profile, Dice::fork(seed, "faults", 0));
     let mut dice = Dice::fork(seed, "clients", 0);
     let mut clients = draw_workload(&shape, &mut dice);
+    clients.has_ttls = settings.feature == Some(Feature::Expiry);
     if is_idle {
         (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(300));
     }

@@ -166,6 +166,15 @@ scenes! {
     transactions_without_writes_lose_locks: 1;
 
     // A hosted coordinator gives timestamps without a lease or a quorum (C5).
+    // A put keeps the end of the old value (X2).
+    // An expiry deletes a key that was written again (X3).
+    a_key_is_written_before_its_expiry: 1;
+    // A read only hides a due key (X3).
+    the_clocks_go_back_after_a_read: 1;
+    // A swap that fails leaves a due key (X4).
+    a_swap_fails_on_a_due_key: 1;
+    // The time in a late response counts as the present (X5).
+    the_clocks_of_the_others_come_late: 1;
     // A hosted coordinator confirms its leadership only for timestamps (C5).
     a_deposed_coordinator_is_asked: 1;
     // A lease confirms a coordinator that has loaded its records in an earlier term (C5).

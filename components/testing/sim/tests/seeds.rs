@@ -35,6 +35,17 @@ fn runs(profile: Profile) {
     panic!("in {profile} these schedulers have moved nothing: {missing:?}");
 }
 
+/// Keys expire under one wrong clock, in a cluster whose stores get the setting one by one.
+#[test]
+fn keys_that_expire() {
+    for (seed, profile) in (0..).zip(Profile::ALL) {
+        let coordinator = WayIn::ALL[seed as usize % WayIn::ALL.len()];
+        let settings = Settings { coordinator, regions: 6, steps: 10_000, ..Settings::new(seed, profile) };
+        run(&Settings { feature: Some(sim::Feature::Expiry), ..settings })
+            .unwrap_or_else(|failure| panic!("seed {seed} {profile} {coordinator}: {}", failure.what));
+    }
+}
+
 /// Small disks fill up by what clients write, and no store fails for it.
 #[test]
 fn disks_that_fill_up() {

@@ -328,7 +328,7 @@ impl Flows {
             counters.written_bytes.fetch_add(written.bytes, Ordering::Relaxed);
             counters.deleted_values.add(written.deleted_values);
             counters.note_deleted(written.deleted_keys);
-            if let Some(end_ms) = written.earliest_end_ms {
+            if let Some(end_ms) = written.earliest_end_ms.filter(|_| !types::planted!("bound-not-lowered")) {
                 counters.ends.lower(end_ms);
             }
             counters.announce();

@@ -12,7 +12,7 @@ use crate::faults;
 use crate::node::Loss;
 use crate::world::{World, Wrong};
 
-const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 /// A fault. Nodes are given by their index.
 #[derive(Clone, Copy, Debug)]

@@ -2,11 +2,12 @@
 //!
 //! This file has the single faults, and `hosted` those of a hosted coordinator. `losses` takes stores for good. `moves` changes regions
 //! through `orders`. `races` with `missed_merges` and `absence`, and `drains`, combine moves with faults. `directives` is what people
-//! tell the coordinator.
+//! tell the coordinator. `expiry` has the clocks and the late settings of runs whose keys expire.
 
 mod absence;
 pub(crate) mod directives;
 pub(crate) mod drains;
+pub(crate) mod expiry;
 pub(crate) mod hosted;
 pub(crate) mod losses;
 mod missed_merges;
@@ -27,6 +28,7 @@ use self::hosted::HostingFault;
 use crate::chance::Dice;
 use crate::node::{Endpoint, Loss};
 use crate::process::hosted_tasks;
+use crate::setup::feature::Feature;
 use crate::setup::profile::{FaultKind, HOSTING, Profile};
 use crate::world::happening::Happening;
 use crate::world::wire::Weather;
@@ -483,6 +485,9 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
             plan_end(world, lasts, move |world| world.nodes[node].time.repair(world.now));
         }
         Fault::Jump { node, by } => world.nodes[node].time.jump(world.now, by),
+        // Keys expire early if two stores have wrong clocks, and `expiry` has chosen its one.
+        Fault::WallJump { .. }
+            if world.shape.feature == Some(Feature::Expiry) && world.coordinator_node() != world.home() => {}
         Fault::WallJump { by_ms } => {
             let at = world.coordinator_node();
             world.nodes[at].time.set_wall_offset(by_ms);

@@ -19,7 +19,7 @@ use crate::call::ClientId;
 pub struct Moment {
     /// Its place among all moments; those of operations count from one.
     pub number: u64,
-    /// The simulated time, for those who read about it; nothing is decided by it.
+    /// The simulated time. It decides only when a value may expire.
     pub at: Instant,
 }
 

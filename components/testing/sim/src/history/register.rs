@@ -34,6 +34,8 @@ pub enum RegisterKind {
     Plain,
     /// The same, and deleted.
     Deletable,
+    /// The same, and most values have a time to live.
+    Expiring,
     /// Keys that are only ever put together, to the same value, or deleted together.
     Group,
     /// A number that is counted up by swaps.
@@ -58,7 +60,7 @@ pub struct Register {
 impl fmt::Display for Register {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.kind {
-            RegisterKind::Plain | RegisterKind::Deletable => "key",
+            RegisterKind::Plain | RegisterKind::Deletable | RegisterKind::Expiring => "key",
             RegisterKind::Group => "group of keys",
             RegisterKind::Counter => "counter",
         };

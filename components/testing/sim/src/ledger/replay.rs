@@ -111,8 +111,11 @@ impl Replay {
     }
 
     fn execute_all(&mut self, version: u64, commands: Vec<Command>, outcome: &mut Outcome) {
-        // No client asks for the commands of the system region.
-        outcome.commands.extend(commands.iter().filter(|_| !self.descriptor.is_system()).map(command_hash));
+        // No client asks for the commands of the system region, or for an expiry.
+        let is_asked = |command: &&Command| {
+            !self.descriptor.is_system() && !matches!(command.kind, Some(command::Kind::Expire(_)))
+        };
+        outcome.commands.extend(commands.iter().filter(is_asked).map(command_hash));
         if version == self.descriptor.epoch.version && self.frozen.is_none() {
             commands.into_iter().for_each(|command| self.execute(command, outcome));
         }

@@ -128,7 +128,7 @@ impl StateLedger {
 
     /// The users' pairs of a range, in order of family and key.
     pub fn pairs<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = (&'a Key, &'a Bytes)> {
-        let families = Family::ALL.into_iter().filter(|family| *family != Family::Meta);
+        let families = Family::OF_REGIONS.into_iter();
         families.flat_map(|family| self.within(family, range)).map(|(key, held)| (key, &held.value))
     }
 
@@ -139,8 +139,8 @@ impl StateLedger {
 
     fn held_by(&self, region: &RegionDescriptor) -> Vec<(&Key, &Held)> {
         let range = if region.is_system() { meta::record_keys(region.id) } else { region.range.clone() };
-        let families = Family::ALL.into_iter().filter(|family| (*family == Family::Meta) == region.is_system());
-        families.flat_map(|family| self.within(family, &range)).collect()
+        let families = if region.is_system() { &[Family::Meta][..] } else { &Family::OF_REGIONS };
+        families.iter().flat_map(|family| self.within(*family, &range)).collect()
     }
 
     /// Whether a peer's end is written and not done with (D9).
@@ -214,7 +214,7 @@ impl StateLedger {
     }
 
     fn clear(&mut self, range: &KeyRange, cut: &mut Cut) {
-        for family in Family::ALL.into_iter().filter(|family| *family != Family::Meta) {
+        for family in Family::OF_REGIONS {
             self.remove_range(family, range, cut);
         }
     }

@@ -127,7 +127,7 @@ impl Cell {
             has_faults: false,
         };
         let clock = NodeClock::default();
-        let wall_clock = NodeWallClock::default();
+        let wall_clock = clock.wall.clone();
         Arc::new(Self {
             number,
             store,

@@ -16,6 +16,7 @@ pub(crate) struct NodeClock {
     nanos: Arc<AtomicU64>,
     /// The moment of the event alone. `nanos` runs ahead of it while one thread waits for the disk, and leases must not.
     uptime: Arc<AtomicU64>,
+    pub(crate) wall: NodeWallClock,
 }
 
 impl NodeClock {
@@ -38,6 +39,10 @@ impl Clock for NodeClock {
 
     fn uptime(&self) -> Instant {
         Instant(self.uptime.load(Ordering::Relaxed))
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.wall.unix_ms()
     }
 }
 

@@ -159,6 +159,8 @@ pub(crate) struct Node {
     pub(crate) is_away: bool,
     /// A start is planned.
     pub(crate) is_starting: bool,
+    /// Its next process has the setting for keys that expire.
+    pub(crate) keeps_ends: bool,
     /// The ident that it chose before the coordinator had heard of it; on disk, beside the engines.
     pub(crate) intent: Option<StoreIdent>,
     /// The calls of its process to the coordinator.
@@ -213,6 +215,17 @@ impl Node {
     pub(crate) fn show(&self, now: Instant) {
         self.cell.clock.show(self.time.local(now));
         self.cell.wall_clock.show(self.time.unix_ms(now));
+    }
+
+    /// A store without neighbours believes its own clock (X5). So the clock of such a store must be right, if its keys expire.
+    pub(crate) fn correct_lone_clock(&mut self) {
+        let is_alone = |running: &Running| {
+            let views = running.stepper.handle().all_regions();
+            views.iter().flat_map(|view| &view.descriptor.peers).all(|peer| peer.store_id == self.store)
+        };
+        if self.keeps_ends && self.running().is_some_and(is_alone) {
+            self.time.set_wall_offset(0);
+        }
     }
 
     /// A disk's new life. Never zero.

@@ -3,6 +3,7 @@
 //! A phase lets time pass, so it is a function over the whole [`Simulation`]. [`run_all`] has their order.
 
 mod disaster;
+mod expiry;
 pub(crate) mod founding;
 mod jobs;
 pub(crate) mod probe;
@@ -17,10 +18,12 @@ use std::time::Duration;
 use types::KeyRange;
 
 use self::rest::{LOOK_INTERVAL, REST_BOUND};
+use crate::chance::Dice;
 use crate::clients::workload::Workload;
 use crate::faults;
 use crate::profiles::static_mode;
 use crate::setup::Settings;
+use crate::setup::feature::Feature;
 use crate::setup::topic::Topic;
 use crate::simulation::Simulation;
 use crate::world::Wrong;
@@ -44,7 +47,15 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
     if settings.topic == Some(Topic::SlowDisk) {
         faults::plan_slow_disk(&mut simulation.world);
     }
+    let keys_expire = settings.feature == Some(Feature::Expiry);
+    if keys_expire {
+        faults::expiry::plan(&mut simulation.world, Dice::fork(settings.seed, "expiry", 1));
+    }
     disturb(simulation, settings.steps)?;
+    if keys_expire {
+        (0..simulation.world.shape.stores)
+            .try_for_each(|at| faults::expiry::restart_with_setting(&mut simulation.world, at))?;
+    }
     if settings.topic == Some(Topic::Growth) && simulation.world.static_cluster.is_some() {
         founding::await_growth(simulation)?;
     }
@@ -58,6 +69,9 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
     rest_clients(simulation)?;
     start_again(simulation)?;
     settle::settle(simulation)?;
+    if keys_expire {
+        expiry::await_expiry(simulation)?;
+    }
     rebalance::play_scene(simulation)?;
     jobs::serve_transactions(simulation)?;
     sleep::check_sleep(simulation, settings.profile)?;
@@ -66,6 +80,9 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
     jobs::read_transactions_back(simulation)?;
     reports::check_reports(simulation)?;
     rest::come_to_rest_settled(simulation)?;
+    if keys_expire {
+        expiry::check_disks(&simulation.world)?;
+    }
     simulation.balance.check_rest(&simulation.world, &simulation.directives)?;
     simulation.finish()
 }

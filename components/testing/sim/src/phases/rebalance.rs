@@ -17,6 +17,7 @@ use crate::profiles::balance::model::Model;
 use crate::profiles::balance::scene::Scene;
 use crate::profiles::balance::steady::Steady;
 use crate::setup::Settings;
+use crate::setup::feature::Feature;
 use crate::setup::shape::{Shape, split_keys};
 use crate::simulation::Simulation;
 use crate::world::Wrong;
@@ -52,6 +53,7 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
     (shape.placement.halt_scheduling, shape.placement.replica_schedule_limit) = (false, 64);
 
     let mut clients = draw_workload(&shape, dice);
+    clients.has_ttls = settings.feature == Some(Feature::Expiry);
     (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(100));
     let workload = Workload::new(clients, dice.number());
     let model = Model::draw(&shape.split_keys, stores, shape.machines, Dice::fork(seed, "model", 0));

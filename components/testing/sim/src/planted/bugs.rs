@@ -242,6 +242,32 @@ bugs! {
         "An old client-go gets an answer for a write of unknown outcome, and so reports a failure.",
         &[("isolation", "is misinformed"), ("versions", "has two ends")];
 
+    // Raw keys that expire.
+    a_put_that_keeps_the_old_end: "put-keeps-end", "X2", Calm in a_key_is_written_before_its_expiry,
+        "A put without a TTL leaves the end of the old value.",
+        &[("replay", "")];
+    an_expiry_without_a_condition: "expire-unconditional", "X3", Calm using Expiry,
+        "An expiry deletes a key that has got a later end since the leader looked.",
+        &[("replay", "")];
+    a_read_that_hides_a_key: "read-hides-key", "X3", Calm in the_clocks_go_back_after_a_read,
+        "A read leaves a due key out, and has it not deleted.",
+        &[("scene", "must not come back")];
+    a_failed_swap_that_keeps_a_key: "failed-swap-keeps-key", "X4", Calm in a_swap_fails_on_a_due_key,
+        "A swap says that a due key is gone, and does not delete it.",
+        &[("replay", "")];
+    a_store_that_believes_its_clock: "own-clock-expires", "X5", Calm using Expiry,
+        "A store expires keys by its own clock, which is wrong.",
+        &[("linearizability", "")];
+    a_late_clock_that_counts: "late-clock-counts", "X5", Calm in the_clocks_of_the_others_come_late,
+        "A time to live counts from the time in a response that has travelled for long.",
+        &[("scene", "must not end before")];
+    a_bound_that_stays: "bound-not-lowered", "X6", Calm using Expiry,
+        "A leader does not learn of a new end, and never looks for the key.",
+        &[("expiry", "is still there")];
+    readiness_of_the_members_only: "ready-asks-members", "X7", Calm using Expiry by Init,
+        "A store turns TTL on when the members of its regions are ready, and another store is not.",
+        &[("expiry", "is not ready")];
+
     // Embedded members with replicas.
     first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
         "A member that has lost its disk before it registered joins again under its old id.",

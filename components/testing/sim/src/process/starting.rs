@@ -26,6 +26,9 @@ pub(crate) fn start(world: &mut World, at: usize) -> Result<(), Wrong> {
     let life = node.cell.begin_life();
     world.recorder.tell(at as u64 + 1, "start", format!("life {}", life.number));
     node.cell.begin_event(Duration::ZERO, true);
+    if node.keeps_ends {
+        node.disk.keep_ends();
+    }
     let opened = engines::open(&node.disk, &life).and_then(|engines| {
         let content = Arc::new(DiskContent::of(&node.disk));
         life.observe(|| Event::Opened { content });

@@ -6,7 +6,7 @@ use engine::StoreIdent;
 use observe::metrics::store::Queue;
 use proto::metapb;
 use store::{Bystanders, SplitConfig, StoreError};
-use types::RegionDescriptor;
+use types::{RegionDescriptor, StoreId};
 
 use super::agent;
 use crate::node::cell::{crash_disk, is_disk_trouble};
@@ -48,6 +48,7 @@ pub(super) fn open_store(world: &mut World, at: usize, unregistered: Option<meta
     let coordinator = (world.nodes[at].part == Part::Coordinator).then(|| world.shape.coordinator_config());
     let now = world.now;
     let config = world.shape.store.clone();
+    let first_stores = world.shape.stores as u64;
     let node = &mut world.nodes[at];
     node.show(now);
     node.cell.begin_event(Duration::ZERO, true);
@@ -57,6 +58,10 @@ pub(super) fn open_store(world: &mut World, at: usize, unregistered: Option<meta
         Err(error) => refused(world, at, &error),
         Ok(running) => {
             if node.part == Part::Store {
+                running
+                    .stepper
+                    .handle()
+                    .attach_census(Box::new(move || Some((1..=first_stores).map(StoreId).collect())));
                 world.guests.moved_in(Host::of(&running));
             }
             node.process = Process::Running(Box::new(running));
@@ -263,6 +268,7 @@ pub(crate) fn tick(world: &mut World, at: usize, life: u64) -> Result<(), Wrong>
     let now = world.now;
     world.recorder.note(at as u64 + 1, TICKS, &[]);
     world.plan_by_own_clock(world.shape.store.tick, at, life, Due::Tick);
+    world.nodes[at].correct_lone_clock();
     let mut awake = 0;
     world.run(at, true, |running, _| {
         for (poller, turn) in running.raft.iter().enumerate() {

@@ -13,6 +13,7 @@ mod actors;
 mod clients;
 mod collection;
 mod discovery;
+mod expiry;
 mod faults;
 mod hosted;
 mod hosts;
@@ -138,6 +139,10 @@ pub const SCENES: &[Scene] = &[
     scene!(kept_locks::a_failed_handover_loses_a_lock),
     scene!(kept_locks::a_late_handover_loses_a_lock),
     scene!(kept_locks::transactions_without_writes_lose_locks),
+    Scene { kind: ClusterKind::Raw, ..scene!(expiry::a_key_is_written_before_its_expiry) },
+    Scene { kind: ClusterKind::Raw, ..scene!(expiry::the_clocks_go_back_after_a_read) },
+    Scene { kind: ClusterKind::Raw, ..scene!(expiry::a_swap_fails_on_a_due_key) },
+    Scene { kind: ClusterKind::Raw, ..scene!(expiry::the_clocks_of_the_others_come_late) },
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),

@@ -35,6 +35,8 @@ macro_rules! features {
 }
 
 features! {
+    /// Raw keys expire, under one wrong clock. Some stores get the setting late.
+    Expiry: "expiry" with Raw;
     /// Watchers follow the changes of ranges.
     Watches: "watches" with Txn;
     /// A follower keeps a log backup.

@@ -149,6 +149,7 @@ impl World {
                 has_left: false,
                 is_away: false,
                 is_starting: false,
+                keeps_ends: false,
                 intent: None,
                 calls: Calls::default(),
                 birth_regions: Vec::new(),

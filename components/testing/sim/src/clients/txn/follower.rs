@@ -228,6 +228,10 @@ impl Regions for Clock {
         raw()
     }
 
+    fn check_ttl(&self, _: Bytes) -> Served<'_, ()> {
+        raw()
+    }
+
     fn split(&self, _: Bytes) -> Served<'_, ()> {
         raw()
     }

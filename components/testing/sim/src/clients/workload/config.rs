@@ -36,6 +36,8 @@ pub struct WorkloadConfig {
     /// How many clients may be busy at once with a register whose values are deleted, which bounds the search for an order
     /// of its operations.
     pub users_per_deletable: usize,
+    /// Whether most single keys of `default` get values with a time to live.
+    pub has_ttls: bool,
 }
 
 impl Default for WorkloadConfig {
@@ -54,6 +56,7 @@ impl Default for WorkloadConfig {
             replica_reads_one_in: 3,
             operations_per_register: 2000,
             users_per_deletable: 6,
+            has_ttls: false,
         }
     }
 }

@@ -55,6 +55,9 @@ impl Layout {
                 // Each region begins elsewhere in the lists, so that few registers in many regions vary too.
                 let kind = KINDS[(number + 3 * region) % KINDS.len()];
                 let family = FAMILIES[(number + region) % FAMILIES.len()];
+                let is_single = matches!(kind, RegisterKind::Plain | RegisterKind::Deletable);
+                let expires = config.has_ttls && is_single && family == ColumnFamily::Default && number % 4 != 3;
+                let kind = if expires { RegisterKind::Expiring } else { kind };
                 let stem = key_in(range, &format!("{number:03}"));
                 let mut slot = Slot { id: RegisterId(0), kind, family, stem, generation: 0 };
                 slot.id = slot.add(history);
@@ -107,7 +110,9 @@ impl Slot {
         };
         let keys = match self.kind {
             RegisterKind::Group => (0..GROUP_KEYS).map(|number| name(&format!("/{number}"))).collect(),
-            RegisterKind::Plain | RegisterKind::Deletable | RegisterKind::Counter => vec![name("")],
+            RegisterKind::Plain | RegisterKind::Deletable | RegisterKind::Expiring | RegisterKind::Counter => {
+                vec![name("")]
+            }
         };
         history.add(self.kind, self.family, keys)
     }

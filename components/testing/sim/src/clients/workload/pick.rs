@@ -54,7 +54,7 @@ impl WorkloadState {
     /// The register, or a fresh one when it is full; `None` while it is too busy.
     fn usable(&mut self, slot: usize, id: RegisterId) -> Option<RegisterId> {
         let register = self.history.register(id);
-        let deletes = matches!(register.kind, RegisterKind::Deletable | RegisterKind::Group);
+        let deletes = matches!(register.kind, RegisterKind::Deletable | RegisterKind::Expiring | RegisterKind::Group);
         if deletes && register.users >= self.config.users_per_deletable {
             return None;
         }
@@ -76,8 +76,10 @@ impl WorkloadState {
     pub fn successor(&mut self, kind: RegisterKind, found: Option<u64>, rng: &mut Rng) -> Option<u64> {
         match kind {
             RegisterKind::Counter => Some(found.unwrap_or(0) + 1),
-            RegisterKind::Deletable if found.is_some() && rng.one_in(4) => None,
-            RegisterKind::Plain | RegisterKind::Deletable | RegisterKind::Group => Some(self.values.unique()),
+            RegisterKind::Deletable | RegisterKind::Expiring if found.is_some() && rng.one_in(4) => None,
+            RegisterKind::Plain | RegisterKind::Deletable | RegisterKind::Expiring | RegisterKind::Group => {
+                Some(self.values.unique())
+            }
         }
     }
 }

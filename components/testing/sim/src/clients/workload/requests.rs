@@ -9,7 +9,7 @@ use types::{KeyRange, successor};
 
 use super::shared::WorkloadState;
 use super::task::Task;
-use super::value::Values;
+use super::value::{Values, ttl_ms};
 use crate::call::Pair;
 use crate::history::{Action, Register};
 
@@ -66,7 +66,8 @@ impl WorkloadState {
 fn put(register: &Register, value: u64, values: &Values) -> Command {
     let stored = values.encode(register.kind, value);
     let put = |key: &Bytes| build::put(register.family, key.clone(), stored.clone());
-    build::batch(register.keys.iter().map(put).collect())
+    let write = build::batch(register.keys.iter().map(put).collect());
+    build::with_ttls(write, vec![ttl_ms(register.kind, value); register.keys.len()])
 }
 
 /// Deletes all keys of a register, atomically.
@@ -80,7 +81,8 @@ fn delete(register: &Register, as_range: bool) -> Command {
 /// Swaps the value of a register of one key.
 fn compare_and_swap(register: &Register, (from, to): (Option<u64>, Option<u64>), values: &Values) -> Command {
     let [expected, value] = [from, to].map(|value| value.map(|value| values.encode(register.kind, value)));
-    build::compare_and_swap(register.family, register.keys[0].clone(), expected, value)
+    let swap = build::compare_and_swap(register.family, register.keys[0].clone(), expected, value);
+    build::with_ttls(swap, to.map(|value| ttl_ms(register.kind, value)).into_iter().collect())
 }
 
 /// The keys that a scan of `range` speaks about.

@@ -114,12 +114,12 @@ impl TaskKind {
 
     /// Whether it may be done to a register of a kind.
     pub const fn suits(self, kind: RegisterKind) -> bool {
-        use RegisterKind::{Counter, Deletable, Group, Plain};
+        use RegisterKind::{Counter, Deletable, Expiring, Group, Plain};
         match self {
-            Self::Put => matches!(kind, Plain | Deletable | Group),
-            Self::Delete => matches!(kind, Deletable | Group),
+            Self::Put => matches!(kind, Plain | Deletable | Expiring | Group),
+            Self::Delete => matches!(kind, Deletable | Expiring | Group),
             Self::Get => true,
-            Self::Swap => matches!(kind, Plain | Deletable),
+            Self::Swap => matches!(kind, Plain | Deletable | Expiring),
             Self::Count => matches!(kind, Counter),
             Self::Scan | Self::Timestamps | Self::Ids => false,
         }

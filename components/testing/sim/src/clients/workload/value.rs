@@ -72,6 +72,18 @@ impl Values {
     }
 }
 
+/// The time to live of a value, in milliseconds; 0 for none. Some values end at once, and some outlive the run.
+pub fn ttl_ms(kind: RegisterKind, value: u64) -> u64 {
+    let draw = |bound: u64, what| Seed(value).below(bound, &[what]);
+    match draw(8, 5) {
+        _ if kind != RegisterKind::Expiring => 0,
+        0 => 0,
+        1 | 2 => 30 * 86_400_000,
+        3..6 => 1 + draw(100, 6),
+        _ => 100 + draw(3000, 6),
+    }
+}
+
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests {
