@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 
-use backup::{BackupError, Record, Records, TextOptions};
+use backup::{BackupError, Records, Row, TextOptions};
 use client::admin::{AdminClient, Gathered, STATUS_TIMEOUT};
 use client::http::Method;
 use types::ClusterKind;
@@ -18,7 +18,7 @@ const ENTRY_OVERHEAD_BYTES: u64 = 53;
 
 /// An input that is checked as far as it allows: a regular file to its end, and a pipe to its first record.
 pub struct Input<'a> {
-    first: Option<Record>,
+    first: Option<Row>,
     rest: Records<'a>,
     /// The bytes of all keys and values; zero for a pipe.
     pub total: u64,
@@ -67,7 +67,7 @@ impl<'a> Input<'a> {
 }
 
 impl Iterator for Input<'_> {
-    type Item = Result<Record, BackupError>;
+    type Item = Result<Row, BackupError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.first.take().map(Ok).or_else(|| self.rest.next())
@@ -85,7 +85,7 @@ struct Sizes {
 impl Sizes {
     fn of(mut records: Records<'_>) -> Result<Self, BackupError> {
         let mut sizes = Self::default();
-        while let Some(record) = records.next().transpose()? {
+        while let Some(Row { record, .. }) = records.next().transpose()? {
             let bytes = (record.key.len() + record.value.len()) as u64;
             sizes.total += bytes;
             if bytes > sizes.largest {

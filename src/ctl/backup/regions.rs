@@ -1,4 +1,4 @@
-//! The regions of a cluster, over the public protocol. All calls but `export` are TiKV's own.
+//! The regions of a cluster, over the public protocol. All calls but `export` and a write with ends are TiKV's own.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -86,7 +86,8 @@ impl Regions for ClusterRegions {
             let client = self.client.with_column_family(batch.family);
             let (region, outcome) = match batch.is_delete {
                 true => client.delete_in_region(batch.pairs).await,
-                false => client.put_in_region(batch.pairs).await,
+                false if batch.ends_ms.is_empty() => client.put_in_region(batch.pairs).await,
+                false => client.import_in_region(batch.pairs, batch.ends_ms).await,
             };
             match outcome {
                 Ok(()) => Ok(region),
@@ -98,6 +99,10 @@ impl Regions for ClusterRegions {
                 Err(error) => Err(failure(error)),
             }
         })
+    }
+
+    fn check_ttl(&self, key: Bytes) -> Served<'_, ()> {
+        Box::pin(async move { self.client.ttl(key).await.map(drop).map_err(failure) })
     }
 
     fn split(&self, border: Bytes) -> Served<'_, ()> {

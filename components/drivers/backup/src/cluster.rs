@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use layer::Target;
-use proto::backup::{Export, Page};
+use proto::backup::{Export, Moment, Page};
 use txn::{Isolation, Transaction, TxnOptions};
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, Timestamp, successor};
 
@@ -18,6 +18,26 @@ const LOCATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
+
+/// A pair and its end, in Unix milliseconds; 0 for none (X8).
+pub(crate) type EndingPair = (Pair, u64);
+
+/// The first pairs of a range, as they are in the cluster.
+#[derive(Default)]
+pub(crate) struct Found {
+    pub(crate) pairs: Vec<Pair>,
+    /// Empty, or the end of each pair.
+    pub(crate) ends_ms: Vec<u64>,
+    /// The time by which keys expire; 0 if the store has none.
+    pub(crate) now_ms: u64,
+    pub(crate) rest: Option<KeyRange>,
+}
+
+impl From<(Vec<Pair>, Option<KeyRange>)> for Found {
+    fn from((pairs, rest): (Vec<Pair>, Option<KeyRange>)) -> Self {
+        Self { pairs, rest, ..Self::default() }
+    }
+}
 
 /// The outcome of a request to [`Regions`].
 pub type Served<'a, T> = BoxFuture<'a, std::result::Result<T, Failure>>;
@@ -47,6 +67,8 @@ pub struct Batch<'a> {
     pub family: ColumnFamily,
     /// The pairs.
     pub pairs: &'a [Pair],
+    /// The end of each pair in Unix milliseconds, and 0 for none. Empty if no pair has an end.
+    pub ends_ms: &'a [u64],
     /// Whether their keys are to be deleted.
     pub is_delete: bool,
 }
@@ -65,6 +87,9 @@ pub trait Regions: Send + Sync {
     /// Writes the first pair and those that share its region, and gives the range of that region. A write with an unknown outcome is
     /// never sent again.
     fn write<'a>(&'a self, batch: Batch<'a>) -> Served<'a, KeyRange>;
+
+    /// Fails unless the leader of a key takes keys that expire (X7).
+    fn check_ttl(&self, key: Bytes) -> Served<'_, ()>;
 
     /// Has a region begin at a key. May be repeated.
     fn split(&self, border: Bytes) -> Served<'_, ()>;
@@ -171,17 +196,43 @@ impl ClusterAccess {
         Ok(KeyRange::new(plain(stored.start), plain(stored.end)))
     }
 
-    /// The first pairs of a range, and the rest of the range. A transactional cluster is read at `at`.
-    pub(crate) async fn scan(
-        &self,
-        family: ColumnFamily,
-        range: &KeyRange,
-        at: Option<Timestamp>,
-    ) -> Result<(Vec<Pair>, Option<KeyRange>)> {
-        Ok(match self.transactions.as_ref().zip(at).map(|(client, at)| client.snapshot(at)) {
-            Some(snapshot) => retry(|| snapshot.scan_page(range.clone())).await?,
-            None => retry(|| self.regions.scan(family, range.clone())).await?,
-        })
+    /// The first pairs of a range. A transactional cluster is read at `at`.
+    pub(crate) async fn scan(&self, family: ColumnFamily, range: &KeyRange, at: Option<Timestamp>) -> Result<Found> {
+        if let Some((client, at)) = self.transactions.as_ref().zip(at) {
+            let snapshot = client.snapshot(at);
+            return Ok(retry(|| snapshot.scan_page(range.clone())).await?.into());
+        }
+        let found = if family == ColumnFamily::Default { self.scan_with_ends(range).await? } else { None };
+        match found {
+            Some(found) => Ok(found),
+            None => Ok(retry(|| self.regions.scan(family, range.clone())).await?.into()),
+        }
+    }
+
+    /// The first pairs of `default` that have not expired. `None` from a store that knows no ends, and so has none (X8).
+    async fn scan_with_ends(&self, range: &KeyRange) -> Result<Option<Found>> {
+        let KeyRange { start, end } = range.clone();
+        let column_family = ColumnFamily::Default as u32;
+        let export = Export { column_family, start, end, at: Some(Moment::default()), with_ends: true };
+        let (region, page) = match retry(|| self.regions.export(range.start.clone(), export.clone())).await {
+            Err(Failure::Refused(_)) | Ok((_, Page { is_lost: true, .. })) => return Ok(None),
+            outcome => outcome?,
+        };
+        if !is_whole(&page, &export) {
+            return Err(senseless(range));
+        }
+        let rest = match page.pairs.last().filter(|_| page.has_more) {
+            Some(last) => behind_key(range, &last.key),
+            None => behind_part(range, &range.intersect(&region)),
+        };
+        let pairs = page.pairs.into_iter().map(|pair| (pair.key, pair.value));
+        let (pairs, ends_ms) = with_ends(pairs, &page.ends_ms).filter(|(_, end)| is_alive(*end, page.now_ms)).unzip();
+        Ok(Some(Found { pairs, ends_ms, now_ms: page.now_ms, rest }))
+    }
+
+    /// Fails unless the cluster takes keys that expire.
+    pub(crate) async fn check_ttl(&self) -> Result<()> {
+        Ok(retry(|| self.regions.check_ttl(Bytes::new())).await?)
     }
 
     /// Writes the first pairs of a batch, and gives their number.
@@ -214,6 +265,35 @@ impl<'a> Batch<'a> {
     pub fn within(&self, region: &KeyRange) -> &'a [Pair] {
         &self.pairs[..self.pairs.partition_point(|(key, _)| region.is_below_end(key))]
     }
+
+    /// The pairs at some places.
+    pub(crate) fn part(&self, places: std::ops::Range<usize>) -> Self {
+        Self { ends_ms: self.ends_ms.get(places.clone()).unwrap_or_default(), pairs: &self.pairs[places], ..*self }
+    }
+}
+
+/// Gives each pair its end. `ends_ms` may be empty.
+pub(crate) fn with_ends(
+    pairs: impl IntoIterator<Item = Pair, IntoIter: Send>,
+    ends_ms: &[u64],
+) -> impl Iterator<Item = EndingPair> + Send {
+    pairs.into_iter().zip(ends_ms.iter().copied().chain(std::iter::repeat(0)))
+}
+
+/// Whether a key with this end has not expired at a time.
+pub(crate) fn is_alive(end_ms: u64, now_ms: u64) -> bool {
+    end_ms == 0 || end_ms > now_ms
+}
+
+/// Whether a page has an end for each pair or for none, and lets its reader go on.
+pub(crate) fn is_whole(page: &Page, export: &Export) -> bool {
+    let may_have_ends = export.column_family == ColumnFamily::Default as u32;
+    let goes_on = page.pairs.last().is_some_and(|last| last.key >= export.start);
+    (page.ends_ms.is_empty() || may_have_ends && page.ends_ms.len() == page.pairs.len()) && (goes_on || !page.has_more)
+}
+
+pub(crate) fn senseless(range: &KeyRange) -> BackupError {
+    BackupError::Refused(format!("a store has sent a page of {range} that makes no sense"))
 }
 
 /// The keys of a range behind a key; `None` if there are none.

@@ -10,8 +10,8 @@ use proto::backup::Export;
 use types::limits::MAX_KEY_BYTES;
 use types::{ColumnFamily, KeyRange, successor};
 
-use crate::chunk::{self, ChunkWriter, WORKERS};
-use crate::cluster::{ClusterAccess, Pair, behind_key, behind_part, retry};
+use crate::chunk::{self, Chunk, ChunkWriter, WORKERS};
+use crate::cluster::{ClusterAccess, Pair, behind_key, behind_part, is_whole, retry, senseless, with_ends};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, failed};
 use crate::frame::{self, Need};
@@ -101,7 +101,7 @@ pub(crate) async fn write_base<'a>(
     options: &BackupOptions,
     Run { id, began_ms }: Run,
     chunk_bytes: usize,
-    needs: Vec<Need>,
+    mut needs: Vec<Need>,
 ) -> Result<Backup<'a>> {
     let range = options.range.clone();
     let pace = Pace::new(&*cluster.regions, options.rate)?;
@@ -116,6 +116,7 @@ pub(crate) async fn write_base<'a>(
     copied?;
 
     let entries = ordered(copy.entries.into_inner().0);
+    needs.extend(entries.iter().any(|entry| entry.ends.is_some()).then_some(Need::Ends));
     let text = Bytes::from(Manifest { header: copy.header, needs, entries }.encode());
     let backup = Backup::of(folder, Manifest::decode(&text).map_err(|fault| fault.at(folder, manifest::FILE))?);
     backup.verify(options.progress.as_ref()).await?;
@@ -174,12 +175,19 @@ struct Series {
     /// The keys behind the finished entries; `None` when they cover all.
     rest: Option<KeyRange>,
     open: ChunkWriter,
+    open_ends: ChunkWriter,
     entries: Vec<Entry>,
 }
 
 impl Series {
     fn new(family: ColumnFamily, range: KeyRange) -> Self {
-        Self { family, rest: Some(range), open: ChunkWriter::default(), entries: Vec::new() }
+        Self {
+            family,
+            rest: Some(range),
+            open: ChunkWriter::default(),
+            open_ends: ChunkWriter::default(),
+            entries: Vec::new(),
+        }
     }
 
     /// Leaves the keys from `end` on to another series. All pairs so far lie below `end`.
@@ -211,9 +219,9 @@ impl Copying<'_> {
         let mut rest = Some(part);
         while let Some(range) = rest {
             match self.source.scan(series.family, &range).await? {
-                Scanned::Page(pairs, behind) => {
-                    self.add(&mut series, pairs).await?;
-                    rest = behind;
+                Scanned::Page(found) => {
+                    self.add(&mut series, found.pairs, &[]).await?;
+                    rest = found.rest;
                 }
                 Scanned::Locked(transaction) => {
                     self.meter.wait_for(transaction);
@@ -261,7 +269,7 @@ impl Copying<'_> {
             let mut series = None;
             let mut rest = Some(range.clone().unwrap_or_else(|| wanted.clone()));
             while let Some(KeyRange { start, end }) = rest {
-                let export = Export { column_family: family as u32, start, end, at, with_ends: false };
+                let export = Export { column_family: family as u32, start, end, at, with_ends: true };
                 let ask = || self.cluster.regions.export(wanted.start.clone(), export.clone());
                 let (region, page) = retry(ask).await?;
                 if page.is_lost {
@@ -269,26 +277,29 @@ impl Copying<'_> {
                 }
                 // Only the first answer tells the range of the moment: the region may split or merge later.
                 let range = range.get_or_insert_with(|| wanted.intersect(&region));
-                let last = page.pairs.last().filter(|last| last.key >= export.start);
-                if page.at.is_none() || page.at != at.or(page.at) || page.has_more && last.is_none() {
-                    return Err(BackupError::Refused(format!(
-                        "a store has sent a page of {range} that makes no sense"
-                    )));
+                let last = page.pairs.last();
+                if page.at.is_none() || page.at != at.or(page.at) || !is_whole(&page, &export) {
+                    return Err(senseless(range));
                 }
                 (at, rest) = (page.at, last.filter(|_| page.has_more).and_then(|last| behind_key(range, &last.key)));
                 let pairs = page.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
-                self.add(series.get_or_insert_with(|| Series::new(family, range.clone())), pairs).await?;
+                self.add(series.get_or_insert_with(|| Series::new(family, range.clone())), pairs, &page.ends_ms)
+                    .await?;
             }
             entries.extend(self.finish(series.expect("each family has a page")).await?);
         }
         Ok(range.zip(Some(entries)))
     }
 
-    async fn add(&self, series: &mut Series, pairs: Vec<Pair>) -> Result<()> {
+    /// `ends_ms` is empty, or has the end of each pair.
+    async fn add(&self, series: &mut Series, pairs: Vec<Pair>, ends_ms: &[u64]) -> Result<()> {
         let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
-        for (key, value) in pairs {
+        for ((key, value), end_ms) in with_ends(pairs, ends_ms) {
             series.open.add(&key, &value);
-            if series.open.len() >= self.chunk_bytes {
+            if end_ms > 0 {
+                series.open_ends.add(&key, &end_ms.to_be_bytes());
+            }
+            if series.open.len().max(series.open_ends.len()) >= self.chunk_bytes {
                 self.close(series, Some(&key)).await?;
             }
         }
@@ -309,13 +320,17 @@ impl Copying<'_> {
             series.rest = behind_key(&range, last);
             range.end = successor(last);
         }
-        let mut entry = Entry { family: series.family, range, chunk: None };
-        if series.open.len() > 0 {
-            let number = self.chunks.fetch_add(1, Ordering::Relaxed);
-            entry.chunk = Some(std::mem::take(&mut series.open).write(self.folder, self.header.id, number).await?);
-        }
-        series.entries.push(entry);
+        let chunk = self.write(std::mem::take(&mut series.open)).await?;
+        let ends = self.write(std::mem::take(&mut series.open_ends)).await?;
+        series.entries.push(Entry { family: series.family, range, chunk, ends });
         Ok(())
+    }
+
+    async fn write(&self, open: ChunkWriter) -> Result<Option<Chunk>> {
+        if open.len() == 0 {
+            return Ok(None);
+        }
+        open.write(self.folder, self.header.id, self.chunks.fetch_add(1, Ordering::Relaxed)).await.map(Some)
     }
 
     fn keep(&self, new: Vec<Entry>) -> Result<()> {

@@ -25,6 +25,8 @@ pub const ENCRYPTED_FILE: &[u8] = b"{\"format\":\"raftyard-backup\",\"version\":
 pub(crate) enum Need {
     /// The backup goes on in segments.
     Segments,
+    /// Some keys have an end (X8).
+    Ends,
 }
 
 /// A backup without needs stays in format 1, which all releases read.

@@ -52,7 +52,7 @@ pub use generation::{Generation, list};
 pub use manifest::{Contents, Header};
 pub use meter::{MIN_RATE, OnProgress, Progress, Stage};
 pub use reader::Backup;
-pub use record::Record;
+pub use record::{Record, Row};
 pub use replay::pairs_at;
 pub use restore::{RestoreOptions, restore};
 pub use text::{FAILED_EXPORT, Notation, Records, TextOptions, json_member};

@@ -7,7 +7,7 @@ use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange};
 
-use crate::cluster::{Batch, ClusterAccess, Failure, Pair};
+use crate::cluster::{Batch, ClusterAccess, EndingPair, Failure, Pair};
 use crate::error::{BackupError, Result};
 use crate::meter::{Meter, Pace};
 
@@ -40,21 +40,33 @@ impl Loader<'_> {
         pairs: &mut (dyn Iterator<Item = Pair> + Send),
         is_delete: bool,
     ) -> Result<()> {
+        self.write_ending(family, &mut pairs.map(|pair| (pair, 0)), is_delete).await
+    }
+
+    /// The same for pairs with their ends.
+    pub(crate) async fn write_ending(
+        &self,
+        family: ColumnFamily,
+        pairs: &mut (dyn Iterator<Item = EndingPair> + Send),
+        is_delete: bool,
+    ) -> Result<()> {
         let limits = if self.cluster.kind() == ClusterKind::Raw { RAW } else { TRANSACTIONAL };
         let mut pairs = pairs.peekable();
         let next = || {
             let first = pairs.next()?;
-            let mut bytes = size(&first);
+            let mut bytes = size(&first.0);
             let mut batch = vec![first];
             while batch.len() < limits.pairs
-                && let Some(pair) = pairs.next_if(|pair| bytes + size(pair) <= limits.bytes)
+                && let Some(pair) = pairs.next_if(|pair| bytes + size(&pair.0) <= limits.bytes)
             {
-                bytes += size(&pair);
+                bytes += size(&pair.0);
                 batch.push(pair);
             }
             Some(async move {
                 self.pace.pass(bytes as u64).await;
-                self.write_batch(Batch { family, pairs: &batch, is_delete }).await?;
+                let (pairs, ends_ms): (Vec<Pair>, Vec<u64>) = batch.into_iter().unzip();
+                let ends_ms = if ends_ms.iter().any(|end| *end > 0) { &ends_ms[..] } else { &[] };
+                self.write_batch(Batch { family, pairs: &pairs, ends_ms, is_delete }).await?;
                 self.meter.add(bytes as u64, 0);
                 Ok(())
             })
@@ -66,9 +78,9 @@ impl Loader<'_> {
         let mut unknown = 0;
         let mut most = usize::MAX;
         while !rest.pairs.is_empty() {
-            let batch = Batch { pairs: &rest.pairs[..most.min(rest.pairs.len())], ..rest };
+            let batch = rest.part(0..most.min(rest.pairs.len()));
             match self.cluster.write(batch).await {
-                Ok(written) => rest.pairs = &rest.pairs[written..],
+                Ok(written) => rest = rest.part(written..rest.pairs.len()),
                 Err(Failure::Unknown { region, cause }) if unknown < MAX_UNKNOWN => {
                     unknown += 1;
                     // Before the repetition: the first copy could otherwise take effect after the end of all work.

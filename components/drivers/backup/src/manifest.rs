@@ -43,6 +43,8 @@ pub(crate) struct Entry {
     pub(crate) range: KeyRange,
     /// `None` for a range without pairs.
     pub(crate) chunk: Option<Chunk>,
+    /// The keys of that chunk that expire, each with its end as the value (X8).
+    pub(crate) ends: Option<Chunk>,
 }
 
 /// The entries are ordered by family and key, and those of each family cover the header's range exactly once.
@@ -75,6 +77,8 @@ struct EntryLine {
     from: String,
     to: String,
     chunk: Option<ChunkField>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ends: Option<ChunkField>,
 }
 
 impl Header {
@@ -99,8 +103,9 @@ pub(crate) fn families(kind: ClusterKind) -> &'static [ColumnFamily] {
 impl Entry {
     pub(crate) fn line(&self) -> String {
         let chunk = self.chunk.as_ref().map(ChunkField::of);
+        let ends = self.ends.as_ref().map(ChunkField::of);
         let (from, to) = borders(&self.range);
-        frame::line(&EntryLine { cf: self.family.name().to_owned(), from, to, chunk })
+        frame::line(&EntryLine { cf: self.family.name().to_owned(), from, to, chunk, ends })
     }
 
     pub(crate) fn user_bytes(&self) -> u64 {
@@ -141,8 +146,15 @@ impl Manifest {
         let (first, others) = frame::decode(text)?;
         let (header, needs) = first.parse(header)?;
         let manifest = Self { header, needs, entries: others.map(|line| line.parse(entry)).collect::<Result<_, _>>()? };
-        manifest.check_cover().map_err(Fault::Damaged)?;
+        manifest.check_cover().and_then(|()| manifest.check_ends()).map_err(Fault::Damaged)?;
         Ok(manifest)
+    }
+
+    fn check_ends(&self) -> Result<(), String> {
+        let has_ends = self.needs.contains(&Need::Ends) && self.header.kind == ClusterKind::Raw;
+        let may_have = |entry: &Entry| has_ends && entry.family == ColumnFamily::Default && entry.chunk.is_some();
+        let wrong = self.entries.iter().find(|entry| entry.ends.is_some() && !may_have(entry));
+        wrong.map_or(Ok(()), |entry| Err(format!("range {} has ends, and no keys that can expire", entry.range)))
     }
 
     fn check_cover(&self) -> Result<(), String> {
@@ -188,7 +200,8 @@ fn header(line: HeaderLine) -> Result<(Header, Vec<Need>), String> {
     Ok((Header { id, kind, range: range(&from, &to)?, began_ms, timestamp }, needs))
 }
 
-fn entry(EntryLine { cf, from, to, chunk }: EntryLine) -> Result<Entry, String> {
+fn entry(EntryLine { cf, from, to, chunk, ends }: EntryLine) -> Result<Entry, String> {
     let family = ColumnFamily::ALL.into_iter().find(|family| family.name() == cf).ok_or("`cf` is no column family")?;
-    Ok(Entry { family, range: range(&from, &to)?, chunk: chunk.map(ChunkField::checked).transpose()? })
+    let checked = |field: Option<ChunkField>| field.map(ChunkField::checked).transpose();
+    Ok(Entry { family, range: range(&from, &to)?, chunk: checked(chunk)?, ends: checked(ends)? })
 }

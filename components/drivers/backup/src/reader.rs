@@ -142,7 +142,8 @@ impl<'a> Backup<'a> {
 
     /// The chunks of these entries and of all segments, each with the id in its name.
     fn files<'b>(&'b self, entries: &[&'b Entry]) -> Vec<(u64, &'b Chunk)> {
-        let base = entries.iter().filter_map(|entry| Some((self.header().id, entry.chunk.as_ref()?)));
+        let base = entries.iter().flat_map(|entry| entry.chunk.iter().chain(&entry.ends));
+        let base = base.map(|chunk| (self.header().id, chunk));
         base.chain(self.segment_chunks().map(|(segment, chunk)| (segment.id, chunk))).collect()
     }
 
@@ -153,7 +154,11 @@ impl<'a> Backup<'a> {
         in_parallel(REQUESTS, files.iter().map(|(id, chunk)| self.check_size(*id, chunk))).try_collect::<()>().await?;
         let meter = &Meter::begin(Stage::Verifying, files.iter().map(|(_, chunk)| chunk.user_bytes()).sum(), progress);
         let base = entries.iter().map(|entry| async move {
-            self.read(entry).await.map(|_| meter.add(entry.user_bytes(), entry.user_bytes()))
+            self.read(entry).await?;
+            self.read_ends(entry).await?;
+            let bytes = entry.user_bytes() + entry.ends.as_ref().map_or(0, Chunk::user_bytes);
+            meter.add(bytes, bytes);
+            Ok::<_, BackupError>(())
         });
         in_parallel(WORKERS, base).try_collect::<()>().await?;
         let segments = self.segment_chunks().map(|(segment, chunk)| async move {
@@ -181,6 +186,17 @@ impl<'a> Backup<'a> {
         let range = entry.range.for_users(entry.family);
         let limits = Limits::of(self.header().kind);
         chunk.read(self.folder(), self.header().id, |file| chunk.unpack(file, &range, limits)).await
+    }
+
+    /// The checked ends of an entry. Each value has eight bytes.
+    pub(crate) async fn read_ends(&self, entry: &Entry) -> Result<Pairs> {
+        let Some(chunk) = &entry.ends else { return Ok(Pairs::default()) };
+        let unpack = |file: &[u8]| {
+            let ends = chunk.unpack(file, &entry.range, Limits::of(self.header().kind))?;
+            let are_whole = ends.iter().all(|(_, end)| end.len() == size_of::<u64>());
+            are_whole.then_some(ends).ok_or_else(|| "an end does not have eight bytes".to_owned())
+        };
+        chunk.read(self.folder(), self.header().id, unpack).await
     }
 
     /// The checked changes in a chunk of a segment.

@@ -25,7 +25,7 @@ impl Record {
     }
 
     /// The reason, if a cluster of this kind would refuse the record.
-    pub(crate) fn check(&self, kind: ClusterKind) -> std::result::Result<(), String> {
+    fn check(&self, kind: ClusterKind) -> std::result::Result<(), String> {
         let Limits { key, value } = Limits::of(kind);
         if self.key.len() > key {
             Err(format!("the key has {} bytes, and the limit is {key}: shorten it", self.key.len()))
@@ -42,5 +42,30 @@ impl Record {
 
     pub(crate) fn size(&self) -> usize {
         self.key.len() + self.value.len()
+    }
+}
+
+/// A record of an import, with its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Row {
+    /// The pair.
+    pub record: Record,
+    /// When the key expires, in Unix milliseconds; 0 for never (X8).
+    pub end_ms: u64,
+}
+
+impl From<Record> for Row {
+    fn from(record: Record) -> Self {
+        Self { record, end_ms: 0 }
+    }
+}
+
+impl Row {
+    /// The reason, if a cluster of this kind would refuse the row.
+    pub(crate) fn check(&self, kind: ClusterKind) -> std::result::Result<(), String> {
+        if self.end_ms > 0 && (kind != ClusterKind::Raw || self.record.family != ColumnFamily::Default) {
+            return Err("only raw keys of column family default expire: give --ignore-column expires_ms".to_owned());
+        }
+        self.record.check(kind)
     }
 }

@@ -1,15 +1,16 @@
 //! Writes a backup into a cluster, and compares the result (K6 to K8, K15).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::TryStreamExt;
 use futures::lock::Mutex;
 use layer::in_parallel;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
-use crate::cluster::{ClusterAccess, Pair, behind_part};
+use crate::cluster::{ClusterAccess, EndingPair, behind_part, is_alive, with_ends};
 use crate::error::{BackupError, Result};
 use crate::loader::{Loader, size};
 use crate::manifest::{Contents, Entry};
@@ -19,6 +20,9 @@ use crate::replay::{ChangeSet, Replay, SET_BYTES};
 
 /// A new region is made for about so many bytes. That is below the size at which stores split by default.
 const REGION_BYTES: u64 = 48 << 20;
+
+/// A key that ends within so many milliseconds may be missing at the comparison: the leader that has expired it may be another one (X8).
+const EXPIRES_SOON_MS: u64 = 60_000;
 
 /// The choices of a restore. Write `..Default::default()` behind the fields that you set.
 #[derive(Clone, Default)]
@@ -63,12 +67,16 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     if let Some((family, key)) = first_key(cluster, header.families(), &range).await?.filter(|_| !options.replace) {
         return Err(BackupError::HasData { family, key });
     }
+    if entries.iter().any(|entry| entry.ends.is_some()) {
+        cluster.check_ttl().await?;
+    }
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
     backup.check(&entries, progress).await?;
     let mut replay = Replay::new(backup, range.clone(), options.at, options.set_bytes.unwrap_or(SET_BYTES));
     let changes = replay.next().await?;
     let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, user_bytes(&entries), progress) };
-    let mut restore = Restore { backup, changes, range, replace: options.replace, loader, fenced: Mutex::default() };
+    let (fenced, now_ms) = Default::default();
+    let mut restore = Restore { backup, changes, range, replace: options.replace, loader, fenced, now_ms };
     restore.write(&entries).await?;
     let mut contents = restore.compare(&entries, progress).await?;
     restore.loader.meter = Meter::begin(Stage::Writing, 0, progress.filter(|_| replay.has_more()));
@@ -88,11 +96,11 @@ async fn first_key(
     for family in families {
         let mut rest = Some(range.clone());
         while let Some(range) = rest {
-            let (pairs, behind) = cluster.scan(*family, &range, at).await?;
-            if let Some((key, _)) = pairs.into_iter().next() {
+            let found = cluster.scan(*family, &range, at).await?;
+            if let Some((key, _)) = found.pairs.into_iter().next() {
                 return Ok(Some((*family, key)));
             }
-            rest = behind;
+            rest = found.rest;
         }
     }
     Ok(None)
@@ -122,13 +130,18 @@ struct Restore<'a> {
     loader: Loader<'a>,
     /// The ranges of the regions that take no write of an earlier run, by their starts.
     fenced: Mutex<BTreeMap<Bytes, KeyRange>>,
+    /// The latest time by which a store has expired keys.
+    now_ms: AtomicU64,
 }
 
 /// The pairs of one range, in the cluster and in the backup.
 struct Sides {
     range: KeyRange,
-    found: Vec<Pair>,
+    found: Vec<EndingPair>,
     wanted: Pairs,
+    wanted_ends: Pairs,
+    /// Keys that end by this time are on neither side.
+    now_ms: u64,
 }
 
 /// Reads the range of an entry in the cluster, page by page.
@@ -136,6 +149,7 @@ struct EntryScan {
     family: ColumnFamily,
     rest: Option<KeyRange>,
     wanted: Pairs,
+    wanted_ends: Pairs,
 }
 
 impl Restore<'_> {
@@ -152,9 +166,9 @@ impl Restore<'_> {
         let groups = cluster.regions.groups();
         let border = border.map(|border| groups.parted_by(border).map_or_else(|| border.clone(), |group| group.end));
         let mut border = border.filter(|border| self.range.contains(border) && lengths.contains(&border.len()));
-        while let Some(sides) = scan.next(cluster).await? {
+        while let Some(sides) = scan.next(cluster, &self.now_ms).await? {
             let border = border.take().filter(|_| sides.found.is_empty());
-            if sides.first_difference().is_none() {
+            if sides.first_difference(0).is_none() {
                 continue;
             }
             // Before the new region is made: both parts of a fenced region need no further split.
@@ -165,7 +179,7 @@ impl Restore<'_> {
             if self.replace {
                 self.loader.write(entry.family, &mut sides.extra().map(|key| (key, Bytes::new())), true).await?;
             }
-            self.loader.write(entry.family, &mut sides.missing(), false).await?;
+            self.loader.write_ending(entry.family, &mut sides.missing(), false).await?;
         }
         self.loader.meter.add(0, entry.user_bytes());
         Ok(())
@@ -206,11 +220,11 @@ impl Restore<'_> {
     async fn compare_entry(&self, entry: &Entry, meter: &Meter) -> Result<Contents> {
         let mut scan = self.scan(entry).await?;
         let mut contents = Contents::default();
-        while let Some(sides) = scan.next(self.loader.cluster).await? {
-            if let Some(key) = sides.first_difference() {
+        while let Some(sides) = scan.next(self.loader.cluster, &self.now_ms).await? {
+            if let Some(key) = sides.first_difference(EXPIRES_SOON_MS) {
                 return Err(BackupError::Differs { family: entry.family, key });
             }
-            let bytes = sides.found.iter().map(size).sum::<usize>() as u64;
+            let bytes = sides.found.iter().map(|(pair, _)| size(pair)).sum::<usize>() as u64;
             meter.add(bytes, 0);
             contents.pairs += sides.found.len() as u64;
             contents.bytes += bytes;
@@ -222,42 +236,59 @@ impl Restore<'_> {
     async fn scan(&self, entry: &Entry) -> Result<EntryScan> {
         let range = entry.range.intersect(&self.range);
         let wanted = self.changes.over(self.backup.read(entry).await?.within(&range), &range);
-        Ok(EntryScan { family: entry.family, wanted, rest: Some(range) })
+        let wanted_ends = self.backup.read_ends(entry).await?.within(&range);
+        Ok(EntryScan { family: entry.family, wanted, wanted_ends, rest: Some(range) })
     }
 }
 
 impl EntryScan {
-    async fn next(&mut self, cluster: &ClusterAccess) -> Result<Option<Sides>> {
+    async fn next(&mut self, cluster: &ClusterAccess, latest_ms: &AtomicU64) -> Result<Option<Sides>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
-        let (found, rest) = cluster.scan(self.family, &range, cluster.timestamp().await?).await?;
-        if let Some(rest) = &rest {
+        let page = cluster.scan(self.family, &range, cluster.timestamp().await?).await?;
+        if let Some(rest) = &page.rest {
             range.end = rest.start.clone();
         }
-        self.rest = rest;
-        Ok(Some(Sides { wanted: self.wanted.take_below_end(&range), range, found }))
+        self.rest = page.rest;
+        let now_ms = latest_ms.fetch_max(page.now_ms, Ordering::Relaxed).max(page.now_ms);
+        let found = with_ends(page.pairs, &page.ends_ms).filter(|(_, end)| is_alive(*end, now_ms)).collect();
+        let wanted = self.wanted.take_below_end(&range);
+        Ok(Some(Sides { wanted, wanted_ends: self.wanted_ends.take_below_end(&range), range, found, now_ms }))
     }
 }
 
 impl Sides {
+    /// The pairs of the backup that have not expired.
+    fn wanted(&self) -> impl Iterator<Item = EndingPair> + Send {
+        let mut ends = self.wanted_ends.iter().peekable();
+        let with_end = move |(key, value): (Bytes, Bytes)| {
+            while ends.next_if(|end| end.0 < key).is_some() {}
+            let end_ms = ends.next_if(|end| end.0 == key).map_or(0, |(_, mut end)| end.get_u64());
+            ((key, value), end_ms)
+        };
+        self.wanted.iter().map(with_end).filter(|(_, end_ms)| is_alive(*end_ms, self.now_ms))
+    }
+
     /// The keys that only the cluster has.
     fn extra(&self) -> impl Iterator<Item = Bytes> + Send {
-        let mut wanted = self.wanted.iter().map(|(key, _)| key).peekable();
-        self.found.iter().map(|(key, _)| key.clone()).filter(move |key| {
+        let mut wanted = self.wanted().map(|((key, _), _)| key).peekable();
+        self.found.iter().map(|((key, _), _)| key.clone()).filter(move |key| {
             while wanted.next_if(|wanted| wanted < key).is_some() {}
             wanted.peek() != Some(key)
         })
     }
 
     /// The pairs that only the backup has.
-    fn missing(&self) -> impl Iterator<Item = Pair> + Send {
+    fn missing(&self) -> impl Iterator<Item = EndingPair> + Send {
         let mut found = self.found.iter().peekable();
-        self.wanted.iter().filter(move |pair| {
-            while found.next_if(|found| found.0 < pair.0).is_some() {}
+        self.wanted().filter(move |pair| {
+            while found.next_if(|((key, _), _)| *key < pair.0.0).is_some() {}
             found.peek() != Some(&pair)
         })
     }
 
-    fn first_difference(&self) -> Option<Bytes> {
-        self.missing().next().map(|(key, _)| key).or_else(|| self.extra().next())
+    /// A missing key does not count if it ends within `soon_ms`.
+    fn first_difference(&self, soon_ms: u64) -> Option<Bytes> {
+        let missing = self.missing().find(|(_, end_ms)| is_alive(*end_ms, self.now_ms.saturating_add(soon_ms)));
+        missing.map(|((key, _), _)| key).or_else(|| self.extra().next())
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use txn::{Client, LongRead};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
-use crate::cluster::{ClusterAccess, Failure, Pair, Served, retry};
+use crate::cluster::{ClusterAccess, Failure, Found, Served, retry};
 use crate::error::Result;
 
 /// The timeout of the first try of a page. After this time the reader learns of a lock, and can turn to other ranges.
@@ -19,8 +19,8 @@ pub(crate) struct Source<'a> {
 }
 
 pub(crate) enum Scanned {
-    /// The first pairs of the range, and the rest of the range.
-    Page(Vec<Pair>, Option<KeyRange>),
+    /// The first pairs of the range.
+    Page(Found),
     /// A running transaction with this start timestamp has a lock in the way. The read has waited for seconds, and may be repeated.
     Locked(Timestamp),
 }
@@ -47,8 +47,7 @@ impl<'a> Source<'a> {
 
     pub(crate) async fn scan(&self, family: ColumnFamily, range: &KeyRange) -> Result<Scanned> {
         let Some((client, read)) = &self.moment else {
-            let (pairs, rest) = self.cluster.scan(family, range, None).await?;
-            return Ok(Scanned::Page(pairs, rest));
+            return self.cluster.scan(family, range, None).await.map(Scanned::Page);
         };
         let quick = client.with_timeout(FIRST_TRY);
         let mut outcome = scan_at(&quick, read, range).await;
@@ -66,7 +65,7 @@ impl<'a> Source<'a> {
         }
         let scanned = outcome?;
         // After the read: a store notes a range delete before the keys go.
-        if let Scanned::Page(_, rest) = &scanned {
+        if let Scanned::Page(Found { rest, .. }) = &scanned {
             let end = rest.as_ref().map_or(&range.end, |rest| &rest.start);
             self.check_range_deletes(&KeyRange::new(range.start.clone(), end.clone())).await?;
         }
@@ -89,7 +88,7 @@ impl<'a> Source<'a> {
 fn scan_at<'a>(client: &'a Client, read: &'a LongRead, range: &'a KeyRange) -> Served<'a, Scanned> {
     Box::pin(async move {
         match client.snapshot(read.timestamp()).scan_page(range.clone()).await {
-            Ok((pairs, rest)) => Ok(Scanned::Page(pairs, rest)),
+            Ok(page) => Ok(Scanned::Page(page.into())),
             Err(txn::Error::Locked { key, holder }) => {
                 // After a failed push the next try waits again, and pushes again.
                 drop(read.push(&key).await);

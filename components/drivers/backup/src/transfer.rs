@@ -4,12 +4,12 @@ use std::io::Write;
 
 use types::{ColumnFamily, KeyRange};
 
-use crate::cluster::ClusterAccess;
+use crate::cluster::{ClusterAccess, with_ends};
 use crate::error::{BackupError, Result};
 use crate::loader::Loader;
 use crate::manifest::{Contents, families};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
-use crate::record::Record;
+use crate::record::{Record, Row};
 use crate::source::{Scanned, Source};
 use crate::text::{self, Notation};
 
@@ -26,7 +26,7 @@ const RECORD_BYTES: usize = 192;
 /// same import may be repeated.
 pub async fn import(
     cluster: &ClusterAccess,
-    records: &mut (dyn Iterator<Item = Result<Record>> + Send),
+    records: &mut (dyn Iterator<Item = Result<Row>> + Send),
     total: u64,
     progress: Option<&OnProgress>,
 ) -> Result<Contents> {
@@ -36,7 +36,7 @@ pub async fn import(
 /// The same with runs of `run_bytes`.
 pub(crate) async fn import_with(
     cluster: &ClusterAccess,
-    records: &mut (dyn Iterator<Item = Result<Record>> + Send),
+    records: &mut (dyn Iterator<Item = Result<Row>> + Send),
     meter: Meter,
     run_bytes: usize,
 ) -> Result<Contents> {
@@ -47,24 +47,28 @@ pub(crate) async fn import_with(
         let mut run = Vec::new();
         let mut bytes = 0;
         while bytes + run.len() * RECORD_BYTES < run_bytes
-            && let Some(record) = records.next().transpose()?
+            && let Some(row) = records.next().transpose()?
         {
             contents.pairs += 1;
-            record.check(cluster.kind()).map_err(|cause| BackupError::Line { number: contents.pairs, cause })?;
-            bytes += record.size();
-            run.push(record);
+            row.check(cluster.kind()).map_err(|cause| BackupError::Line { number: contents.pairs, cause })?;
+            bytes += row.record.size();
+            run.push(row);
         }
         if run.is_empty() {
             return Ok(contents);
         }
+        if run.iter().any(|row| row.end_ms > 0) {
+            cluster.check_ttl().await?;
+        }
         // The sort is stable, so the last record of a key comes first, and stays.
         run.reverse();
-        run.sort_by(|one, other| (one.family, &one.key).cmp(&(other.family, &other.key)));
-        run.dedup_by(|one, other| (one.family, &one.key) == (other.family, &other.key));
+        run.sort_by(|one, other| (one.record.family, &one.record.key).cmp(&(other.record.family, &other.record.key)));
+        run.dedup_by(|one, other| (one.record.family, &one.record.key) == (other.record.family, &other.record.key));
         // A run ends before the next one begins, which may have later values of the same keys.
         for &family in families(cluster.kind()) {
-            let of_family = run.partition_point(|record| record.family == family);
-            loader.write(family, &mut run.drain(..of_family).map(|record| (record.key, record.value)), false).await?;
+            let of_family = run.partition_point(|row| row.record.family == family);
+            let mut pairs = run.drain(..of_family).map(|Row { record, end_ms }| ((record.key, record.value), end_ms));
+            loader.write_ending(family, &mut pairs, false).await?;
         }
         contents.bytes += bytes as u64;
         loader.meter.add(0, bytes as u64);
@@ -112,21 +116,21 @@ async fn write_lines(
     for &family in families {
         let mut rest = Some(options.range.clone());
         while let Some(range) = &rest {
-            let (pairs, behind) = match source.scan(family, range).await? {
-                Scanned::Page(pairs, behind) => (pairs, behind),
+            let found = match source.scan(family, range).await? {
+                Scanned::Page(found) => found,
                 Scanned::Locked(transaction) => {
                     meter.wait_for(transaction);
                     continue;
                 }
             };
             let before = contents.bytes;
-            for (key, value) in pairs {
+            for ((key, value), end_ms) in with_ends(found.pairs, &found.ends_ms) {
                 let record = Record { family, key, value };
-                out.write_all(&text::json_line(&record, options.notation)).map_err(failed)?;
+                out.write_all(&text::json_line(&record, end_ms, options.notation)).map_err(failed)?;
                 contents = Contents { pairs: contents.pairs + 1, bytes: contents.bytes + record.size() as u64 };
             }
             meter.add(contents.bytes - before, 0);
-            rest = behind;
+            rest = found.rest;
         }
     }
     out.flush().map_err(failed)?;

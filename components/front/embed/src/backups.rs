@@ -93,7 +93,7 @@ impl Store {
         records: impl IntoIterator<Item = Record, IntoIter: Send + 'a>,
     ) -> BackupOperation<'a, Contents> {
         let cluster = self.whole_cluster();
-        let mut records = records.into_iter().map(Ok);
+        let mut records = records.into_iter().map(|record| Ok(record.into()));
         operation(async move { backup::import(&cluster?, &mut records, 0, None).await })
     }
 
@@ -193,9 +193,18 @@ impl Regions for MemberRegions {
             false => apply::build::put(batch.family, key.clone(), value.clone()),
         };
         let build = move |region: &KeyRange| {
-            RegionRequest::Write(apply::build::batch(batch.within(region).iter().map(operation).collect()))
+            let pairs = batch.within(region);
+            let write = apply::build::batch(pairs.iter().map(operation).collect());
+            RegionRequest::Write(match batch.ends_ms {
+                [] => write,
+                ends_ms => apply::build::with_ends(write, ends_ms[..pairs.len()].to_vec()),
+            })
         };
         Box::pin(async move { Ok(self.ask(batch.pairs[0].0.clone(), &build).await?.0) })
+    }
+
+    fn check_ttl(&self, key: Bytes) -> Served<'_, ()> {
+        Box::pin(async move { self.ask(key.clone(), &|_| RegionRequest::Ttl { key: key.clone() }).await.map(drop) })
     }
 
     fn split(&self, border: Bytes) -> Served<'_, ()> {

@@ -90,7 +90,7 @@ fn with_keys(entry: usize, keys: &[&[u8]]) -> String {
 #[test]
 fn right_hashes_are_not_enough() {
     let last = sample().1.entries.len() - 1;
-    let lock = Entry { family: ColumnFamily::Lock, range: KeyRange::all(), chunk: None };
+    let lock = Entry { family: ColumnFamily::Lock, range: KeyRange::all(), chunk: None, ends: None };
     for (words, wanted) in [
         (forged(|manifest, _| drop(manifest.entries.remove(1))), "no line continues column family default"),
         (forged(|manifest, _| manifest.entries.swap(0, 1)), "no line continues column family default"),

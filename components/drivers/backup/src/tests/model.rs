@@ -13,7 +13,7 @@ use types::reserved::is_reserved;
 use types::seed::Rng;
 use types::{ColumnFamily, Instant, KeyRange};
 
-use crate::cluster::behind_key;
+use crate::cluster::{behind_key, with_ends};
 use crate::create::create_with;
 use crate::error::Result;
 use crate::{
@@ -32,6 +32,10 @@ pub(super) struct Model(Arc<Mutex<State>>);
 #[derive(Default)]
 pub(super) struct State {
     pub(super) data: Data,
+    /// The ends of keys of `default`. No key is deleted by its end, and exports show the present ends.
+    pub(super) ends: BTreeMap<Bytes, u64>,
+    /// The time of day; `None` without TTL.
+    pub(super) now_ms: Option<u64>,
     pub(super) borders: BTreeSet<Bytes>,
     /// The snapshots of exports, by their index.
     pub(super) moments: Vec<Option<(KeyRange, Data)>>,
@@ -54,6 +58,7 @@ struct Write {
     region: KeyRange,
     family: ColumnFamily,
     pairs: Vec<Pair>,
+    ends_ms: Vec<u64>,
     is_delete: bool,
 }
 
@@ -65,13 +70,19 @@ impl State {
     }
 
     /// As in apply, a write needs the region as its client knew it.
-    fn apply(&mut self, Write { region, family, pairs, is_delete }: Write) {
+    fn apply(&mut self, Write { region, family, pairs, ends_ms, is_delete }: Write) {
         if self.region(&region.start) != region {
             return;
         }
         self.writes += 1;
-        for (key, value) in pairs {
+        assert!(ends_ms.is_empty() || self.now_ms.is_some());
+        for ((key, value), end_ms) in with_ends(pairs, &ends_ms) {
             assert!(region.contains(&key) && !is_reserved(family, &key));
+            if end_ms > 0 {
+                self.ends.insert(key.clone(), end_ms);
+            } else if family == ColumnFamily::Default {
+                self.ends.remove(&key);
+            }
             if is_delete {
                 self.data.remove(&(family, key))
             } else {
@@ -148,15 +159,20 @@ impl Regions for Model {
                 state.moments.push(Some((region.clone(), state.data.clone())));
                 Moment { region_id: 1, index: state.moments.len() as u64 - 1 }
             });
-            let Some((range, data)) = &state.moments[at.index as usize] else {
+            let is_single = at == Moment::default();
+            let kept = || state.moments[at.index as usize].as_ref().map(|(range, data)| (range, data));
+            let Some((range, data)) = (if is_single { Some((&region, &state.data)) } else { kept() }) else {
                 return Ok((region, Page { is_lost: true, ..Page::default() }));
             };
             let family = ColumnFamily::from_number(export.column_family).unwrap();
             let pairs = page(data, family, &range.intersect(&KeyRange::new(export.start, export.end)));
             let has_more = pairs.len() == PAGE_PAIRS;
-            let pairs = pairs.into_iter().map(|(key, value)| backup::Pair { key, value });
-            let mut page = Page { at: Some(at), pairs: pairs.collect(), has_more, ..Page::default() };
-            state.spoil.iter().for_each(|spoil| spoil(&mut page));
+            let ends = pairs.iter().map(|(key, _)| state.ends.get(key).copied().unwrap_or(0));
+            let ends_ms = ends.filter(|_| family == ColumnFamily::Default && !state.ends.is_empty()).collect();
+            let pairs = pairs.into_iter().map(|(key, value)| backup::Pair { key, value }).collect();
+            let now_ms = state.now_ms.unwrap_or(0);
+            let mut page = Page { at: Some(at), pairs, has_more, ends_ms, now_ms, is_lost: false };
+            state.spoil.iter().filter(|_| !is_single).for_each(|spoil| spoil(&mut page));
             Ok((region, page))
         })
     }
@@ -173,7 +189,8 @@ impl Regions for Model {
         self.serve(|state| {
             let Batch { family, is_delete, .. } = batch;
             let region = state.region(&batch.pairs[0].0);
-            let write = Write { region: region.clone(), family, pairs: batch.within(&region).to_vec(), is_delete };
+            let pairs = batch.within(&region).to_vec();
+            let write = Write { region: region.clone(), family, pairs, ends_ms: batch.ends_ms.to_vec(), is_delete };
             if state.entry_pairs.is_some_and(|most| write.pairs.len() > most) {
                 return Err(Failure::TooLarge("the entry is too large".to_owned()));
             } else if state.delays == 0 {
@@ -184,6 +201,10 @@ impl Regions for Model {
             state.late.push(write);
             Err(Failure::Unknown { region, cause: "the answer is lost".to_owned() })
         })
+    }
+
+    fn check_ttl(&self, _: Bytes) -> Served<'_, ()> {
+        self.serve(|state| state.now_ms.map(drop).ok_or_else(|| Failure::Refused("ttl is not enabled".to_owned())))
     }
 
     fn split(&self, border: Bytes) -> Served<'_, ()> {

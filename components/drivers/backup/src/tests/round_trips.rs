@@ -231,7 +231,7 @@ fn a_region_that_starts_at_a_key_of_the_greatest_length_is_fenced() {
     let start = Bytes::from(vec![b'a'; MAX_KEY_BYTES]);
     target.state().borders.insert(start.clone());
     target.state().delays = 1;
-    block_on(import(&target.cluster(), &mut [Ok(Record::new(start, "1"))].into_iter(), 0, None)).unwrap();
+    block_on(import(&target.cluster(), &mut [Ok(Record::new(start, "1").into())].into_iter(), 0, None)).unwrap();
     assert_eq!(target.state().borders.len(), 2);
 }
 
@@ -269,7 +269,7 @@ fn pages_that_make_no_sense_end_the_backup() {
 fn a_write_that_cannot_be_fenced_is_not_repeated() {
     let target = Model::with(Data::new(), &["a", "a\0"]);
     target.state().delays = 1;
-    let outcome = block_on(import(&target.cluster(), &mut [Ok(Record::new("a", "1"))].into_iter(), 0, None));
+    let outcome = block_on(import(&target.cluster(), &mut [Ok(Record::new("a", "1").into())].into_iter(), 0, None));
     assert!(matches!(outcome, Err(BackupError::NotServed(_))) && target.data().is_empty());
 }
 
@@ -309,7 +309,12 @@ fn the_last_record_of_a_key_wins() {
         disturb(&target, seed);
         let meter = Meter::begin(Stage::Writing, 0, None);
         let run_bytes = 1 + rng.below(20_000) as usize;
-        let contents = block_on(import_with(&target.cluster(), &mut records.into_iter().map(Ok), meter, run_bytes));
+        let contents = block_on(import_with(
+            &target.cluster(),
+            &mut records.into_iter().map(|record: Record| Ok(record.into())),
+            meter,
+            run_bytes,
+        ));
         assert_eq!((contents.unwrap().pairs, target.data()), (200, expected), "seed {seed}");
     }
 }

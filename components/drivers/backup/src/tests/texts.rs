@@ -22,7 +22,7 @@ fn records(input: impl Read + Send, notation: Notation, has_header: bool) -> Res
 }
 
 fn read_with(input: impl BufRead + Send, options: &TextOptions) -> Result<Vec<Record>> {
-    Records::new(Box::new(input), options, ClusterKind::Raw).collect()
+    Records::new(Box::new(input), options, ClusterKind::Raw).map(|row| Ok(row?.record)).collect()
 }
 
 fn read(text: impl AsRef<[u8]>) -> Result<Vec<Record>> {
@@ -194,7 +194,7 @@ fn only_the_named_columns_are_ignored() {
 
 #[test]
 fn a_cut_line_of_an_export_is_refused() {
-    let line = String::from_utf8(json_line(&Record::new("a", "}\"{"), Notation::Text)).unwrap();
+    let line = String::from_utf8(json_line(&Record::new("a", "}\"{"), 0, Notation::Text)).unwrap();
     for cut in 1..line.len() - 1 {
         let words = outcome(&format!("{line}{}", &line[..cut]), &TextOptions::default());
         assert!(words.starts_with("line 2") && words.contains("it is cut"), "{words}");
@@ -269,7 +269,7 @@ fn any_export_is_imported() {
         let notation = if rng.one_in(2) { Notation::Text } else { Notation::Hex };
         let exported =
             block_on(export(&source.cluster(), &ExportOptions { notation, ..Default::default() }, &mut text));
-        let mut records = read(&text).unwrap().into_iter().map(Ok);
+        let mut records = read(&text).unwrap().into_iter().map(|record| Ok(record.into()));
         assert_eq!(block_on(import(&target.cluster(), &mut records, 0, None)), exported, "seed {seed}");
         assert_eq!(target.data(), source.data(), "seed {seed}");
     }
@@ -282,7 +282,7 @@ fn the_largest_pair_fits_a_line() {
             family: ColumnFamily::Write,
             ..Record::new(vec![byte; MAX_KEY_BYTES], vec![byte; MAX_VALUE_BYTES])
         };
-        let line = json_line(&record, Notation::Text);
+        let line = json_line(&record, 0, Notation::Text);
         assert!(read_with(&line[..], &TextOptions::default()) == Ok(vec![record]));
     }
     let escaped = format!(r#"{{"key":"a","value":"{}"}}"#, r"\u003c".repeat(MAX_VALUE_BYTES / 2));

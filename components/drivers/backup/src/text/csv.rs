@@ -6,7 +6,7 @@ use super::fields::{Field, Fields, Notation};
 use super::lines::{Line, Lines};
 use super::{TextOptions, json};
 use crate::error::{BackupError, Result};
-use crate::record::Record;
+use crate::record::Row;
 
 /// The largest pair in hex, or with all its quotes doubled.
 const MAX_ROW_BYTES: usize = 2 * (MAX_KEY_BYTES + MAX_VALUE_BYTES) + 1024;
@@ -60,12 +60,7 @@ impl Table {
     }
 
     /// The record that begins with this line; `None` for a header and for a row without text.
-    pub(super) fn record(
-        &mut self,
-        line: Line,
-        lines: &mut Lines<'_>,
-        options: &TextOptions,
-    ) -> Result<Option<Record>> {
+    pub(super) fn record(&mut self, line: Line, lines: &mut Lines<'_>, options: &TextOptions) -> Result<Option<Row>> {
         if let Some(separator) = named_separator(&line) {
             return self.take_separator(&line, separator, options).map(|()| None);
         }
@@ -214,7 +209,7 @@ impl Cell {
 }
 
 impl Layout {
-    fn record(&self, cells: Vec<Cell>) -> std::result::Result<Option<Record>, String> {
+    fn record(&self, cells: Vec<Cell>) -> std::result::Result<Option<Row>, String> {
         if !cells.iter().any(Cell::is_filled) {
             return Ok(None);
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::{ColumnFamily, hex};
 
-use crate::record::Record;
+use crate::record::{Record, Row};
 
 /// How keys and values are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,6 +20,7 @@ pub(super) enum Field {
     Key(Notation),
     Value(Notation),
     Family,
+    End,
 }
 
 impl Field {
@@ -31,6 +32,7 @@ impl Field {
             "key_hex" => Self::Key(Notation::Hex),
             "value_hex" => Self::Value(Notation::Hex),
             "cf" => Self::Family,
+            "expires_ms" => Self::End,
             _ => return None,
         })
     }
@@ -38,7 +40,7 @@ impl Field {
     pub(super) fn named(name: &str, notation: Notation) -> Result<Self, String> {
         Self::find(name, notation).ok_or_else(|| {
             let name = quoted(name);
-            format!("{name} is unknown: keep only key or key_hex, value or value_hex, and cf, or give --ignore-column {name}")
+            format!("{name} is unknown: keep only key or key_hex, value or value_hex, cf and expires_ms, or give --ignore-column {name}")
         })
     }
 }
@@ -54,6 +56,7 @@ pub(super) struct Fields {
     key: Option<Bytes>,
     value: Option<Bytes>,
     family: Option<ColumnFamily>,
+    end_ms: Option<u64>,
 }
 
 impl Fields {
@@ -65,14 +68,20 @@ impl Fields {
                 let unknown = |_| format!("{} is no column family: use default, lock or write", quoted(&text));
                 ("cf", self.family.replace(text.trim().parse().map_err(unknown)?).is_some())
             }
+            Field::End => {
+                let wrong = |_| format!("{} is no end: give the milliseconds since 1970, or 0 for none", quoted(&text));
+                let end_ms = if text.trim().is_empty() { 0 } else { text.trim().parse().map_err(wrong)? };
+                ("expires_ms", self.end_ms.replace(end_ms).is_some())
+            }
         };
         if was_set { Err(format!("the {name} is given twice: keep one")) } else { Ok(()) }
     }
 
-    pub(super) fn into_record(self) -> Result<Record, String> {
+    pub(super) fn into_record(self) -> Result<Row, String> {
         let key = self.key.ok_or("it has no key")?;
         let value = self.value.ok_or("it has no value")?;
-        Ok(Record { family: self.family.unwrap_or_default(), key, value })
+        let record = Record { family: self.family.unwrap_or_default(), key, value };
+        Ok(Row { record, end_ms: self.end_ms.unwrap_or(0) })
     }
 }
 

@@ -8,7 +8,7 @@ use types::ColumnFamily;
 
 use super::TextOptions;
 use super::fields::{Field, Fields, Notation};
-use crate::record::Record;
+use crate::record::{Record, Row};
 
 /// The end of a failed export, without its line end. An import refuses it, and so does not take a part for the whole.
 pub const FAILED_EXPORT: &str = r#"{"error":"the export has failed"}"#;
@@ -35,8 +35,8 @@ impl<'a> Visitor<'a> for Members<'_> {
     fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
         let mut members = Vec::new();
         while let Some((name, value)) = map.next_entry::<String, _>()? {
-            // Of four members, one is unknown or stands twice.
-            if members.len() < 4 && !self.0.ignores(&name) {
+            // Of five members, one is unknown or stands twice.
+            if members.len() < 5 && !self.0.ignores(&name) {
                 members.push((name, value));
             }
         }
@@ -44,7 +44,7 @@ impl<'a> Visitor<'a> for Members<'_> {
     }
 }
 
-pub(super) fn record(line: &str, options: &TextOptions) -> Result<Record, String> {
+pub(super) fn record(line: &str, options: &TextOptions) -> Result<Row, String> {
     if line.trim_end().ends_with(FAILED_EXPORT) {
         return Err("the export has failed, so the input is not whole: see the export's message".to_owned());
     }
@@ -73,14 +73,17 @@ pub(super) fn record(line: &str, options: &TextOptions) -> Result<Record, String
     fields.into_record()
 }
 
-/// A record as one line.
-pub(crate) fn json_line(record: &Record, notation: Notation) -> Vec<u8> {
+/// A record with its end as one line.
+pub(crate) fn json_line(record: &Record, end_ms: u64, notation: Notation) -> Vec<u8> {
     let mut line = Vec::from(b"{");
     member(&mut line, "key", &record.key, notation);
     line.push(b',');
     member(&mut line, "value", &record.value, notation);
     if record.family != ColumnFamily::Default {
         line.extend(format!(r#","cf":"{}""#, record.family).bytes());
+    }
+    if end_ms > 0 {
+        line.extend(format!(r#","expires_ms":{end_ms}"#).bytes());
     }
     line.extend(b"}\n");
     line

@@ -1,6 +1,6 @@
 //! Records as text: JSON lines and CSV, as programs, people and spreadsheets save them.
 //!
-//! Both have the same fields: `key` and `value` as text, `key_hex` and `value_hex` in hex, and `cf`. Text that could be read in two
+//! Both have the same fields: `key` and `value` as text, `key_hex` and `value_hex` in hex, `cf` and `expires_ms`. Text that could be read in two
 //! ways is refused with its line, and never guessed at.
 //!
 //! Reading order: `lines`, `fields`, `json`, `csv`, this file.
@@ -20,7 +20,7 @@ pub(crate) use self::json::json_line;
 pub use self::json::{FAILED_EXPORT, member as json_member};
 use self::lines::{Line, Lines};
 use crate::error::{BackupError, Result};
-use crate::record::Record;
+use crate::record::Row;
 
 /// What a text does not say of itself.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +79,7 @@ impl<'a> Records<'a> {
         matches!(self.format, Format::Csv(_)) && self.lines.is_open()
     }
 
-    fn read(&mut self) -> Result<Option<Record>> {
+    fn read(&mut self) -> Result<Option<Row>> {
         while let Some(line) = self.lines.next()? {
             let number = line.number;
             if let Some(record) = self.record(line)? {
@@ -97,7 +97,7 @@ impl<'a> Records<'a> {
     }
 
     /// The record that begins with this line, if there is one.
-    fn record(&mut self, mut line: Line) -> Result<Option<Record>> {
+    fn record(&mut self, mut line: Line) -> Result<Option<Row>> {
         // Each of several joined files may begin with a byte order mark.
         let marks = line.text.len() - line.text.trim_start_matches('\u{feff}').len();
         line.text.drain(..marks);
@@ -118,9 +118,9 @@ impl<'a> Records<'a> {
 }
 
 impl Iterator for Records<'_> {
-    type Item = Result<Record>;
+    type Item = Result<Row>;
 
-    fn next(&mut self) -> Option<Result<Record>> {
+    fn next(&mut self) -> Option<Result<Row>> {
         if matches!(self.format, Format::Ended) {
             return None;
         }

@@ -48,6 +48,8 @@ pub(crate) struct Switch {
 struct Waiting {
     ready: BTreeSet<StoreId>,
     missing: BTreeSet<StoreId>,
+    /// No store is missing. TTL is not on for good yet if the cluster is still open.
+    is_complete: bool,
     /// The first missing store at the last refusal, and the time of the first refusal for it.
     refused: Option<(Option<StoreId>, Instant)>,
 }
@@ -84,7 +86,10 @@ impl Switch {
     pub(crate) fn state(&self) -> TtlState {
         match self.is_ready() {
             true if self.is_on() => TtlState::On,
-            true => TtlState::Waits(self.waiting.lock().missing.first().copied()),
+            true => {
+                let waiting = self.waiting.lock();
+                if waiting.is_complete { TtlState::On } else { TtlState::Waits(waiting.missing.first().copied()) }
+            }
             false if self.is_on.load(Ordering::Acquire) => TtlState::LeftOut,
             false => TtlState::Off,
         }
@@ -140,8 +145,9 @@ impl Switch {
         let knows_stores = !hosts.is_empty();
         let mut waiting = self.waiting.lock();
         hosts.retain(|store| *store != self.env.ident.store && !waiting.ready.contains(store));
+        waiting.is_complete = knows_stores && hosts.is_empty();
         // An open cluster may still become one of transactions, whose stores need not be ready.
-        if knows_stores && hosts.is_empty() && self.env.kind.get() == ClusterKind::Raw {
+        if waiting.is_complete && self.env.kind.get() == ClusterKind::Raw {
             self.turn_on();
         }
         waiting.missing = hosts;

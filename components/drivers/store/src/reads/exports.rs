@@ -52,7 +52,9 @@ impl Exports {
         let state = meta::read_region(&*present.data, region)?.ok_or(RequestError::RegionNotFound { region })?;
         let present_moment = Moment { region_id: region.0, index: state.apply_state.applied.0 };
         let range = KeyRange::new(export.start, export.end);
-        let at = export.at.unwrap_or(present_moment);
+        // No region has the id 0. Such a moment asks for one page of the present, and for no kept snapshot (X8).
+        let is_single = export.at == Some(Moment::default());
+        let at = export.at.filter(|_| !is_single).unwrap_or(present_moment);
         let is_present = at == present_moment;
         // Before a snapshot is kept for the caller. A later page comes from the same moment, which has no ends then.
         if !export.with_ends && is_present {
@@ -63,7 +65,8 @@ impl Exports {
                 return Err(invalid(reason.to_owned()).into());
             }
         }
-        let Some(snapshot) = self.keep(at, is_present.then_some(present), now)? else { return Ok(None) };
+        let snapshot = if is_single { Some(present) } else { self.keep(at, is_present.then_some(present), now)? };
+        let Some(snapshot) = snapshot else { return Ok(None) };
         let scan = Scan {
             family,
             ranges: vec![range],

@@ -23,6 +23,9 @@ use crate::regions::flow::{Counters, Deletes, RegionFlow, RegionSize};
 /// Most regions that one pass measures, and most that it asks about after a start.
 const MAX_CHECKS: usize = 256;
 
+/// Passes from a delete to its check in a store with keys that expire. Such a store is sized for the keys that live (X6).
+const PASSES_WITH_ENDS: u64 = 6;
+
 /// Sizes at which a region is worth a compaction. A smaller one gives back too little, and a larger one takes too long.
 const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
 
@@ -117,7 +120,7 @@ impl Reclaimer {
     fn note_traffic(&mut self, region: RegionId, pass: u64) {
         let Some(counters) = self.regions.flows().get(region) else { return };
         let flow = counters.flow();
-        let due = pass + PASSES_BETWEEN_CHECKS;
+        let due = pass + if self.env.engines.state.has_ends() { PASSES_WITH_ENDS } else { PASSES_BETWEEN_CHECKS };
         if counters.take_new_deletes()
             && let Some(view) = self.regions.table().get(region)
         {

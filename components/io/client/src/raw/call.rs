@@ -1,7 +1,7 @@
 //! What all raw requests have in common.
 
 use proto::backup::exports_client::ExportsClient;
-use proto::backup::{ExportRequest, ExportResponse};
+use proto::backup::{ExportRequest, ExportResponse, ImportRequest, ImportResponse};
 use proto::errorpb;
 use proto::kvrpcpb::{self, Context, KvPair};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
@@ -127,6 +127,7 @@ call!(
     command RawDeleteRange
 );
 call!(RawCasRequest, RawCasResponse, Kind::Swap, raw_compare_and_swap, |answer| text(&answer.error));
+call!(RawGetKeyTtlRequest, RawGetKeyTtlResponse, Kind::Read, raw_get_key_ttl, |answer| text(&answer.error));
 call!(RawChecksumRequest, RawChecksumResponse, Kind::Read, raw_checksum, |answer| text(&answer.error));
 // A second split at the same key changes nothing.
 call!(SplitRegionRequest, SplitRegionResponse, Kind::Read, split_region, |answer| {
@@ -162,6 +163,33 @@ impl Call for ExportRequest {
     }
 
     fn refusal(answer: &ExportResponse) -> Option<String> {
+        text(&answer.error)
+    }
+}
+
+impl Call for ImportRequest {
+    type Answer = ImportResponse;
+
+    const KIND: Kind = Kind::Write;
+    const INTO_COMMAND: Option<fn(Self) -> Command> = None;
+
+    fn set_context(&mut self, context: Context) {
+        self.context = Some(context);
+    }
+
+    async fn send(request: Request<Self>, channel: Channel) -> Result<Response<ImportResponse>, Status> {
+        ExportsClient::new(channel).import(request).await
+    }
+
+    fn from_reply(_: Reply) -> Option<ImportResponse> {
+        None
+    }
+
+    fn take_region_error(answer: &mut ImportResponse) -> Option<Box<errorpb::Error>> {
+        answer.region_error.take()
+    }
+
+    fn refusal(answer: &ImportResponse) -> Option<String> {
         text(&answer.error)
     }
 }

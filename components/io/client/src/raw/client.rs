@@ -1,12 +1,13 @@
 //! The calls.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use proto::kvrpcpb;
 use routes::{Route, Seek};
 use slog::Logger;
-use types::ColumnFamily;
+use types::{ColumnFamily, Ttl};
 
 use crate::pd::{PdClient, PdConfig};
 use crate::raw::call::Call;
@@ -82,11 +83,21 @@ impl RawClient {
 
     /// Sets a key.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<(), ClientError> {
-        let key = key.into();
-        let value = value.into();
-        let request = kvrpcpb::RawPutRequest { key, value, cf: self.cf(), ..Default::default() };
+        self.put_for(key.into(), value.into(), 0).await
+    }
+
+    /// Sets a key for so many seconds; 0 for no end.
+    pub async fn put_for(&self, key: Bytes, value: Bytes, seconds: u64) -> Result<(), ClientError> {
+        let request = kvrpcpb::RawPutRequest { key, value, cf: self.cf(), ttl: seconds, ..Default::default() };
         self.on_key(request.key.clone(), request).await?;
         Ok(())
+    }
+
+    /// How long a key still lives, rounded up to seconds.
+    pub async fn ttl(&self, key: Bytes) -> Result<Ttl, ClientError> {
+        let request = kvrpcpb::RawGetKeyTtlRequest { context: None, key, cf: self.cf() };
+        let answer = self.on_key(request.key.clone(), request).await?;
+        Ok(Ttl::from_number((!answer.not_found).then_some(answer.ttl), Duration::from_secs))
     }
 
     /// Removes a key; removing one that does not exist is no error.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proto::backup::{Export, ExportRequest, Page};
+use proto::backup::{self, Export, ExportRequest, ImportRequest, Page};
 use proto::kvrpcpb;
 use routes::{RangeWalk, Route, Seek};
 use types::{KeyRange, successor};
@@ -57,6 +57,17 @@ impl RawClient {
             pairs: pairs.iter().map(pair).collect(),
             cf: self.cf(),
             ..Default::default()
+        })
+        .await
+    }
+
+    /// The same in `default`, with the end of each pair (X8).
+    pub async fn import_in_region(&self, pairs: &[(Bytes, Bytes)], ends_ms: &[u64]) -> RegionWrite {
+        let pair = |(key, value): &(Bytes, Bytes)| backup::Pair { key: key.clone(), value: value.clone() };
+        self.write_in_region(pairs, |pairs| ImportRequest {
+            context: None,
+            pairs: pairs.iter().map(pair).collect(),
+            ends_ms: ends_ms[..pairs.len()].to_vec(),
         })
         .await
     }
