@@ -358,6 +358,22 @@ tests:
       - {eval_time: 33m, expr: *firing, exp_samples: []}
       - {eval_time: 40m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardKeyLeasesStay"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardExpiryBehind
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="expiry-behind"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardExpiryBehind"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardTtlMissing
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="ttl-missing"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardTtlMissing"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardBlobGarbageStays
     interval: 1m
     input_series:

@@ -353,6 +353,22 @@ groups:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: leased keys do not expire."
           runbook: docs/alerts.md#key-leases-stay
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#key-leases-stay"
+      - alert: RaftyardExpiryBehind
+        expr: sum by (cluster) (raftyard_health_problems{kind="expiry-behind"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Look at the disk of the store that `raftyard ctl health` names: expired keys take space."
+          runbook: docs/alerts.md#expiry-is-behind
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#expiry-is-behind"
+      - alert: RaftyardTtlMissing
+        expr: sum by (cluster) (raftyard_health_problems{kind="ttl-missing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start the store that `raftyard ctl health` names with storage.enable-ttl = true."
+          runbook: docs/alerts.md#a-store-lacks-ttl
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-lacks-ttl"
       - alert: RaftyardBlobGarbageStays
         expr: sum by (cluster) (raftyard_health_problems{kind="blob-garbage-stays"}) > 0
         for: 5m

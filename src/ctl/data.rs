@@ -1,4 +1,4 @@
-//! `raftyard ctl get`, `put`, `delete`, `delete-range` and `scan`: keys and values over the public protocol, as every client reads and
+//! `raftyard ctl get`, `put`, `ttl`, `delete`, `delete-range` and `scan`: keys and values over the public protocol, as every client reads and
 //! writes them. In a transactional cluster each command but `delete-range` is one transaction.
 
 use std::io::{self, Read};
@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use types::limits::{MAX_SCAN_PAIRS, MAX_VALUE_BYTES};
 use types::range::HexKey;
-use types::{ClusterKind, KeyRange};
+use types::{ClusterKind, KeyRange, Ttl};
 
 use super::args::CtlArgs;
 use super::confirm::confirm;
@@ -67,6 +67,14 @@ pub enum DataCommand {
         /// The value, written as keys are; `-` takes the bytes of standard input as they are, up to 8 MiB.
         #[arg(allow_negative_numbers = true)]
         value: String,
+        /// Have the key deleted after this time, such as 90s or 1h30m. Needs a raw cluster with `storage.enable-ttl`.
+        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        ttl: Option<u64>,
+    },
+    /// Show how long a raw key still lives. Ends with status 5 when there is no such key.
+    Ttl {
+        /// The key.
+        key: String,
     },
     /// Remove a key. A key that does not exist is no error.
     Delete {
@@ -95,6 +103,11 @@ pub enum DataCommand {
     },
 }
 
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let time = types::units::duration(text).filter(|time| !time.is_zero() && time.subsec_nanos() == 0);
+    time.map(|time| time.as_secs()).ok_or("give whole seconds, one at least, with a unit, such as 90s, 30m or 1h30m")
+}
+
 /// A command for keys, with its keys and values as bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRequest {
@@ -102,6 +115,10 @@ pub enum KeyRequest {
     Get { key: Bytes, raw: bool },
     /// Sets a key, or removes it if there is no value.
     Write { key: Bytes, value: Option<Bytes> },
+    /// Sets a raw key for so many seconds.
+    PutFor { key: Bytes, value: Bytes, seconds: u64 },
+    /// Shows how long a raw key still lives.
+    Ttl { key: Bytes },
     /// Removes the keys of a range.
     DeleteRange(KeyRange),
     /// Lists pairs.
@@ -128,6 +145,24 @@ impl KeyRequest {
                 let done = if value.is_some() { "set" } else { "deleted" };
                 output.show(&json!({ "key": hex(&key) }), || format!("'{}' is {done}", keys.show(&key)))
             }
+            Self::PutFor { key, value, seconds } => {
+                client.for_ttl()?.put_for(key.clone(), value, seconds).await?;
+                tell_decision(kind);
+                let answer = json!({ "key": hex(&key), "ttl_seconds": seconds });
+                output.show(&answer, || format!("'{}' is set for {seconds} s", keys.show(&key)))
+            }
+            Self::Ttl { key } => {
+                let shown = keys.show(&key);
+                let seconds = match client.for_ttl()?.ttl(key.clone()).await? {
+                    Ttl::Absent => return Err(CtlError::Missing(shown)),
+                    Ttl::Forever => None,
+                    Ttl::Left(left) => Some(left.as_secs()),
+                };
+                output.show(&json!({ "key": hex(&key), "ttl_seconds": seconds }), || match seconds {
+                    Some(seconds) => format!("'{shown}' expires in {seconds} s"),
+                    None => format!("'{shown}' does not expire"),
+                })
+            }
             Self::DeleteRange(range) => {
                 let warn = |_: &_| eprintln!("some keys may be deleted, and the command may be repeated");
                 client.delete_range(range.clone()).await.inspect_err(warn)?;
@@ -151,8 +186,8 @@ impl KeyRequest {
 pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command: &DataCommand) -> Result<(), CtlError> {
     let request = request(args, output.keys, command)?;
     let (key, is_write) = match &request {
-        KeyRequest::Get { key, .. } => (key, false),
-        KeyRequest::Write { key, .. } => (key, true),
+        KeyRequest::Get { key, .. } | KeyRequest::Ttl { key } => (key, false),
+        KeyRequest::Write { key, .. } | KeyRequest::PutFor { key, .. } => (key, true),
         KeyRequest::DeleteRange(range) => (&range.start, true),
         KeyRequest::Scan { range, .. } => (&range.start, false),
     };
@@ -181,11 +216,15 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
 fn request(args: &CtlArgs, keys: Notation, command: &DataCommand) -> Result<KeyRequest, CtlError> {
     Ok(match command {
         DataCommand::Get { key, raw } => KeyRequest::Get { key: keys.parse(key)?, raw: *raw },
-        DataCommand::Put { key, value } => {
+        DataCommand::Put { key, value, ttl } => {
             let key = keys.parse(key)?;
             let value = if value == STANDARD_INPUT { read_value(io::stdin().lock())? } else { keys.parse(value)? };
-            KeyRequest::Write { key, value: Some(value) }
+            match *ttl {
+                Some(seconds) => KeyRequest::PutFor { key, value, seconds },
+                None => KeyRequest::Write { key, value: Some(value) },
+            }
         }
+        DataCommand::Ttl { key } => KeyRequest::Ttl { key: keys.parse(key)? },
         DataCommand::Delete { key } => KeyRequest::Write { key: keys.parse(key)?, value: None },
         DataCommand::DeleteRange { range, all } => {
             // An empty key means no bound, and an unset variable of a script gives one.

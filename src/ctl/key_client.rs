@@ -26,6 +26,16 @@ impl KeyClient {
         }
     }
 
+    /// The raw client, for keys that expire.
+    pub fn for_ttl(&self) -> Result<&RawClient, CtlError> {
+        match self {
+            Self::Raw(client) => Ok(client),
+            Self::Txn(_) => {
+                Err(CtlError::Usage("only raw keys have a TTL, and this cluster serves transactions".to_owned()))
+            }
+        }
+    }
+
     /// The value of a key; `None` when the key does not exist.
     pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>, CtlError> {
         Ok(match self {

@@ -198,6 +198,28 @@ pub struct StoreNow {
     /// Only a store with much garbage in blob files tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blob_garbage: Option<BlobGarbage>,
+    /// Only a store with the setting for keys that expire tells it, and a store that lacks the setting in a cluster with TTL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Expiry>,
+}
+
+/// How raw keys expire at a store.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Expiry {
+    /// `on`, `waits` or `left-out`.
+    pub state: String,
+    /// A store that has not said yet that it is ready.
+    pub waits_for: Option<u64>,
+    /// The longest time for which a region that is led here has had due keys.
+    pub lag_seconds: u64,
+    /// How far the store's clock is ahead of the time by which keys expire.
+    pub clock_offset_ms: Option<i64>,
+}
+
+impl Expiry {
+    /// The state of a store without the setting, in a cluster that has TTL on.
+    pub const LEFT_OUT: &str = "left-out";
 }
 
 /// Much garbage in a store's blob files.

@@ -6,6 +6,7 @@ mod balance;
 mod clients;
 mod collection;
 mod coordinator;
+mod expiry;
 mod isolation;
 mod outage;
 mod regions;
@@ -106,7 +107,9 @@ kinds! {
     NotIsolated = "not-isolated",
     /// A server's membership list lacks stores of the coordinator's records.
     MembershipDiffers = "roster-differs",
-    /// The wall clock of the coordinator or of one of its voters differs from the clocks of the others.
+    /// A store lacks the setting for keys that expire, and so gets no replica.
+    TtlMissing = "ttl-missing",
+    /// The wall clock of the coordinator, of one of its voters, or of a store with TTL differs from the clocks of the others.
     ClockDiffers = "clock-differs",
     /// Timestamps are far ahead of the clocks.
     TimestampsAhead = "timestamps-ahead",
@@ -136,6 +139,8 @@ kinds! {
     KeyLeasesStay = "key-leases-stay",
     /// A store does not free the garbage in its blob files.
     BlobGarbageStays = "blob-garbage-stays",
+    /// A store has not deleted expired keys for long.
+    ExpiryBehind = "expiry-behind",
     /// A certificate ends soon, or has ended.
     CertificateExpires = "certificate-expires",
     /// Leaders have not heard of members for long.
@@ -205,6 +210,7 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     problems.extend(isolation::find(poll, summary));
     problems.extend(timestamps::find(poll));
     problems.extend(watches::find(poll));
+    problems.extend(expiry::find(poll));
     for (what, cause) in &poll.unanswered {
         problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
     }
@@ -225,6 +231,7 @@ pub(crate) fn notices(poll: &Poll) -> Vec<String> {
         .chain(collection::notice(poll))
         .chain(timestamps::notice(poll))
         .chain(watches::notice(poll))
+        .chain(expiry::notice(poll))
         .collect()
 }
 

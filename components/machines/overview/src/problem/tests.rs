@@ -370,6 +370,23 @@ fn much_garbage_in_blob_files_that_stays_is_a_warning() {
 }
 
 #[test]
+fn expiry_that_is_behind_and_its_clocks_are_warnings() {
+    let with = |expiry: Value| {
+        let mut poll = proven();
+        poll.probes.answers.get_mut(&StoreId(3)).unwrap().expiry = serde_json::from_value(expiry).unwrap();
+        poll
+    };
+    assert_eq!(kinds(&with(json!({ "state": "on", "lag_seconds": 599, "clock_offset_ms": -2000 }))), []);
+    assert_eq!(kinds(&with(json!({ "state": "on", "lag_seconds": 600 }))), [Kind::ExpiryBehind]);
+    assert_eq!(kinds(&with(json!({ "state": "left-out" }))), [Kind::TtlMissing]);
+    let behind = texts(&with(json!({ "state": "on", "clock_offset_ms": -61_000 })));
+    assert!(behind[0].starts_with("The clock of store 3 is 61 s behind the time"), "{behind:?}");
+    let waits = with(json!({ "state": "waits", "waits_for": 2 }));
+    assert_eq!(kinds(&waits), []);
+    assert_eq!(super::notices(&waits), ["TTL is not on until store 2 runs with `storage.enable-ttl = true`."]);
+}
+
+#[test]
 fn disks_that_are_slow_or_hang_are_named() {
     let mut poll = proven();
     vitals(&mut poll, 1).log_write_ms = 280;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use engine::BlobObstacle;
 use futures::future::{BoxFuture, FutureExt};
 use observe::Registry;
-use overview::answers::{BlobGarbage, Snapshot, StoreNow, StoreRegion, Vitals};
+use overview::answers::{BlobGarbage, Expiry, Snapshot, StoreNow, StoreRegion, Vitals};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use store::{RegionProblem, StoreHandle, StoreState};
+use store::{ExpiryStatus, RegionProblem, StoreHandle, StoreState, TtlState};
 use types::RegionId;
 
 use super::collection::CollectionStatus;
@@ -75,6 +75,16 @@ fn shown_garbage((garbage, stuck_for): (engine::BlobGarbage, Duration)) -> BlobG
     BlobGarbage { bytes: garbage.bytes, stuck_seconds: stuck_for.as_secs(), obstacle }
 }
 
+fn shown_expiry(ExpiryStatus { state, lag, clock_offset_ms }: ExpiryStatus) -> Option<Expiry> {
+    let (state, waits_for) = match state {
+        TtlState::Off => return None,
+        TtlState::LeftOut => (Expiry::LEFT_OUT, None),
+        TtlState::Waits(store) => ("waits", store.map(|store| store.0)),
+        TtlState::On => ("on", None),
+    };
+    Some(Expiry { state: state.to_owned(), waits_for, lag_seconds: lag.as_secs(), clock_offset_ms })
+}
+
 impl StatusSource for StoreStatus {
     fn metrics(&self) -> String {
         let engines = self.store.engines();
@@ -132,6 +142,7 @@ impl StatusSource for StoreStatus {
             collection: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()),
             watches: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.watches()),
             blob_garbage: self.store.blob_garbage().map(shown_garbage),
+            expiry: shown_expiry(self.store.expiry()),
             ..StoreNow::default()
         })
     }
