@@ -11,13 +11,13 @@ import org.tikv.common.TiSession;
  * failed is told on standard error, which holds the client's own log, too.
  *
  * <p>Reading order: Load (what happens to the cluster), Writer (what each thread does and knows), Failures (which exceptions
- * an application may see), Harness (how this program asks for a kill). Transactions stands alone.
+ * an application may see), Harness (how this program asks for a kill). Transactions and Expiry stand alone.
  */
 final class Main {
   /** Ends a run that hangs, a little before the harness would. Nothing else is judged by time. */
   private static final long DEADLINE_SECONDS = 280;
 
-  private static final String MODES = "raw|raw-disturbed|transactions|disturbed";
+  private static final String MODES = "raw|raw-disturbed|ttl|transactions|disturbed";
 
   public static void main(String[] arguments) throws Exception {
     if (arguments.length != 2 && arguments.length != 8) {
@@ -31,6 +31,13 @@ final class Main {
         case "raw":
         case "raw-disturbed":
           checkRaw(arguments, arguments[1].endsWith("disturbed"));
+          break;
+        case "ttl":
+          TiConfiguration settings = TiConfiguration.createRawDefault(arguments[0]);
+          settings.setEnableAtomicForCAS(true);
+          try (TiSession session = connect(settings, arguments)) {
+            Expiry.check(session.createRawClient());
+          }
           break;
         case "transactions":
         case "disturbed":

@@ -9,6 +9,7 @@ mod bank;
 #[expect(dead_code, reason = "only the example's test runs here")]
 #[path = "../../examples/counter.rs"]
 mod counter;
+mod expiry;
 #[expect(dead_code, reason = "`services` tests the example without its network")]
 #[path = "../../examples/jobs.rs"]
 mod jobs;

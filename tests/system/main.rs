@@ -12,6 +12,7 @@ mod command_line;
 mod ctl;
 mod dashboards;
 mod embedding;
+mod expiry;
 mod failpoints;
 mod faults;
 mod full_disk;

@@ -73,8 +73,19 @@ impl Batched {
 
     /// A raw put.
     pub async fn raw_put(&self, key: Bytes, value: Bytes) -> bool {
+        self.raw_put_for(key, value, 0).await
+    }
+
+    /// The same for so many seconds; 0 for no end.
+    pub async fn raw_put_for(&self, key: Bytes, value: Bytes, ttl: u64) -> bool {
         let build = |context| {
-            Command::RawPut(RawPutRequest { context, key: key.clone(), value: value.clone(), ..Default::default() })
+            Command::RawPut(RawPutRequest {
+                context,
+                key: key.clone(),
+                value: value.clone(),
+                ttl,
+                ..Default::default()
+            })
         };
         matches!(self.call(&key, &build).await, Some(Reply::RawPut(reply)) if reply.error.is_empty())
     }
@@ -87,11 +98,16 @@ impl Batched {
 
     /// A raw put of several keys of one region.
     pub async fn raw_batch_put(&self, pairs: &[(Bytes, Bytes)]) -> bool {
+        self.raw_batch_put_for(pairs, 0).await
+    }
+
+    /// The same for so many seconds; 0 for no end.
+    pub async fn raw_batch_put_for(&self, pairs: &[(Bytes, Bytes)], ttl: u64) -> bool {
         let pair =
             |(key, value): &(Bytes, Bytes)| KvPair { key: key.clone(), value: value.clone(), ..Default::default() };
         let build = |context| {
             let pairs = pairs.iter().map(pair).collect();
-            Command::RawBatchPut(RawBatchPutRequest { context, pairs, ..Default::default() })
+            Command::RawBatchPut(RawBatchPutRequest { context, pairs, ttl, ..Default::default() })
         };
         matches!(self.call(&pairs[0].0, &build).await, Some(Reply::RawBatchPut(reply)) if reply.error.is_empty())
     }

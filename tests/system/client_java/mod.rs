@@ -10,7 +10,7 @@ use crate::support;
 use crate::support::foreign;
 use crate::support::{Cluster, ClusterShape};
 
-/// Many threads over the kill of one store, and then of another. Then transactions, in a cluster that hosts its coordinator.
+/// Many threads over the kill of one store, and then of another. Then keys that expire. Then transactions, in a cluster that hosts its coordinator.
 #[test]
 fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
     let Some(program) = Program::build() else { return };
@@ -19,6 +19,10 @@ fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
         let split_keys = ('b'..='z').step_by(2).map(String::from).collect();
         let mut cluster = Cluster::start(ClusterShape { split_keys, ..ClusterShape::default() }).await;
         foreign::check(program.command(&cluster.endpoints(), "raw"), &mut cluster).await;
+    });
+    support::run(async {
+        let mut cluster = Cluster::start(ClusterShape::default().setting("STORAGE__ENABLE_TTL", true)).await;
+        foreign::check(program.command(&cluster.endpoints(), "ttl"), &mut cluster).await;
     });
     support::run(async {
         let mut cluster = Cluster::start(ClusterShape::default().transactional().hosted()).await;

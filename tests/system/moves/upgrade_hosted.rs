@@ -1,5 +1,6 @@
 //! Servers of a released version that host their coordinator are upgraded one by one, under a load. Each version leads the
 //! coordinator and the regions of a mixed cluster, and the first server goes back once. Then the upgrade is ended, store by store.
+//! A raw cluster turns TTL on in the same way.
 
 use std::path::Path;
 
@@ -9,6 +10,7 @@ use super::ending::{Clients, check_logs};
 use super::restless;
 use super::upgrade::replace;
 use crate::client_go::program::Program;
+use crate::expiry;
 use crate::support::placement::Placement;
 use crate::support::process::this_version;
 use crate::support::wait::until;
@@ -32,9 +34,30 @@ pub async fn raw(seed: u64, released: &Path) {
         Err("no store has any".to_owned())
     })
     .await;
+    turn_ttl_on(&mut cluster, seed).await;
     let page = clients.judge(&cluster).await;
     assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
     check_logs(&cluster);
+
+    cluster.stores[0].stop().await;
+    released.clone_into(&mut cluster.stores[0].program);
+    cluster.stores[0].start();
+    let ended = cluster.stores[0].end().await;
+    assert!(!ended.status.success() && ended.log.contains("use a newer build"), "{}", ended.log);
+}
+
+/// Gives the setting to one store after the other. Then a key keeps its end while replicas move.
+async fn turn_ttl_on(cluster: &mut Cluster, seed: u64) {
+    expiry::turn_on(cluster).await;
+    cluster.ctl(&["put", "~lasting", "value", "--ttl", "1d"]).unwrap();
+    expiry::see_a_key_expire(cluster).await;
+    let placement = Placement::of(cluster).await;
+    cluster.leaders_known().await;
+    placement.shuffle(&mut Rng::new(seed), &placement.ids(&cluster.stores).await, MOVES).await;
+    cluster.healthy().await;
+    assert!(cluster.ctl(&["ttl", "~lasting"]).unwrap().contains("expires in"));
+    cluster.ctl(&["delete", "~lasting"]).unwrap();
+    println!("TTL is on, and the cluster is healthy");
 }
 
 /// client-go runs a bank and lists, and judges their history. Old versions live for seconds, so both versions collect them.

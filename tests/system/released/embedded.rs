@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raftyard::{
@@ -18,8 +19,17 @@ const MEMBERS: [u64; 3] = [1, 2, 3];
 
 /// Opens a member as the program of that time did: it said at every start that it was the first.
 fn open(data: &Path, network: &Arc<LocalNetwork>, id: u64) -> Result<Store, Error> {
+    Store::open(config(data, network, id))
+}
+
+fn config(data: &Path, network: &Arc<LocalNetwork>, id: u64) -> Config {
     let config = Config::new(StoreId(id), data.join(id.to_string()), network.clone());
-    Store::open(config.cluster(ClusterId(7)).members(MEMBERS.map(StoreId)).split_keys(["g", "p"]).first_start(true))
+    config.cluster(ClusterId(7)).members(MEMBERS.map(StoreId)).split_keys(["g", "p"]).first_start(true)
+}
+
+fn see_a_key_expire(store: &Store) {
+    until("TTL is on", || store.raw().put_for("mortal", "value", Duration::from_millis(100)).wait());
+    until("the key is gone", || store.raw().get("mortal").wait().is_ok_and(|value| value.is_none()));
 }
 
 fn open_all(data: &Path) -> [Store; 3] {
@@ -83,6 +93,11 @@ fn a_program_goes_on_with_its_data() {
     assert_eq!(starts(&stores[0]), ["", "c", "g", "m", "p", "t"]);
     stores.into_iter().for_each(|store| store.close(&mut |_| {}).unwrap());
     check(&open_all(data.path()), &expected);
+
+    let network = Arc::new(LocalNetwork::new());
+    let stores = MEMBERS.map(|id| Store::open(config(data.path(), &network, id).expiry()).unwrap());
+    see_a_key_expire(&stores[0]);
+    check(&stores, &expected);
 }
 
 /// That version did not remember whose disk had voted. A disk that was lost then is no member now.
@@ -103,12 +118,13 @@ fn members_go_on_after_merges_and_a_replacement() {
     let (data, port) = (unpack("format-1/members"), testkit::ports::free_port());
     let members = [1, 2, 4].map(StoreId);
     let address = |id: StoreId| format!("127.0.0.{id}:{port}");
-    let open = |id: StoreId| {
+    let config = |id: StoreId| {
         let options = TcpOptions { listen: address(id), ..Default::default() };
         let network = TcpNetwork::start(members.map(|id| (id, address(id))), options).unwrap();
         let config = Config::new(id, data.path().join(id.to_string()), network);
-        Store::open(config.members(members).split_keys(["e", "l", "r", "w"])).unwrap()
+        config.members(members).split_keys(["e", "l", "r", "w"])
     };
+    let open = |id| Store::open(config(id)).unwrap();
     let check = |stores: &[Store], expected: &Pairs| {
         for store in stores {
             // From each member's own disk.
@@ -137,6 +153,12 @@ fn members_go_on_after_merges_and_a_replacement() {
     drop(stores);
     // The member that joined is one of the majority.
     let stores = [members[1], members[2]].map(open);
+    stores.iter().for_each(|store| until("the split is applied", || starts(store) == ["", "l", "r"]));
+    check(&stores, &expected);
+    drop(stores);
+
+    let stores = members.map(|id| Store::open(config(id).expiry()).unwrap());
+    see_a_key_expire(&stores[2]);
     stores.iter().for_each(|store| until("the split is applied", || starts(store) == ["", "l", "r"]));
     check(&stores, &expected);
 }

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::archive::unpack;
+use crate::expiry;
 use crate::support::process::Process;
 use crate::support::{Cluster, ClusterShape, run};
 
@@ -46,6 +47,11 @@ async fn go_on(kind: &str) {
     cluster.stores.iter_mut().for_each(Process::start);
     cluster.ready().await;
     assert!(export(&cluster) == expected, "a key is missing, or one has another value");
+    if kind == "raw" {
+        expiry::turn_on(&mut cluster).await;
+        expiry::see_a_key_expire(&cluster).await;
+        assert!(export(&cluster) == expected, "a key is missing with TTL, or one has another value or an end");
+    }
     cluster.assert_no_panic();
     drop(cluster);
 

@@ -8,6 +8,7 @@ use types::KeyRange;
 use types::seed::Seed;
 
 use super::archive::unpack;
+use crate::expiry;
 use crate::support::process::Process;
 use crate::support::program::{self, answer};
 use crate::support::{Cluster, ClusterShape, run};
@@ -64,6 +65,9 @@ async fn go_on(name: &str, split_keys: &[&str], stores: usize, mut expected: Pai
         cluster.ready().await;
         check(&cluster, &expected).await;
     }
+    expiry::turn_on(&mut cluster).await;
+    expiry::see_a_key_expire(&cluster).await;
+    check(&cluster, &expected).await;
     cluster.assert_no_panic();
 }
 

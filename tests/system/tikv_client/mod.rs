@@ -218,7 +218,7 @@ async fn compare_and_swap(client: &RawClient) {
     assert_eq!(swap(None, "three").await, (None, true));
 }
 
-/// Values do not expire here, and no client is left to believe that they do.
+/// Values do not expire without the setting, and no client is left to believe that they do.
 async fn time_to_live(client: &RawClient) {
     let refused = client.put_with_ttl("mortal".to_owned(), "value".to_owned(), 10).await.unwrap_err();
     assert!(refused.to_string().contains("ttl is not enabled"), "{refused}");
