@@ -65,6 +65,10 @@ struct Embedding;
 struct EmbeddedRaw;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/expiry.md")]
+struct Expiry;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedded-clusters.md")]
 struct EmbeddedClusters;
 
