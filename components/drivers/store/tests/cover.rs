@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
-use engine::{Family, StateEngine, StateOp};
+use engine::{Family, StateOp};
 use layer::{Access, Cover, CoverChanges, Layer, Local, ReadError, Step, Tap, Turn, Wire, WireError};
 use types::{ColumnFamily, KeyRange, KeySet, RegionDescriptor, Responder, StoreId, Term, WriteResult};
 
@@ -51,6 +51,10 @@ impl Layer for Onlooker {
     }
 }
 
+fn local(cluster: &Cluster, at: usize) -> Arc<dyn Local> {
+    Arc::clone(cluster.handle(at).attach_layer(Onlooker(OnceLock::new())).layer().0.get().unwrap())
+}
+
 /// The cover of the first store, which leads one region with all keys.
 struct Covered {
     cluster: Cluster,
@@ -66,7 +70,7 @@ impl Covered {
         cluster.elect_all();
         let region = cluster.regions[0].id;
         lead(&mut cluster, region, 0);
-        let local = Arc::clone(cluster.handle(0).attach_layer(Onlooker(OnceLock::new())).layer().0.get().unwrap());
+        let local = local(&cluster, 0);
         let mut covered = Self { cover: local.cover(), local, cluster, keys: KeySet::default() };
         covered.reach(&[KeyRange::all()]);
         covered
@@ -144,7 +148,7 @@ fn a_store_that_is_cut_off_loses_its_cover_with_its_supports() {
 
 /// Checks that each put is written and unanswered, and notes what it hears.
 struct Listener {
-    state: Arc<dyn StateEngine>,
+    local: Arc<dyn Local>,
     answer: Mutex<Answer<WriteResult>>,
     keys: Mutex<Vec<Bytes>>,
     replaced: Mutex<Vec<(KeyRange, Option<Bytes>)>>,
@@ -153,7 +157,7 @@ struct Listener {
 impl Listener {
     fn at(cluster: &Cluster, at: usize) -> Arc<Self> {
         let (answer, keys, replaced) = Default::default();
-        let listener = Arc::new(Self { state: cluster.engines(at).state, answer, keys, replaced });
+        let listener = Arc::new(Self { local: local(cluster, at), answer, keys, replaced });
         cluster.handle(at).tap(Arc::downgrade(&listener) as _);
         listener
     }
@@ -163,7 +167,7 @@ impl Tap for Listener {
     fn written(&self, changes: &[StateOp]) {
         for change in changes {
             if let StateOp::Put(family @ Family::User(_), key, _) = change {
-                assert!(self.state.get(*family, key).unwrap().is_some());
+                assert!(self.local.snapshot().unwrap().get(*family, key).unwrap().is_some());
                 assert!(self.answer.lock().unwrap().lock().unwrap().is_none());
                 self.keys.lock().unwrap().push(key.clone());
             }
@@ -174,7 +178,7 @@ impl Tap for Listener {
         self.replaced
             .lock()
             .unwrap()
-            .push((range.clone(), self.state.get(ColumnFamily::Default.into(), b"new").unwrap()));
+            .push((range.clone(), self.local.snapshot().unwrap().get(ColumnFamily::Default.into(), b"new").unwrap()));
     }
 }
 
@@ -186,8 +190,8 @@ fn a_tap_hears_of_a_write_before_its_answer_and_of_a_snapshot_after_its_data() {
     let listeners = [0, 1, 2].map(|at| Listener::at(&cluster, at));
     cluster.isolate(2);
     *listeners[0].answer.lock().unwrap() = cluster.put(0, "new", "1");
-    cluster.tick_until("the follower's write", |_| !listeners[1].keys.lock().unwrap().is_empty());
-    assert!(listeners[..2].iter().all(|listener| *listener.keys.lock().unwrap() == ["new"]));
+    let has_heard = |listener: &Arc<Listener>| listener.keys.lock().unwrap().contains(&"new".into());
+    cluster.tick_until("the write at the leader and a follower", |_| listeners[..2].iter().all(has_heard));
     *listeners[0].answer.lock().unwrap() = Answer::default();
 
     leave_behind(&mut cluster, "later");

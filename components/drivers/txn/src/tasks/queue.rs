@@ -22,6 +22,8 @@ use crate::resolver::TxnResolver;
 
 /// The most running tasks of one kind, so that no kind stops another. A further task is dropped, and the layer asks again.
 const MAX_RUNNING: usize = 4096;
+/// The same for `News`, which waits long. An embedded member answers 4,096 calls of another member at a time, and commits need some.
+const MAX_WAITING_NEWS: usize = 3072;
 /// The most requests that wait for the end of one transaction.
 const MAX_RESPONDERS: usize = 1024;
 /// An edge expires after this time, so a later answer is of no use.
@@ -36,8 +38,8 @@ type Resolving = Arc<Mutex<BTreeMap<(Timestamp, Bytes), Vec<Responder<Option<Out
 struct Slots(Arc<()>);
 
 impl Slots {
-    fn take(&self) -> Option<Self> {
-        (Arc::strong_count(&self.0) <= MAX_RUNNING).then(|| self.clone())
+    fn take(&self, most: usize) -> Option<Self> {
+        (Arc::strong_count(&self.0) <= most).then(|| self.clone())
     }
 }
 
@@ -52,7 +54,7 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queu
     while let Some(task) = queue.next().await {
         match task {
             LayerTask::Sync(responder) => {
-                if let Some(slot) = syncs.take() {
+                if let Some(slot) = syncs.take(MAX_RUNNING) {
                     host.spawn(sync(cluster.clone(), responder, slot));
                 }
             }
@@ -67,13 +69,15 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queu
                 if let Some(keeper) = keeper.take() {
                     host.spawn(keeper.tend());
                 }
-                match if matches!(call.request, mvcc::Request::News(_)) { &news } else { &polls }.take() {
+                let is_news = matches!(call.request, mvcc::Request::News(_));
+                let slot = if is_news { news.take(MAX_WAITING_NEWS) } else { polls.take(MAX_RUNNING) };
+                match slot {
                     Some(slot) => host.spawn(serve(journal.clone(), *call, slot)),
                     None => call.responder.respond(Err(TOO_MANY_WATCHES)),
                 }
             }
             LayerTask::Detect { edge, responder, ended } => {
-                if let Some(slot) = detects.take() {
+                if let Some(slot) = detects.take(MAX_RUNNING) {
                     host.spawn(detect(cluster.with_timeout(DETECT_TIMEOUT), edge, responder, ended, slot));
                 }
             }

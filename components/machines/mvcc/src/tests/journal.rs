@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Weak;
 
 use engine::{Family, StateBatch, StateEngine, StateOp, StateRead};
-use layer::{Cover, CoverChanges, Layer, Local, Step, Tap, Turn};
+use layer::{Cover, CoverChanges, Layer, Local, Step, Tap, Turn, Wire, WireError};
 use observe::metrics::txn::JournalPart;
 use parking_lot::Mutex;
 use proto::kvrpcpb::{self, ResolveLockRequest};
@@ -354,6 +354,18 @@ fn a_reader_gets_the_changes_of_the_cover_since_its_token() {
 }
 
 #[test]
+fn an_idle_round_over_many_regions_has_few_bytes() {
+    let mut watched = Watched::new();
+    let row = |number: u32| key::encode(&number.to_be_bytes());
+    watched.store.cover.lock().joined =
+        (0..10_000).map(|number| KeyRange::new(row(3 * number), row(3 * number + 1))).collect();
+    assert_eq!(watched.poll(10, 20).cover_within.len(), 10_000);
+    assert!(prost::Message::encoded_len(&watched.poll(20, 30)) < 64);
+    watched.store.cover.lock().left.push(KeyRange::new(row(3), row(4)));
+    assert!(prost::Message::encoded_len(&watched.poll(30, 40)) < 64);
+}
+
+#[test]
 fn a_read_lease_that_ends_or_begins_during_a_resolve_is_not_answered() {
     let mut watched = Watched::new();
     watched.write("a", 11, 12);
@@ -557,7 +569,16 @@ fn requests_without_sense_are_refused() {
     }
 }
 
-/// Commits, rollbacks, the tap, the workers, begins and polls take turns at random, with little memory.
+#[test]
+fn the_refusal_of_an_older_store_is_recognised() {
+    let released = "the layer cannot decode the message: the kind Some(22) is unknown to this build";
+    assert!(WireError::is_unknown_request(&RequestError::Invalid { reason: released.to_owned() }));
+    let is_unknown =
+        |bytes: &'static [u8]| WireError::is_unknown_request(&Request::decode(bytes.into()).unwrap_err().into());
+    assert_eq!([is_unknown(&[250]), is_unknown(&[0xFF, 22])], [true, false]);
+}
+
+/// Prewrites, commits, the tap, the workers, begins and polls take turns at random, with little memory.
 #[test]
 fn an_answer_has_exactly_the_versions_of_its_keys() {
     let mut answered = 0;
