@@ -81,6 +81,10 @@ struct EmbeddedTransactions;
 struct Leases;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/replica-reads.md")]
+struct ReplicaReads;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedded-layers.md")]
 struct EmbeddedLayers;
 

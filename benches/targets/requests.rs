@@ -59,6 +59,10 @@ pub enum Work {
     GetNewest,
     /// A transactional get at a new timestamp.
     GetFresh,
+    /// A transactional get at a timestamp that the client has already.
+    GetKnown,
+    /// The same as a stale read at a follower.
+    GetStale,
 }
 
 impl Work {
@@ -74,7 +78,10 @@ impl Work {
 
     /// Whether the work needs a fill.
     pub fn reads(self) -> bool {
-        matches!(self, Self::RawGet | Self::RawScan | Self::GetNewest | Self::GetFresh)
+        matches!(
+            self,
+            Self::RawGet | Self::RawScan | Self::GetNewest | Self::GetFresh | Self::GetKnown | Self::GetStale
+        )
     }
 }
 
@@ -113,6 +120,11 @@ impl Client for Worker {
                 client.put_pessimistically(&(0..LOCKED_KEYS).map(group).collect::<Vec<_>>(), &value).await.is_some()
             }
             Work::GetNewest => client.get(existing(), Timestamp::MAX).await,
+            Work::GetKnown | Work::GetStale => match client.known_timestamp().await {
+                Some(at) if matches!(self.work, Work::GetStale) => client.stale_get(existing(), at).await,
+                Some(at) => client.get(existing(), at).await,
+                None => false,
+            },
             Work::GetFresh => match client.timestamp().await {
                 Some(now) => client.get(existing(), now).await,
                 None => false,

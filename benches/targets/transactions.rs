@@ -19,7 +19,7 @@ const LOAD: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None
 /// With a life time of one second, GC passes run at their full rate after this time.
 const SWEEPS_BEGIN: Duration = Duration::from_secs(5);
 
-/// Measures the parts `txn-put` and `txn-get`.
+/// Measures the parts `txn-put`, `txn-get` and `txn-stale`.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     let ours = |name: &str, work| Contender::new(name, move || requests::turn(this_build(), work, LOAD, options));
     let rate = |over: &[Sample], under: &[Sample]| Spread::of_ratio(over, under, Sample::rate);
@@ -45,6 +45,12 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         report.add("TXN", "gets at MAX ÷ raw gets", rate(&samples[0], &samples[2]), Goal::AtLeast(0.7));
         report.add("TXN", "gets at a fresh timestamp ÷ raw gets", rate(&samples[1], &samples[2]), Goal::AtLeast(0.5));
         report.add("", "gets/s at a fresh timestamp", own_rate(&samples[1]), Goal::None);
+    }
+    if options.wants_part("TXN-stale") {
+        let contenders = &mut [ours("stale get", Work::GetStale), ours("get at the leader", Work::GetKnown)];
+        let samples = take_turns(options, contenders)?;
+        let what = "stale gets at a follower ÷ gets at the leader";
+        report.add("TXN", what, rate(&samples[0], &samples[1]), Goal::AtLeast(0.9));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@
 // errors, while the cluster balances itself), harness.go (how this program asks for that).
 //
 // For transactions: style.go, transactions.go and locks.go (what each request does), disturbed.go, bank.go and lists.go (what
-// holds under faults), large.go (one transaction of 100 MB).
+// holds under faults), large.go (one transaction of 100 MB), replicas.go (reads at followers).
 package main
 
 import (
@@ -30,7 +30,7 @@ import (
 // deadline ends a run that hangs, a little before the harness would. Nothing else is judged by time.
 const deadline = 280 * time.Second
 
-const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, raw-disturbed, disturbed or large"
+const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, followers, stale, raw-disturbed, disturbed or large"
 
 func main() {
 	endpoints := flag.String("pd", "", "addresses of the coordinator, with commas between them")
@@ -79,6 +79,8 @@ func run(endpoints []string, mode string, files certificates, mix mix) error {
 		return checkSecured(ctx, endpoints, files)
 	case "transactions":
 		return checkTransactions(ctx, endpoints)
+	case "followers", "stale":
+		return checkReplicas(ctx, endpoints, mode == "stale")
 	case "raw-disturbed":
 		return checkRawDisturbed(ctx, endpoints)
 	case "disturbed":

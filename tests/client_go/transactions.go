@@ -9,6 +9,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
 )
 
 const (
@@ -51,6 +52,17 @@ func checkTransactions(ctx context.Context, endpoints []string) error {
 type cluster struct {
 	client    *txnkv.Client
 	endpoints []string
+	// tune says where the reads of expectAt go. Without it they go to the leaders.
+	tune func(*txnsnapshot.KVSnapshot)
+}
+
+func (c *cluster) snapshot(at uint64) *txnsnapshot.KVSnapshot {
+	snapshot := c.client.GetSnapshot(at)
+	// Only leaders serve the newest version.
+	if c.tune != nil && at != math.MaxUint64 {
+		c.tune(snapshot)
+	}
+	return snapshot
 }
 
 func (c *cluster) checkFirstClient(ctx context.Context) error {
@@ -252,13 +264,13 @@ func (c *cluster) expect(ctx context.Context, values contents) error {
 
 // expectAt reads keys all at once, and one by one.
 func (c *cluster) expectAt(ctx context.Context, at uint64, values contents) error {
-	batch, err := c.client.GetSnapshot(at).BatchGet(ctx, values.keys())
+	batch, err := c.snapshot(at).BatchGet(ctx, values.keys())
 	if err != nil {
 		return fmt.Errorf("a batch at %d: %w", at, err)
 	}
 	for key, wanted := range values {
 		// A snapshot caches its reads, so each read takes a new one.
-		single, err := c.client.GetSnapshot(at).Get(ctx, []byte(key))
+		single, err := c.snapshot(at).Get(ctx, []byte(key))
 		if err != nil && !tikverr.IsErrNotFound(err) {
 			return fmt.Errorf("%s at %d: %w", show([]byte(key)), at, err)
 		}

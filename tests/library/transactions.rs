@@ -156,3 +156,43 @@ fn many_keys_are_read_although_no_answer_holds_all_their_values() {
     let found = begin(&store).batch_get(pairs.clone().map(|(key, _)| key)).wait().unwrap();
     assert!(found == pairs.map(|(_, value)| Some(value)));
 }
+
+/// How often the followers of all stores have counted an event of their reads.
+fn at_followers(stores: &[Store], event: &str) -> u64 {
+    let count = |store: &Store| -> u64 {
+        let metrics = store.metrics().gather_text();
+        let is_wanted = |line: &&str| line.starts_with("raftyard_txn_replica_reads_total") && line.contains(event);
+        metrics.lines().find(is_wanted).and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap()
+    };
+    stores.iter().map(count).sum()
+}
+
+#[test]
+fn transactions_and_stale_snapshots_read_at_their_own_store() {
+    let data = tempfile::tempdir().unwrap();
+    let stores = members(data.path());
+    let options = TxnOptions { replica_reads: true, ..Default::default() };
+    let mut counts = 0;
+    // On a busy machine a follower may leave a read to its leader.
+    until("a follower serves a transaction", || {
+        for store in &stores {
+            store.transact_with(options.clone(), count).wait().unwrap();
+            counts += 1;
+        }
+        at_followers(&stores, "served") > 0
+    });
+    let both = |count: u8| ["a", "z"].map(|key| (Bytes::from(key), Bytes::from(vec![count])));
+    let snapshots = stores.each_ref().map(|store| store.stale_snapshot(LONG).wait().unwrap());
+    stores[0].transact(count).wait().unwrap();
+    until("followers serve without their leaders", || {
+        let before = ["served", "asked_leader"].map(|event| at_followers(&stores, event));
+        for snapshot in &snapshots {
+            assert_eq!(snapshot.scan(KeyRange::all(), 10).wait().unwrap(), both(counts));
+        }
+        at_followers(&stores, "served") > before[0] && at_followers(&stores, "asked_leader") == before[1]
+    });
+    let shared = stores[1].stale_snapshot(Duration::MAX).wait().unwrap();
+    assert_eq!(shared.timestamp(), snapshots[1].timestamp());
+    let fresh = stores[1].stale_snapshot(Duration::ZERO).wait().unwrap();
+    assert_eq!(fresh.batch_get(["a", "z"]).wait().unwrap(), both(counts + 1).map(|(_, value)| Some(value)));
+}

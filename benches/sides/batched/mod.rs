@@ -6,7 +6,7 @@
 mod transactions;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Endpoint;
-use types::{KeyRange, StoreId};
+use types::{KeyRange, Peer, StoreId, Timestamp};
 
 pub use transactions::prewrite;
 
@@ -41,6 +41,8 @@ struct Inner {
     pd: PdClient,
     /// For timestamps. `None` in a raw cluster, whose borders are plain keys.
     oracle: Option<txn::Client>,
+    /// The timestamp that reads share when they take no new one.
+    known: OnceLock<Timestamp>,
     streams: BTreeMap<StoreId, Stream>,
     /// By the first key of the region.
     routes: RwLock<BTreeMap<Bytes, Arc<Route>>>,
@@ -48,9 +50,13 @@ struct Inner {
 
 struct Route {
     range: KeyRange,
-    leader: StoreId,
-    context: Context,
+    leader: Way,
+    /// For stale reads. `None` in a region of one replica.
+    follower: Option<Way>,
 }
+
+/// A store, and the context for the region's peer there.
+type Way = (StoreId, Context);
 
 impl Batched {
     /// Opens one stream to each store, and learns the routes, so that a turn does not begin with questions to the coordinator.
@@ -63,8 +69,10 @@ impl Batched {
             let endpoint = Endpoint::from_shared(format!("http://{}", store.address));
             streams.insert(StoreId(store.id), open(&endpoint.map_err(|error| error.to_string())?));
         }
-        let (client, mut next) =
-            (Self(Arc::new(Inner { pd, oracle, streams, routes: RwLock::default() })), Bytes::new());
+        let (client, mut next) = (
+            Self(Arc::new(Inner { pd, oracle, known: OnceLock::new(), streams, routes: RwLock::default() })),
+            Bytes::new(),
+        );
         while let Some(route) = client.learn(&next).await.filter(|route| !route.range.end.is_empty()) {
             next = route.range.end.clone();
         }
@@ -122,13 +130,24 @@ impl Batched {
 
     /// Sends a request to the leader of a key, until the answer is no region error.
     async fn call(&self, key: &Bytes, build: &(dyn Fn(Option<Context>) -> Command + Sync)) -> Option<Reply> {
+        self.call_at(key, |route| Some(&route.leader), build).await
+    }
+
+    /// The same for a peer of the caller's choice.
+    async fn call_at(
+        &self,
+        key: &Bytes,
+        choose: fn(&Route) -> Option<&Way>,
+        build: &(dyn Fn(Option<Context>) -> Command + Sync),
+    ) -> Option<Reply> {
         let stored = if self.0.oracle.is_some() { mvcc::key::encode(key) } else { key.clone() };
         for tried in 0..TRIES {
             let known = if tried == 0 { self.known(&stored) } else { None };
             let route = if known.is_some() { known } else { self.learn(&stored).await };
             if let Some(route) = route {
                 let (answer, reply) = oneshot::channel();
-                self.0.streams.get(&route.leader)?.unbounded_send((build(Some(route.context.clone())), answer)).ok()?;
+                let (store, context) = choose(&route)?;
+                self.0.streams.get(store)?.unbounded_send((build(Some(context.clone())), answer)).ok()?;
                 let reply = reply.await.ok()?;
                 if !is_refusal(&reply) {
                     return Some(reply);
@@ -148,9 +167,22 @@ impl Batched {
     async fn learn(&self, key: &Bytes) -> Option<Arc<Route>> {
         let found = self.0.pd.get_region(key).await.ok()??;
         let (region, leader) = (found.descriptor, found.leader?);
-        let (region_epoch, peer) = (Some(region.epoch.into()), Some(leader.into()));
-        let context = Context { region_id: region.id.0, region_epoch, peer, ..Default::default() };
-        let route = Arc::new(Route { range: region.range, leader: leader.store_id, context });
+        let way = |peer: Peer| {
+            let region_epoch = Some(region.epoch.into());
+            let stale_read = peer.id != leader.id;
+            let context = Context {
+                region_id: region.id.0,
+                region_epoch,
+                peer: Some(peer.into()),
+                stale_read,
+                ..Default::default()
+            };
+            (peer.store_id, context)
+        };
+        // The next store after the leader's, so that stale reads spread as the leaders do.
+        let others = region.peers.iter().filter(|peer| peer.id != leader.id);
+        let follower = others.min_by_key(|peer| peer.store_id.0.wrapping_sub(leader.store_id.0)).copied().map(way);
+        let route = Arc::new(Route { range: region.range.clone(), leader: way(leader), follower });
         let mut routes = self.0.routes.write().expect("no client panics");
         routes.retain(|start, _| !route.range.contains(start));
         routes.insert(route.range.start.clone(), Arc::clone(&route));

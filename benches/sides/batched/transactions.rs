@@ -29,6 +29,23 @@ impl Batched {
         matches!(self.call(&key, &build).await, Some(Reply::Get(reply)) if !reply.value.is_empty())
     }
 
+    /// Whether a stale read at a follower finds a value.
+    pub async fn stale_get(&self, key: Bytes, at: Timestamp) -> bool {
+        let build =
+            |context| Command::Get(GetRequest { context, key: key.clone(), version: at.0, ..Default::default() });
+        let reply = self.call_at(&key, |route| route.follower.as_ref(), &build).await;
+        matches!(reply, Some(Reply::Get(reply)) if !reply.value.is_empty())
+    }
+
+    /// The timestamp of the first call of this function.
+    pub async fn known_timestamp(&self) -> Option<Timestamp> {
+        if let Some(known) = self.0.known.get() {
+            return Some(*known);
+        }
+        let now = self.timestamp().await?;
+        Some(*self.0.known.get_or_init(|| now))
+    }
+
     /// Writes one key with a one-phase commit.
     pub async fn put(&self, key: Bytes, value: Bytes) -> bool {
         for _ in 0..CONFLICTS {

@@ -84,6 +84,28 @@ fn transactions_in_every_style() {
     });
 }
 
+/// Reads at followers, and then stale reads at the timestamps of commits and at the one that the stores propose.
+#[test]
+fn followers_serve_transactions() {
+    let Some(program) = Program::build() else { return };
+    support::run(async {
+        // The keys of the program's one-phase commits must share a region.
+        let shape = ClusterShape { split_keys: vec!["m".to_owned()], ..ClusterShape::default() };
+        let mut cluster = Cluster::start(shape.transactional()).await;
+        let mut before = 0.0;
+        for mode in ["followers", "stale"] {
+            check(&program, mode, &mut cluster).await;
+            let mut served = 0.0;
+            for store in 0..cluster.stores.len() {
+                served += cluster.metric(store, r#"raftyard_txn_replica_reads_total{type="served""#).await;
+            }
+            println!("in the mode {mode}, followers have served {} reads", served - before);
+            assert!(served > before, "no follower has served a read in the mode {mode}");
+            before = served;
+        }
+    });
+}
+
 /// No store holds a whole transaction in its memory.
 #[test]
 fn a_transaction_of_100_mb_commits_with_bounded_memory() {

@@ -98,6 +98,16 @@ impl Client {
         Snapshot::new(self.cluster.clone(), timestamp)
     }
 
+    /// A snapshot that reads at the nearest replica, and has each commit that has returned more than `max_age` before this call.
+    /// Calls share a timestamp while it is young enough, so most of them ask neither the oracle nor a leader.
+    ///
+    /// # Errors
+    /// When a new timestamp is needed, and the oracle gives none within the timeout.
+    pub async fn stale_snapshot(&self, max_age: Duration) -> Result<Snapshot, Error> {
+        let timestamp = self.cluster.oracle().stale(max_age, self.cluster.deadline()).await?;
+        Ok(self.snapshot(timestamp).at_replica(true))
+    }
+
     /// Begins a transaction, whose snapshot is the data at this moment.
     ///
     /// # Errors

@@ -48,6 +48,8 @@ pub struct SharedOracle {
     /// The last timestamp, or zero, and when it came. Each request reads them, so they have no lock.
     last: AtomicU64,
     last_came: AtomicU64,
+    /// The timestamp that stale reads share, and when its question began.
+    stale: Mutex<Option<(Timestamp, Instant)>>,
 }
 
 /// The callers that wait for the next question. `None` while no task asks.
@@ -118,8 +120,8 @@ impl Shareable for SafePoints {
 
 impl SharedOracle {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Arc<Self> {
-        let (timestamps, safe_points, last, last_came) = Default::default();
-        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came })
+        let (timestamps, safe_points, last, last_came, stale) = Default::default();
+        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale })
     }
 
     /// A new timestamp, from a question that leaves after this call.
@@ -127,7 +129,21 @@ impl SharedOracle {
         self.retry(deadline, &|| self.join()).await
     }
 
-    /// The same with one try, which begins before the first poll.
+    /// A timestamp from a question that has left at most `max_age` ago. Callers get the same one for as long as possible, because each
+    /// newer one costs a follower a question to its leader (V10).
+    pub async fn stale(self: &Arc<Self>, max_age: Duration, deadline: Instant) -> Result<Timestamp, RequestError> {
+        let now = self.host.now();
+        let known = *self.stale.lock();
+        if let Some((timestamp, _)) = known.filter(|(_, asked)| now.since(*asked) < max_age) {
+            return Ok(timestamp);
+        }
+        let timestamp = self.timestamp(deadline).await?;
+        let mut stale = self.stale.lock();
+        *stale = stale.max(Some((timestamp, now)));
+        Ok(timestamp)
+    }
+
+    /// A new timestamp with one try, which begins before the first poll.
     pub fn ask(self: &Arc<Self>) -> Reply<Timestamp> {
         self.join()
     }

@@ -26,6 +26,7 @@ type Page<P> = (Vec<P>, Option<KeyRange>);
 pub struct Snapshot {
     cluster: ClusterSession,
     timestamp: Timestamp,
+    is_at_replica: bool,
 }
 
 /// A pair with the commit timestamp of its value.
@@ -96,7 +97,13 @@ impl Scanned for Versioned {
 
 impl Snapshot {
     pub(crate) fn new(cluster: ClusterSession, timestamp: Timestamp) -> Self {
-        Self { cluster, timestamp }
+        Self { cluster, timestamp, is_at_replica: false }
+    }
+
+    /// Says whether reads try the nearest replica before the leader. Their results are the same (V9).
+    #[must_use]
+    pub fn at_replica(self, is_at_replica: bool) -> Self {
+        Self { is_at_replica, ..self }
     }
 
     /// The snapshot has the transactions that are committed at or before this timestamp.
@@ -176,7 +183,7 @@ impl Snapshot {
         let mut resolver = self.lock_resolver();
         let version = self.timestamp.get();
         loop {
-            let request = GetRequest { context: context(&resolver), key: key.clone(), version, need_commit_ts };
+            let request = GetRequest { context: self.context(&resolver), key: key.clone(), version, need_commit_ts };
             let response = self.cluster.call(&key, request).await?;
             match response.error {
                 None => return Ok((!response.not_found).then_some((response.value, response.commit_ts))),
@@ -196,7 +203,7 @@ impl Snapshot {
                 keys.sort();
                 keys.dedup();
                 let request = |keys: Vec<Bytes>| BatchGetRequest {
-                    context: context(&resolver),
+                    context: self.context(&resolver),
                     keys,
                     version,
                     ..Default::default()
@@ -254,7 +261,7 @@ impl Snapshot {
                 let request = |part: KeyRange| ScanRequest {
                     key_only: keys_only,
                     need_commit_ts: P::NEEDS_COMMIT,
-                    ..self.scan_request(part, asked, direction, context(&resolver))
+                    ..self.scan_request(part, asked, direction, self.context(&resolver))
                 };
                 let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
                 let Some((response, beyond)) = page.accept(asked, result)? else { continue };
@@ -276,6 +283,17 @@ impl Snapshot {
                 resolver.resolve(locks).await?;
             }
             Ok((pairs, rest.filter(|rest| !rest.is_empty())))
+        })
+    }
+
+    /// Tells a store which locks the read may pass, and whether a follower may serve it.
+    fn context(&self, resolver: &LockResolver<'_>) -> Option<Context> {
+        let pushed = resolver.pushed();
+        let replica_read = self.is_at_replica;
+        (replica_read || !pushed.is_empty()).then(|| Context {
+            resolved_locks: pushed.to_vec(),
+            replica_read,
+            ..Default::default()
         })
     }
 
@@ -325,10 +343,4 @@ fn behind(range: KeyRange, key: &Bytes, direction: Direction) -> Option<KeyRange
         // An empty end would mean "no end".
         Direction::Backward => (!key.is_empty()).then(|| KeyRange::new(range.start, key.clone())),
     }
-}
-
-/// Tells a store which locks the read may pass.
-fn context(resolver: &LockResolver<'_>) -> Option<Context> {
-    let pushed = resolver.pushed();
-    (!pushed.is_empty()).then(|| Context { resolved_locks: pushed.to_vec(), ..Default::default() })
 }

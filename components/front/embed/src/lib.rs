@@ -42,6 +42,7 @@ mod raw;
 pub mod recovery;
 pub mod settings;
 mod snapshot_sender;
+mod stale;
 pub mod store;
 mod task_thread;
 mod timer_thread;
@@ -80,6 +81,7 @@ pub use node::route::{Feed, Operation, Reader, ScanPage, Snapshot, Timers, opera
 pub use node::{Error, StoreFailure, error, failure};
 pub use raw::{RawBatch, RawKv, RawScan};
 pub use settings::Settings;
+pub use stale::StaleSnapshot;
 pub use store::{Attached, ScanOptions, Store, Swap, WriteBatch};
 pub use txn::{Error as TxnError, GcStatus, Isolation, Pending, Transaction, TxnOperation, TxnOptions};
 pub use types::{SafePoints, Timestamp};

@@ -33,6 +33,7 @@ pub struct Unstarted {
 pub struct Transactions {
     pub(crate) client: Client,
     pub(crate) tasks: txn::Tasks,
+    pub(crate) life_time: Duration,
     pub(crate) leases: Option<(Leases, Reaper)>,
 }
 
@@ -101,12 +102,13 @@ impl Unstarted {
     pub fn start(self, node: &StaticNode, cluster: &ClusterHandle, timeout: Duration, logger: &Logger) -> Transactions {
         // The tasks keep the default timeout: the program's may be too short for the requests that resolve old locks.
         let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
+        let life_time = self.gc.life_time;
         let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, logger);
         let leases = self.leases.map(|(prefix, metrics)| {
             let leases = Leases::new(&client, node.store().ident().cluster, prefix);
             (leases.with_timeout(timeout), leases.start_reaper(metrics, logger))
         });
         let client = leases.as_ref().map_or(&client, |(leases, _)| leases.client()).with_timeout(timeout);
-        Transactions { client, tasks, leases }
+        Transactions { client, tasks, life_time, leases }
     }
 }

@@ -63,7 +63,7 @@
 //! releases may have different limits.
 //!
 //! Reading order: [`build`], [`command`], [`applier`], [`round`], [`arbiter`]; inside, `entry`, `execute`, `admin`,
-//! `overlay`, `ends`, `pending`, `plain`.
+//! `overlay`, `ends`, `pending`, `plain`, `sweeps`.
 
 mod admin;
 pub mod applier;
@@ -78,6 +78,7 @@ mod overlay;
 mod pending;
 mod plain;
 pub mod round;
+mod sweeps;
 mod tail;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
@@ -92,4 +93,5 @@ pub use entry::holds_commands;
 pub use hash::hash_region;
 pub use pending::{MAX_BATCH_BYTES, MAX_BATCH_CHANGES};
 pub use round::{Applied, ApplyRound, ApplyTask, RoundOutcome, Truncation, Written};
+pub use sweeps::Sweeps;
 pub use tail::execute_tail;

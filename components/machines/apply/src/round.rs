@@ -18,6 +18,7 @@ use crate::entry::{self, Content};
 use crate::execute::execute;
 use crate::pending::PendingBatch;
 use crate::plain;
+use crate::sweeps::Sweeps;
 
 /// Entries of one region to apply.
 #[derive(Debug)]
@@ -133,6 +134,7 @@ pub struct ApplyRound {
     failed: bool,
     pub(crate) capacities: Capacities,
     tap: Option<Box<WriteTap>>,
+    sweeps: Option<Arc<Sweeps>>,
 }
 
 /// Sees the changes of a batch that is written.
@@ -159,6 +161,7 @@ impl ApplyRound {
             failed: false,
             capacities: Capacities::DEFAULT,
             tap: None,
+            sweeps: None,
         }
     }
 
@@ -166,6 +169,12 @@ impl ApplyRound {
     #[must_use]
     pub fn with_capacities(self, capacities: Capacities) -> Self {
         Self { capacities, ..self }
+    }
+
+    /// The same round, which counts its sweeps there.
+    #[must_use]
+    pub fn with_sweeps(self, sweeps: Arc<Sweeps>) -> Self {
+        Self { sweeps: Some(sweeps), ..self }
     }
 
     /// The same round with another arbiter than [`SplitsAlone`].
@@ -340,7 +349,7 @@ impl ApplyRound {
         Ok(())
     }
 
-    /// Counts the changes of an entry as the region's load.
+    /// Counts the changes of an entry as the region's load, and its sweeps. The entry is not written yet.
     fn count_written(&mut self, region: &RegionDescriptor, before: SavePoint) {
         // Records are no load, and take no space in a range (C1).
         if region.is_system() {
@@ -350,10 +359,14 @@ impl ApplyRound {
         let written = self.outcome.written.entry(region.id).or_default();
         let (changes, bytes) = self.pending.batch.since(before);
         written.keys += changes.len() as u64;
-        written.deleted_keys += changes.iter().map(deleted_keys).sum::<u64>();
+        written.bytes += bytes as u64;
+        let deleted = changes.iter().map(deleted_keys).sum::<u64>();
+        written.deleted_keys += deleted;
         let is_value = |change: &&StateOp| matches!(change, StateOp::Delete(Family::User(ColumnFamily::Default), _));
         written.deleted_values += changes.iter().filter(is_value).count() as u64;
-        written.bytes += bytes as u64;
+        if let Some(sweeps) = self.sweeps.as_ref().filter(|_| deleted > 0) {
+            sweeps.note(region.id, changes);
+        }
         if self.pending.ends.may_exist {
             // An end is no key of its own.
             for change in changes.iter().filter(|change| change.family() == Family::Expiry) {

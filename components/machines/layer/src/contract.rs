@@ -77,6 +77,19 @@ pub trait Layer: Send + Sync + 'static {
         Ok(Step::Answer(()))
     }
 
+    /// Whether a follower may evaluate this request, which must not write. A [`Host`](crate::Host) then tries the nearest replica first.
+    ///
+    /// A follower's data may be of any age, and it waits for no latch. There, [`Step::Again`] first lets the follower apply all that its
+    /// region has committed by now (V6), and the error `NotLeader` leaves the request to the leader.
+    fn suits_replica(_request: &Self::Request) -> bool {
+        false
+    }
+
+    /// The memory for the requests that a follower evaluates. It lasts while the follower has the same range, also across elections.
+    fn begin_replica(&self, region: &RegionDescriptor) -> Self::Memory {
+        self.begin(region, Term(0))
+    }
+
     /// Takes the layer's store, before the first request.
     #[doc(hidden)]
     fn attach(&self, _store: Arc<dyn Local>) {}

@@ -28,6 +28,10 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
     /// Delivers a call to one store at most once. A failure after the call may have left is `Undetermined`. The call may
     /// [name no region](Call::is_for_store).
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer>;
+    /// The replica that gets the first try of a call that [suits replicas](Layer::suits_replica); `None` for the leader.
+    fn nearest(&self, _region: &RegionDescriptor) -> Option<Peer> {
+        None
+    }
     /// See [`Host::led`].
     fn led(&self, _from: &[u8], _limit: usize) -> Vec<Led> {
         Vec::new()
@@ -126,12 +130,19 @@ impl<L: Layer> Host<L> {
         build: &(dyn Fn(&RegionDescriptor) -> Option<L::Request> + Send + Sync),
     ) -> Result<(Arc<RegionDescriptor>, Option<L::Answer>), RequestError> {
         let mut retry = None;
+        let mut needs_leader = false;
         loop {
             let route = self.route(&to).await?;
             let Some(request) = build(&route.region) else { return Ok((route.region, None)) };
-            let call =
-                Call { header: route.header(), deadline: Some(to.deadline), is_background: to.is_background, request };
-            match self.before(to.deadline, self.links.send(route.peer.store_id, call)).await.unwrap_or(Err(LATE)) {
+            let replica =
+                if L::suits_replica(&request) && !needs_leader { self.links.nearest(&route.region) } else { None };
+            let peer = replica.unwrap_or(route.peer);
+            let header = RequestHeader { peer_id: Some(peer.id), ..route.header() };
+            let call = Call { header, deadline: Some(to.deadline), is_background: to.is_background, request };
+            match self.before(to.deadline, self.links.send(peer.store_id, call)).await.unwrap_or(Err(LATE)) {
+                // A replica's answer says nothing about the route to the leader.
+                Ok(answer) if replica.is_some() => return Ok((route.region, Some(answer))),
+                Err(_) if replica.is_some() => needs_leader = true,
                 Ok(answer) => {
                     self.cache.served(&route);
                     return Ok((route.region, Some(answer)));

@@ -97,6 +97,10 @@ pub trait Caller {
     fn may_keep(&self) -> bool {
         true
     }
+    /// See [`Turn::sweeps`].
+    fn sweeps(&self) -> u64 {
+        0
+    }
 }
 
 /// One evaluation's view of its region.
@@ -173,6 +177,12 @@ impl<'a> Turn<'a> {
     /// After a no, such an end is near, and the change must go into a batch (T27).
     pub fn may_keep(&self) -> bool {
         self.caller.may_keep()
+    }
+
+    /// A count that rises before the store applies a delete of one of the region's keys in the family `write`. It may also rise for
+    /// other regions. A follower sees by this count whether its snapshot may lack keys that an earlier one had.
+    pub fn sweeps(&self) -> u64 {
+        self.caller.sweeps()
     }
 
     /// Ends this request's wait.

@@ -6,6 +6,7 @@
 //! *one-phase commit* one request writes the versions at once. `docs/internals/design/transactions.md` has the rules T9 to T26.
 //! Scans skip known ranges of deleted keys, by G1 to G4 in `docs/internals/design/scans.md`.
 //! The store's side of watches has the rules of `docs/internals/design/journal.md`.
+//! Followers serve reads too, by V9 to V12 in `docs/internals/design/replica-reads.md`.
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
@@ -18,7 +19,7 @@
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
 //!
 //! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`, `pending`, `journal`,
-//! `state`, `poll`, `graph`, `waiters`, `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
+//! `state`, `poll`, `graph`, `waiters`, `replica`, `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
 
 mod changes;
 mod commands;
@@ -39,6 +40,7 @@ mod pending;
 mod poll;
 mod range_deletes;
 pub mod record;
+mod replica;
 mod state;
 mod tasks;
 mod tenure;

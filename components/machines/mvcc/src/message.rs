@@ -1,7 +1,7 @@
 //! The requests and answers of the layer. Most are TiKV's own messages, so the gRPC service converts nothing.
 //!
 //! Keys in requests and answers are plain. Of a request's `Context` the layer reads only `isolation_level`, `resolved_locks`,
-//! `committed_locks` and `resource_group_tag`. The layer never sets `region_error`.
+//! `committed_locks`, `replica_read`, `stale_read`, `request_source` and `resource_group_tag`. The layer never sets `region_error`.
 
 use bytes::Bytes;
 use layer::{Wire, WireError};
@@ -118,4 +118,20 @@ messages! {
     21 News(txn::NewsRequest) -> txn::NewsResponse;
     /// Resolves a range, and reads its new versions. For a store, and not a region (W5).
     22 Poll(txn::PollRequest) -> txn::PollResponse;
+}
+
+impl Answer {
+    /// The first error about a key that another transaction may have caused.
+    #[inline]
+    pub(crate) fn first_key_error(&self) -> Option<&kvrpcpb::KeyError> {
+        match self {
+            Self::Get(response) => response.error.as_deref(),
+            Self::BatchGet(kvrpcpb::BatchGetResponse { pairs, .. })
+            | Self::Scan(kvrpcpb::ScanResponse { pairs, .. }) => pairs.iter().find_map(|pair| pair.error.as_deref()),
+            Self::Prewrite(response) => response.errors.first(),
+            Self::PessimisticLock(response) => response.errors.first(),
+            Self::Validate(response) => response.error.as_ref(),
+            _ => None,
+        }
+    }
 }

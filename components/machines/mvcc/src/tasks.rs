@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
 use layer::Room;
 use proto::deadlock::WaitForEntry;
-use types::{RequestError, Responder, SafePoints, Timestamp};
+use types::{RegionDescriptor, RequestError, Responder, SafePoints, Timestamp};
 
 use crate::message::{Answer, Request};
 
@@ -22,6 +22,15 @@ pub enum LayerTask {
     Resolve(Resolve, Responder<Option<Outcome>>),
     /// Serve `News` or `Poll` (W11).
     Serve(Box<StoreCall>),
+    /// Have the leader of a follower's region close the region (V10).
+    Close {
+        /// The region, as the follower has it.
+        region: RegionDescriptor,
+        /// The largest timestamp of the reads that wait.
+        wanted: Timestamp,
+        /// Gets the timestamp at which the region is closed. It is below `wanted` if the oracle has not got so far.
+        responder: Responder<Option<Timestamp>>,
+    },
     /// Send the edge of a wait to the graph, and withdraw the edge after the wait (T16).
     Detect {
         /// The wait.

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use layer::Waker;
 use parking_lot::Mutex;
-use types::{KeyRange, Responder, Timestamp};
+use types::{KeyRange, Responder, Timestamp, planted};
 
 use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
 use crate::lock_table::LockTable;
+use crate::replica::Replica;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
 use crate::waiters::Waiters;
@@ -23,6 +24,8 @@ pub struct Memory {
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
     pub(crate) gaps: Arc<Gaps>,
+    /// Only in the memory of a follower.
+    pub(crate) replica: Option<Replica>,
 }
 
 #[derive(Default)]
@@ -40,6 +43,15 @@ struct Reads {
 impl Memory {
     pub(crate) fn new(mvcc: &Mvcc) -> Self {
         Self { locks: mvcc.lock_table(), ..Self::default() }
+    }
+
+    /// The memory of a follower. It sees no write, so it keeps no locks and no gaps. V10 and V11 take the place of the sync.
+    pub(crate) fn of_replica() -> Self {
+        let reads = Arc::new(Reads { is_synced: true.into(), ..Reads::default() });
+        let min_rows = u64::MAX;
+        planted!("replica-keeps-gaps", min_rows = 1);
+        let memory = Self { reads, replica: Some(Replica::default()), ..Self::default() };
+        memory.with_gap_bounds(GapBounds { min_rows, ..GapBounds::default() })
     }
 
     /// The pessimistic locks that the end of this tenure would lose: each row with its encoded lock (T30).

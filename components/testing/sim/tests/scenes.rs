@@ -73,6 +73,21 @@ scenes! {
     // A backup leaves a locked key out, although its transaction is committed (K2).
     a_backup_meets_a_lock: 0;
 
+    // A follower catches up, and the leader does not hear of its timestamp (V10; TiKV 12109).
+    a_follower_reads_beside_commits: 1;
+    // A follower finds a swept key absent (V11).
+    a_follower_applies_a_sweep: 1;
+    // A follower answers for a merged region with its old range (V9).
+    a_follower_misses_an_absorb: 1;
+    // A follower keeps gaps, and no write cuts them (V9).
+    a_follower_scans_a_deleted_key: 1;
+    // A follower answers with a lock that is gone (V12).
+    a_follower_has_an_old_lock: 1;
+    // A follower keeps a statement above the oracle (V10).
+    a_follower_is_read_in_the_future: 1;
+    // A follower serves a read of the newest version (V9; TiKV 14715), or needs its leader below its statement.
+    a_follower_is_cut_off: 1;
+
     // A caller joins a question to the oracle that has left already (T17).
     a_question_is_in_flight: 1;
     // A blind write commits above a newer version without another sync (T10).

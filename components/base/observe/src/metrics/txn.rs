@@ -67,6 +67,18 @@ labels! {
     }
 }
 
+labels! {
+    /// What a replica has done for a read that need not go to the leader.
+    ReplicaEvent: "type" {
+        /// It has answered the read from its own data.
+        Served = "served",
+        /// It has asked the leader to close the region at a newer timestamp. Many reads share one such question.
+        AskedLeader = "asked_leader",
+        /// It has sent the client to the leader, because the leader or the coordinator has not answered in time.
+        Refused = "refused",
+    }
+}
+
 metric_set! {
     /// Counters, gauges and histograms of one store's transactions.
     #[derive(Clone)]
@@ -95,6 +107,8 @@ metric_set! {
             durations("txn_poll_duration_seconds", "How long the store took to resolve a range for a watch, with its waits for locks.");
         pub late_versions: IntCounter =
             counter("txn_late_versions_total", "Versions that a faulty client has committed below a resolved timestamp. Their watches end.");
+        pub replica_reads: ByLabel<ReplicaEvent, IntCounter> =
+            counters("txn_replica_reads_total", "Reads that a follower has served or refused, and its questions to the leader.");
         pub swept_keys: IntCounter =
             counter("txn_swept_keys_total", "Old versions, values and rollbacks that were deleted.");
         pub safe_point_age: IntGauge =

@@ -67,6 +67,7 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
         let is_for_store = call.is_for_store();
         let check = |store: &StoreHandle| if is_for_store { Ok(()) } else { check_leader(store, region, to) };
         let checked = self.store().and_then(|store| match check(&store) {
+            Err(_) if to == store.ident().store && L::suits_replica(&call.request) => Ok((store, true)),
             Err(RequestError::RegionNotFound { .. }) if self.status.coordinator().is_some() => Ok((store, false)),
             checked => checked.map(|()| (store, true)),
         });
@@ -108,6 +109,10 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
                 answer => answer,
             }
         }))
+    }
+
+    fn nearest(&self, region: &RegionDescriptor) -> Option<Peer> {
+        Some(self.store.upgrade()?.region(region.id)?.peer)
     }
 
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {

@@ -53,6 +53,7 @@ pub(crate) struct Env {
     pub(crate) groups: OnceLock<KeyGroups>,
     pub(crate) watchers: Watchers,
     pub(crate) taps: Taps,
+    pub(crate) sweeps: Arc<apply::Sweeps>,
     split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
 }
 
@@ -84,6 +85,7 @@ impl Env {
             groups: OnceLock::new(),
             watchers: Watchers::new(),
             taps: Taps::default(),
+            sweeps: Arc::default(),
             split_ids,
         }
     }

@@ -7,12 +7,14 @@
 //! 3. The store takes a snapshot and checks the tenure (V1). The layer evaluates.
 //! 4. A batch is proposed under the tenure (T2). Only its outcome frees the latches.
 //!
+//! A follower serves a read that the layer allows in the same steps, under its range guard in the place of a tenure (V9).
+//!
 //! Invariants:
 //! - Each request is answered exactly once, and the number of unanswered requests has a bound.
 //! - A request that has waited continues on a read worker. No layer evaluates on a poller (T6).
 //! - A waiting request does not keep the store open.
 //!
-//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task`, `handover`; then `cover` and `local`.
+//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task` with `replica`, `handover`; then `cover` and `local`.
 
 mod cover;
 mod handover;
@@ -38,7 +40,7 @@ pub(crate) use self::handover::Handover;
 use self::handover::MakeHandover;
 use self::local::LocalStore;
 use self::sleeper::Sleepers;
-use self::task::Claiming;
+use self::task::{Claiming, Replicas};
 pub(crate) use self::work::{Typed, Work};
 use crate::env::Env;
 use crate::peer::Router;
@@ -71,6 +73,7 @@ pub(crate) struct Layers {
     tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
+    replicas: Replicas,
     sleepers: Sleepers,
     /// Unanswered requests.
     count: Arc<AtomicUsize>,
@@ -87,6 +90,7 @@ impl Layers {
             attached: OnceLock::new(),
             tenures: RwLock::default(),
             cursor: Mutex::default(),
+            replicas: Replicas::default(),
             sleepers: Sleepers::new(),
             count: Arc::default(),
         })

@@ -1,9 +1,11 @@
 //! One request on its way: the steps of [the module](super).
 
+mod replica;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::{Arc, Weak};
 
-use apply::build;
+use apply::{Sweeps, build};
 use engine::StateRead;
 use layer::latches::{Claim, Granted, Ticket};
 use layer::{Call, Caller, Mutation, ReadError, Step, Turn, Waker, WriteBatch};
@@ -12,6 +14,7 @@ use region::{GrantResponder, Input, Proposal, Read, Request, Tenure};
 use slog::error;
 use types::{Instant, KeyRange, RequestError, RequestHeader, WriteResponder, WriteResult, successor};
 
+pub(super) use self::replica::Replicas;
 use super::sleeper::Sleeper;
 use super::tenure::TenureState;
 use super::work::Work;
@@ -35,6 +38,8 @@ struct Task {
     restarts: u8,
     /// Whether a batch of this request was applied.
     has_written: bool,
+    /// Whether a follower has left the request to the leader.
+    needs_leader: bool,
     /// `None` for the store's own work.
     _admission: Option<Admission>,
 }
@@ -89,6 +94,7 @@ impl Layers {
             answer,
             restarts: 0,
             has_written: false,
+            needs_leader: false,
             _admission,
         };
         Box::new(task).confirm(self);
@@ -108,6 +114,7 @@ impl Layers {
             answer: AnswerSize { room: RefCell::new(AnswerRoom::new(None)), keys: Cell::new(0) },
             restarts: MOST_RESTARTS,
             has_written: false,
+            needs_leader: false,
             _admission: None,
         };
         Running { task: Box::new(task), tenure, sleeper: OnceCell::new() }.declare_soon(self);
@@ -124,6 +131,9 @@ impl Task {
         let leased = layers.reads.leased_for(&header).and_then(|leased| leased.read_lease.tenure.clone());
         if let Some(tenure) = leased {
             return self.enter(layers, &tenure);
+        }
+        if self.work.suits_replica() && !self.needs_leader {
+            return self.confirm_replica(layers);
         }
         let responder = GrantResponder::new(move |granted| {
             let Some(layers) = self.layers.upgrade() else { return };
@@ -155,6 +165,10 @@ impl Task {
             let region = self.header.region_id;
             return self.finish(layers, Err(RequestError::StaleCommand { region }));
         }
+        self.start_anew(layers);
+    }
+
+    fn start_anew(mut self: Box<Self>, layers: &Layers) {
         layers.run_soon(move |layers| {
             self.work.reset();
             self.answer.take();
@@ -269,10 +283,12 @@ impl Holding {
             sleeper,
             max_entry_bytes,
             tenure: &tenure.tenure,
+            sweeps: &layers.env.sweeps,
         };
         match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
             Ok(Step::Write(batch, answer)) if !batch.is_empty() => self.propose(layers, batch, answer.is_some()),
             Ok(Step::Answer(()) | Step::Write(_, Some(()))) => self.answer(layers),
+            Ok(Step::Again) if tenure.tenure.is_of_replica() => self.release(layers).catch_up(layers),
             Ok(Step::Again | Step::Write(_, None)) => self.release(layers).declare_soon(layers),
             Ok(Step::Wait(until)) => {
                 let running = self.release(layers);
@@ -281,6 +297,9 @@ impl Holding {
             }
             Ok(Step::More) => {
                 layers.reads.run_later(Box::new(layers.job(move |layers| self.evaluate(layers, data, true))))
+            }
+            Err(ReadError::Refused(RequestError::NotLeader { .. })) if tenure.tenure.is_of_replica() => {
+                self.release(layers).task.leave_to_leader(layers);
             }
             Err(error) => {
                 if let ReadError::Engine(error) = &error {
@@ -416,6 +435,7 @@ struct Slice<'a> {
     sleeper: &'a OnceCell<Arc<Sleeper>>,
     max_entry_bytes: usize,
     tenure: &'a Tenure,
+    sweeps: &'a Sweeps,
 }
 
 impl Caller for Slice<'_> {
@@ -446,5 +466,9 @@ impl Caller for Slice<'_> {
 
     fn may_keep(&self) -> bool {
         self.tenure.may_keep()
+    }
+
+    fn sweeps(&self) -> u64 {
+        self.sweeps.count(self.tenure.descriptor().id)
     }
 }

@@ -12,6 +12,12 @@ pub(crate) type Memory = dyn Any + Send + Sync;
 /// A request with its layer, its progress and its caller.
 pub(crate) trait Work: Send {
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Arc<Memory>;
+    fn suits_replica(&self) -> bool {
+        false
+    }
+    fn begin_replica(&self, region: &RegionDescriptor) -> Arc<Memory> {
+        self.begin(region, Term(0))
+    }
     fn declare(&mut self, memory: &Memory) -> Access;
     fn prepare(&mut self, memory: &Memory);
     /// Keeps the answer of the step for [`finish`](Self::finish).
@@ -49,6 +55,14 @@ pub(super) fn typed<L: Layer>(memory: &Memory) -> &L::Memory {
 impl<L: Layer> Work for Typed<L> {
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Arc<Memory> {
         Arc::new(self.layer.begin(region, term))
+    }
+
+    fn suits_replica(&self) -> bool {
+        L::suits_replica(&self.request)
+    }
+
+    fn begin_replica(&self, region: &RegionDescriptor) -> Arc<Memory> {
+        Arc::new(self.layer.begin_replica(region))
     }
 
     fn declare(&mut self, memory: &Memory) -> Access {

@@ -53,6 +53,7 @@ impl ApplyPoller {
         let round = ApplyRound::new(Arc::clone(&env.engines.state), writer, read_round(&*env.engines.state, writer)?)
             .with_arbiter(lifecycle.clone())
             .with_tap(move |changes| tapped.taps.written(changes))
+            .with_sweeps(Arc::clone(&env.sweeps))
             .with_capacities(env.config.region.capacities);
         Ok(Self {
             watched: liveness.watch_apply(),

@@ -4,6 +4,7 @@
 //! and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of them may stop at any step.
 
 mod advance;
+mod close;
 mod config;
 mod gc;
 mod journal;

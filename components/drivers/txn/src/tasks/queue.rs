@@ -1,4 +1,5 @@
-//! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14) and edges of waits (T16).
+//! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14), edges of waits (T16), and a
+//! follower's questions to its leader (V10).
 //! Also starts the requests of watches to the store (W11).
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use proto::deadlock::WaitForEntry;
 use proto::txn::DetectRequest;
 use types::{RequestError, Responder, SafePoints, Timestamp};
 
+use super::close::close;
 use super::journal::JournalTasks;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::resolver::TxnResolver;
@@ -45,6 +47,7 @@ impl Slots {
 
 pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queue: TaskQueue) {
     let syncs = Slots::default();
+    let closes = Slots::default();
     let detects = Slots::default();
     let news = Slots::default();
     let polls = Slots::default();
@@ -62,6 +65,15 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queu
                 let is_first = enqueue(&resolving, &wish, responder);
                 if is_first {
                     host.spawn(resolve(cluster.clone(), wish, Arc::clone(&resolving)));
+                }
+            }
+            LayerTask::Close { region, wanted, responder } => {
+                if let Some(slot) = closes.take() {
+                    let cluster = cluster.clone();
+                    host.spawn(async move {
+                        responder.respond(close(&cluster, &region, wanted).await);
+                        drop(slot);
+                    });
                 }
             }
             LayerTask::Serve(call) => {

@@ -61,7 +61,8 @@ impl TxnCore {
 
     async fn snapshot(&self) -> Result<Snapshot, Error> {
         let start_ts = self.start().await?;
-        Ok(Snapshot::new(self.cluster.clone(), self.state.lock().moved_to.unwrap_or(start_ts)))
+        let read_ts = self.state.lock().moved_to.unwrap_or(start_ts);
+        Ok(Snapshot::new(self.cluster.clone(), read_ts).at_replica(self.options.replica_reads))
     }
 
     pub fn get(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {

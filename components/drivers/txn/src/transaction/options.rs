@@ -16,6 +16,9 @@ pub struct TxnOptions {
     /// How long the locks of a dead client stop other transactions; 3 s by default, and at least 100 ms. A running transaction
     /// renews its locks after a third of this time.
     pub lock_ttl: Option<Duration>,
+    /// Whether reads try the replica in this store before the leader. They give the same results. A transaction's first read of a
+    /// region then takes two round trips to the leader, and its further reads take none.
+    pub replica_reads: bool,
 }
 
 impl TxnOptions {

@@ -34,7 +34,7 @@ use super::limits::outgoing::{Reservations, delivery, with_reservations};
 use super::moves::Splits;
 use super::raw::export::ExportsService;
 use super::raw::plan::RawRequest;
-use super::txn::{LayersService, Transactions, destroy_range};
+use super::txn::{LayersService, Transactions, destroy_range, safe_ts};
 use super::{split, unserved};
 use crate::config::KvConfig;
 
@@ -193,12 +193,11 @@ macro_rules! tikv {
                 Ok(Response::new(destroy_range(&self.evaluator, request).await))
             }
 
-            /// Zero sends stale reads to the leader (T12).
             async fn get_store_safe_ts(
                 &self,
                 _: Request<StoreSafeTsRequest>,
             ) -> Result<Response<StoreSafeTsResponse>, Status> {
-                Ok(Response::new(StoreSafeTsResponse { safe_ts: 0 }))
+                Ok(Response::new(StoreSafeTsResponse { safe_ts: safe_ts(&self.evaluator).await.get() }))
             }
 
             async fn split_region(

@@ -178,3 +178,16 @@ async fn an_application_collects_beside_the_stores() {
     let future = Timestamp::from_parts(START_MS + 1, 0).get();
     assert_eq!(refused_as(advance_txn(&mut client, future).await.header), ErrorType::InvalidValue);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timestamp_for_stale_reads_is_proposed() {
+    let port = Port::of_kind(ClusterKind::TXN).await;
+    let at = Timestamp::from_parts(START_MS - 1000, 0).get();
+    let shown = |stores| json!({ "is_real_time": true, "min_resolved_ts": at, "stores_min_resolved_ts": stores });
+    assert_eq!(get(&port, "/min-resolved-ts").await, shown(json!(null)));
+    assert_eq!(get(&port, "/min-resolved-ts/1").await, shown(json!(null)));
+    assert_eq!(get(&port, "/min-resolved-ts?scope=1,77").await, shown(json!({ "1": at, "77": u64::MAX })));
+    assert_eq!(get(&port, "/min-resolved-ts?scope=cluster").await["stores_min_resolved_ts"]["2"], at);
+    assert_eq!(call(&port, "GET", "/min-resolved-ts?scope=1,,2", "").await.0, 400);
+    assert_eq!(get(&Port::of_kind(ClusterKind::Raw).await, "/min-resolved-ts").await["min_resolved_ts"], 0);
+}

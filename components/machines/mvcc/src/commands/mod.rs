@@ -1,6 +1,7 @@
 //! The commands, and the layer's side of the seam: which rows each request declares, and which command evaluates it.
 
 mod access;
+mod at_replica;
 mod changes;
 mod commit;
 mod delete_range;
@@ -24,6 +25,7 @@ use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
 use types::{RegionDescriptor, RequestError, Responder, Term};
 
+use self::at_replica::AtReplica;
 pub use self::pessimistic::LOCKS_ONCE_SOURCE;
 pub use self::progress::CommandProgress;
 use crate::context::{Context, Evaluated, Stop, TASK_PAUSE};
@@ -53,7 +55,8 @@ impl Layer for Mvcc {
         // A request with rows has passed the check.
         if progress.rows.is_empty() {
             progress.refusal = limits::check(request).err();
-            if progress.refusal.is_none() && access::wants_index(request) {
+            // No write passes a follower's memory, so an index would go stale there.
+            if progress.refusal.is_none() && access::wants_index(request) && memory.replica.is_none() {
                 progress.load = memory.locks.begin_load();
             }
         }
@@ -68,6 +71,9 @@ impl Layer for Mvcc {
 
     fn prepare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) {
         progress.view = access::view(memory, request, &progress.rows);
+        if let Some(replica) = &memory.replica {
+            progress.at_replica.get_or_insert_default().prepare(replica);
+        }
     }
 
     fn evaluate(
@@ -77,21 +83,20 @@ impl Layer for Mvcc {
         progress: &mut CommandProgress,
         turn: &Turn<'_>,
     ) -> Result<Step<Answer>, ReadError> {
-        let keep = match request {
-            Request::PessimisticLock(lock) if pessimistic::survives_loss(lock) => Keep::All,
-            // Also if an earlier request has left the lock in memory (T31).
-            Request::PessimisticLock(_) => Keep::None,
-            _ => Keep::Changed,
+        let step = match &memory.replica {
+            None => self.serve(memory, request, progress, turn)?,
+            Some(replica) => {
+                let at = at_replica::timestamp(request).expect("a follower gets only the requests that suit it");
+                let mut read = progress.at_replica.take().expect("`prepare` comes before the evaluation");
+                let here = AtReplica { mvcc: self, replica, turn, at };
+                let step = read.evaluate(here, || self.serve(memory, request, progress, turn))?;
+                if matches!(step, Step::Again) {
+                    *progress = CommandProgress::default();
+                }
+                progress.at_replica = Some(read);
+                step
+            }
         };
-        let step =
-            match self.run(memory, progress, turn, keep, |context, progress| evaluate(context, request, progress)) {
-                Ok(step) => step,
-                Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
-                Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
-                // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
-                Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
-                Err(Stop::Read(error)) => return Err(error),
-            };
         if let Step::Answer(answer) = &step
             && let Some(conflict) = conflict_in(answer)
         {
@@ -129,9 +134,42 @@ impl Layer for Mvcc {
     ) -> Result<Step<()>, ReadError> {
         self.run(memory, progress, turn, Keep::None, |context, _| handover::hand_over(context))
     }
+
+    fn suits_replica(request: &Request) -> bool {
+        at_replica::timestamp(request).is_some()
+    }
+
+    fn begin_replica(&self, _: &RegionDescriptor) -> Memory {
+        Memory::of_replica()
+    }
 }
 
 impl Mvcc {
+    /// Evaluates a request, and turns each way in which a command can stop into a step.
+    #[inline]
+    fn serve(
+        &self,
+        memory: &Memory,
+        request: &Request,
+        progress: &mut CommandProgress,
+        turn: &Turn<'_>,
+    ) -> Result<Step<Answer>, ReadError> {
+        let keep = match request {
+            Request::PessimisticLock(lock) if pessimistic::survives_loss(lock) => Keep::All,
+            // Also if an earlier request has left the lock in memory (T31).
+            Request::PessimisticLock(_) => Keep::None,
+            _ => Keep::Changed,
+        };
+        Ok(match self.run(memory, progress, turn, keep, |context, progress| evaluate(context, request, progress)) {
+            Ok(step) => step,
+            Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
+            Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
+            // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
+            Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
+            Err(Stop::Read(error)) => return Err(error),
+        })
+    }
+
     /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `keep` says which
     /// locks of the last batch may stay in memory (T31).
     fn run<R, E>(
@@ -255,15 +293,7 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
 
 /// The other transaction's part in an answer, for the metrics.
 fn conflict_in(answer: &Answer) -> Option<Conflict> {
-    let error = match answer {
-        Answer::Get(response) => response.error.as_deref(),
-        Answer::BatchGet(kvrpcpb::BatchGetResponse { pairs, .. })
-        | Answer::Scan(kvrpcpb::ScanResponse { pairs, .. }) => pairs.iter().find_map(|pair| pair.error.as_deref()),
-        Answer::Prewrite(response) => response.errors.first(),
-        Answer::PessimisticLock(response) => response.errors.first(),
-        Answer::Validate(response) => response.error.as_ref(),
-        _ => None,
-    }?;
+    let error = answer.first_key_error()?;
     let kinds = [
         (error.conflict.is_some(), Conflict::Write),
         (error.locked.is_some(), Conflict::Locked),

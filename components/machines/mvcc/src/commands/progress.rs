@@ -8,6 +8,7 @@ use layer::Step;
 use proto::kvrpcpb::{KvPair, LockInfo};
 use types::KeyRange;
 
+use super::at_replica::ReplicaRead;
 use super::changes::Page;
 use super::gc::GcPass;
 use super::pessimistic::Wait;
@@ -56,6 +57,7 @@ pub struct CommandProgress {
     /// The prewrite's entry in the pending set, while its batch is being written (W3).
     pub(super) pending: Option<PendingGuard>,
     pub(super) gc: Option<Box<GcPass>>,
+    pub(super) at_replica: Option<Box<ReplicaRead>>,
     pub(super) page: Option<Box<Page>>,
 }
 

@@ -91,6 +91,7 @@ impl Region {
                 }
                 LayerTask::Serve(_) => unreachable!("a sandbox has no store"),
                 LayerTask::Resolve(resolve, responder) => self.resolves.push((resolve, responder)),
+                LayerTask::Close { .. } => unreachable!("these tests have no follower"),
                 LayerTask::Detect { edge, responder, .. } => {
                     responder.respond(Some(self.call(DetectRequest { edge: Some(edge), withdraw: false }).cycle))
                 }

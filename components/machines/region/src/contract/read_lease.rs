@@ -93,6 +93,16 @@ impl Tenure {
         Self(Arc::new(SharedTenure { range_guard, term, ended: AtomicBool::new(false), handover: AtomicU8::new(0) }))
     }
 
+    /// What stands for a tenure when a follower serves a read (V9). It ends only with the range guard, and no write enters the log under it.
+    pub fn of_replica(range_guard: RangeGuard) -> Self {
+        Self::new(range_guard, Term(0))
+    }
+
+    /// Whether this is [a follower's](Self::of_replica).
+    pub fn is_of_replica(&self) -> bool {
+        self.0.term == Term(0)
+    }
+
     /// The region at the beginning. Only its members may have changed.
     pub fn descriptor(&self) -> &Arc<RegionDescriptor> {
         &self.0.range_guard.descriptor

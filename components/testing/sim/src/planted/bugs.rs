@@ -268,6 +268,23 @@ bugs! {
         "A store turns TTL on when the members of its regions are ready, and another store is not.",
         &[("expiry", "is not ready")];
 
+    // Reads at followers.
+    an_index_without_a_close: "index-without-close", "V10", Calm with Txn using Replicas,
+        "A follower only catches up, so its leader does not hear of the read's timestamp.",
+        &[("versions", "was read without"), ("versions", "a read at")];
+    a_statement_ahead_of_the_oracle: "statement-ahead-of-oracle", "V10", Calm in a_follower_is_read_in_the_future,
+        "A follower keeps an invented timestamp as its statement.",
+        &[("versions", "a read at")];
+    a_statement_that_survives_an_absorb: "statement-survives-absorb", "V9", Calm in a_follower_misses_an_absorb,
+        "A follower that has not applied an absorb answers for the merged region.",
+        &[("versions", "a read at")];
+    a_follower_that_keeps_gaps: "replica-keeps-gaps", "V9", Calm in a_follower_scans_a_deleted_key,
+        "A follower's scans skip the deleted keys that earlier scans have passed.",
+        &[("versions", "a read at")];
+    a_follower_that_ignores_a_sweep: "replica-ignores-sweep", "V11", Calm in a_follower_applies_a_sweep,
+        "A follower checks an old read against safe points from before a GC pass.",
+        &[("versions", "a read at")];
+
     // Embedded members with replicas.
     first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
         "A member that has lost its disk before it registered joins again under its old id.",

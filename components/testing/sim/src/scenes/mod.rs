@@ -23,6 +23,7 @@ mod oracle;
 mod reads;
 mod recovery;
 mod repeats;
+mod replicas;
 mod requests;
 mod resolving;
 mod stage;
@@ -100,6 +101,13 @@ pub const SCENES: &[Scene] = &[
     scene!(reads::locks_are_scanned),
     scene!(reads::a_scan_finds_a_gap_under_a_write),
     scene!(reads::a_backup_meets_a_lock),
+    scene!(replicas::a_follower_reads_beside_commits),
+    scene!(replicas::a_follower_applies_a_sweep),
+    scene!(replicas::a_follower_misses_an_absorb),
+    scene!(replicas::a_follower_scans_a_deleted_key),
+    scene!(replicas::a_follower_has_an_old_lock),
+    scene!(replicas::a_follower_is_read_in_the_future),
+    scene!(replicas::a_follower_is_cut_off),
     scene!(oracle::a_question_is_in_flight),
     scene!(oracle::blind_writes_come_quickly),
     scene!(oracle::a_read_lies_ahead),

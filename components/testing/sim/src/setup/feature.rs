@@ -41,6 +41,8 @@ features! {
     Watches: "watches" with Txn;
     /// A follower keeps a log backup.
     Backups: "backups" with Txn;
+    /// Most reads of transactions go to any replica first, and some are stale.
+    Replicas: "replicas" with Txn;
 }
 
 impl fmt::Display for Feature {

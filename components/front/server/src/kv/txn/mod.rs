@@ -8,7 +8,7 @@
 //! - TiKV's clients never get an answer to a prewrite or a commit with an unknown outcome (T13).
 //! - They never get `ServerIsBusy`, which ends a transaction of client-rust.
 //!
-//! Reading order: `attachment`, `call`, `outcome` with `messages`, `layers`, `reader`, `destroy` with `range_deletes`, `links`.
+//! Reading order: `attachment`, `call`, `outcome` with `messages`, `layers`, `reader`, `destroy` with `range_deletes`, `safe_ts`, `links`.
 
 mod attachment;
 mod call;
@@ -19,7 +19,9 @@ pub(super) mod messages;
 mod outcome;
 mod range_deletes;
 mod reader;
+mod safe_ts;
 
 pub use attachment::{Transactions, TxnDependencies};
 pub(super) use destroy::destroy_range;
 pub(super) use layers::LayersService;
+pub(super) use safe_ts::safe_ts;

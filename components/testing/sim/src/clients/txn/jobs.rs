@@ -10,7 +10,7 @@ use proto::kvrpcpb::GetRequest;
 use txn::{Error, Isolation, Protocol, Transaction, TxnOptions};
 use types::{RegionDescriptor, Timestamp};
 
-use super::attempt::{Attempt, tell_end};
+use super::attempt::{Attempt, NO_LIMIT, tell_end};
 use super::bodies::{TOTAL, plain_key, span};
 use super::user::User;
 use crate::check::txn::{Level, Purpose, TxnEvent};
@@ -126,6 +126,7 @@ impl User {
             Job::Doom if self.one_in(4) => Body::Peek(job),
             Job::Doom => Body::Doomed,
             Job::ReadFuture => return self.read_future().await.map(|()| false),
+            Job::ReadStale => return self.read_stale().await.map(|()| false),
             Job::ReadBack => Body::ReadBack,
         };
         self.transaction(body).await
@@ -139,7 +140,8 @@ impl User {
             None => (Level::Snapshot, Isolation::Snapshot),
         };
         let commit = self.pick(&[Protocol::OnePhase, Protocol::OnePhase, Protocol::Async, Protocol::TwoPhase]);
-        let options = TxnOptions { isolation, commit, lock_ttl: Some(self.mix().lock_ttl) };
+        let replica_reads = self.reads_at_replica();
+        let options = TxnOptions { isolation, commit, lock_ttl: Some(self.mix().lock_ttl), replica_reads };
         if style.is_none() && self.one_in(3) {
             return self.transact(body, level, options).await;
         }
@@ -177,6 +179,20 @@ impl User {
 
     async fn read_newest(&self) -> Result<(), Error> {
         self.client.snapshot(Timestamp::MAX).get(plain_key(Job::Blind, self.within(0, 3))).await.map(drop)
+    }
+
+    /// The checker `versions` judges the stores' answers. An old snapshot may be refused, and must not miss a version.
+    async fn read_stale(&self) -> Result<(), Error> {
+        let max_age = self.mix().gc.life_time * self.pick(&[0, 1, 2, 40]) / 4;
+        let snapshot = self.client.stale_snapshot(max_age).await?;
+        let job = self.pick(&self.mix().jobs);
+        let job = if Job::WRITERS.contains(&job) { job } else { Job::Blind };
+        match self.within(0, 3) {
+            0 => snapshot.get(plain_key(job, self.within(0, 3))).await.map(drop),
+            1 => snapshot.batch_get([0, 1, 2].map(|index| plain_key(job, index))).await.map(drop),
+            2 => snapshot.scan_back(span(job), NO_LIMIT).await.map(drop),
+            _ => snapshot.scan(span(job), NO_LIMIT).await.map(drop),
+        }
     }
 
     /// Reads so far ahead of the oracle that the gate waits, or so far that the gate refuses (T11).

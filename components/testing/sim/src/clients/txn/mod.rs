@@ -38,7 +38,9 @@ impl Clients {
     /// Gives a cluster that is not raw its transactional clients, before anything has happened.
     pub(crate) fn add_transactions(&mut self, world: &mut World, settings: &Settings) {
         let mut dice = Dice::fork(settings.seed, "transactions", settings.api as u64);
-        self.add_mix(world, Mix::draw(settings.profile, &mut dice), dice);
+        let mix = Mix::draw(settings.profile, &mut dice);
+        let mix = if settings.feature == Some(Feature::Replicas) { mix.with_replicas() } else { mix };
+        self.add_mix(world, mix, dice);
         if let (Some(Feature::Backups), Some(clients)) = (settings.feature, &mut self.transactional) {
             clients.add_worker(follower::program(&mut Dice::fork(settings.seed, "follower", 0)));
         }

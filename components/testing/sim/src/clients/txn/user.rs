@@ -31,6 +31,11 @@ impl User {
         &self.port.shared.mix
     }
 
+    /// Whether the next transaction reads at replicas.
+    pub(super) fn reads_at_replica(&self) -> bool {
+        self.mix().reads_at_replicas && !self.one_in(4)
+    }
+
     /// The deadline of an operation that begins now.
     pub(crate) fn deadline(&self) -> Instant {
         self.client.host().now() + self.mix().timeout

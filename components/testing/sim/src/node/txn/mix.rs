@@ -33,6 +33,8 @@ pub(crate) enum Job {
     Doom,
     /// Reads at a timestamp that the oracle has not given (T11).
     ReadFuture,
+    /// Reads a workload's keys at a replica, at a timestamp that may be older than the safe point.
+    ReadStale,
     /// Reads the keys of all other jobs. Only at the end of a run.
     ReadBack,
 }
@@ -100,6 +102,8 @@ pub(crate) struct Mix {
     pub(super) lock_bounds: LockBounds,
     /// Whether counters are frequent, and stay locked for long. Most other locks are too short to meet the end of a tenure.
     pub(crate) has_slow_holders: bool,
+    /// Whether most transactions try any replica before the leader.
+    pub(crate) reads_at_replicas: bool,
 }
 
 impl Mix {
@@ -133,7 +137,14 @@ impl Mix {
             stalls: if is_large { 0 } else { *dice.pick(&[0, 1, 5]) },
             lock_bounds: draw_lock_bounds(dice),
             has_slow_holders,
+            reads_at_replicas: false,
         }
+    }
+
+    /// The same with reads at replicas.
+    pub(crate) fn with_replicas(mut self) -> Self {
+        self.jobs.extend([Job::ReadStale; 30]);
+        Self { reads_at_replicas: true, ..self }
     }
 
     /// No clients and no mishaps.

@@ -206,6 +206,10 @@ impl Links<Mvcc> for Port {
         self.ask(Address::Store(to), decides, message, open)
     }
 
+    fn nearest(&self, region: &RegionDescriptor) -> Option<Peer> {
+        Some(*self.dice.lock().pick(&region.peers))
+    }
+
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         let store = self.store.as_ref().and_then(|(_, store)| store.upgrade());
         store.map_or_else(Vec::new, |store| store.led(from, limit))

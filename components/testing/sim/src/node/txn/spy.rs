@@ -87,6 +87,15 @@ impl Layer for Spy {
         WatchedMemory::new(self.mvcc.begin(region, term).with_gap_bounds(GAP_BOUNDS), region, term, self)
     }
 
+    fn suits_replica(request: &Request) -> bool {
+        Mvcc::suits_replica(request)
+    }
+
+    fn begin_replica(&self, region: &RegionDescriptor) -> Self::Memory {
+        self.shared.state.lock().ranges.insert((region.id, region.epoch.version), region.range.clone());
+        WatchedMemory::new(self.mvcc.begin_replica(region), region, Term(0), self)
+    }
+
     fn declare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) -> Access {
         progress.declared.insert(self.mvcc.declare(&memory.inner, request, &mut progress.inner)).clone()
     }

@@ -44,7 +44,8 @@ impl Foreign {
     pub(crate) async fn begin(user: Arc<User>, style: Style) -> Result<Self, Error> {
         let start_ts = user.client.timestamp().await?;
         let deadline = user.deadline();
-        let (writes, locks, for_update_ts, context) = Default::default();
+        let context = Context { replica_read: user.reads_at_replica(), ..Default::default() };
+        let (writes, locks, for_update_ts) = Default::default();
         Ok(Self { style, user, start_ts, deadline, writes, locks, for_update_ts, context })
     }
 

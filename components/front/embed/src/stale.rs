@@ -1,0 +1,70 @@
+//! Stale reads of a transactional store.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use txn::{Pending, TxnOperation};
+use types::{KeyRange, Timestamp};
+
+use crate::store::Store;
+
+/// The data of a transactional cluster at one recent timestamp, from [`Store::stale_snapshot`].
+///
+/// A read goes to the replica in this store, and to the leader only if there is no such replica, or if it cannot serve. Each result is
+/// a future, with [`wait`](Pending::wait) for blocking callers. The errors are those of a [`Transaction`](txn::Transaction)'s reads.
+#[derive(Clone)]
+pub struct StaleSnapshot(txn::Snapshot);
+
+impl Store {
+    /// A snapshot that may lack the commits of the last `max_age`, and no older one. It has whole transactions only.
+    ///
+    /// Snapshots share their timestamp for `max_age`, but at most for half of the [life time](crate::Config::life_time). So the store
+    /// asks the coordinator once in that time, and the leader of each region that is read. All other reads send no message, unless they
+    /// meet a lock. With [`Duration::ZERO`] the snapshot has all commits that have returned.
+    ///
+    /// ```no_run
+    /// # fn example(store: &embed::Store) -> Result<(), embed::TxnError> {
+    /// let snapshot = store.stale_snapshot(std::time::Duration::from_secs(5)).wait()?;
+    /// let price = snapshot.get("price/7").wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// `Request`, when the store has no [transactions](crate::Config::transactions), or the coordinator gives no timestamp within the timeout.
+    pub fn stale_snapshot(&self, max_age: Duration) -> TxnOperation<'static, StaleSnapshot> {
+        let client = self.client();
+        let max_age =
+            self.0.transactions.as_ref().map_or(max_age, |transactions| max_age.min(transactions.life_time / 2));
+        Pending::new(async move { client?.stale_snapshot(max_age).await.map(StaleSnapshot) }.boxed())
+    }
+}
+
+impl StaleSnapshot {
+    /// The snapshot has the transactions that are committed at or before this timestamp.
+    pub fn timestamp(&self) -> Timestamp {
+        self.0.timestamp()
+    }
+
+    /// The value of a key.
+    pub fn get(&self, key: impl Into<Bytes>) -> TxnOperation<'_, Option<Bytes>> {
+        Pending::new(self.0.get(key.into()).boxed())
+    }
+
+    /// The values of keys, in the order of the keys.
+    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+        let keys: Vec<Bytes> = keys.into_iter().map(Into::into).collect();
+        Pending::new(self.0.batch_get(keys).boxed())
+    }
+
+    /// The first `limit` pairs of a range, in the order of their keys. Fewer pairs mean that the range has no more.
+    pub fn scan(&self, range: KeyRange, limit: usize) -> TxnOperation<'_, Vec<(Bytes, Bytes)>> {
+        Pending::new(self.0.scan(range, limit).boxed())
+    }
+
+    /// The last `limit` pairs of a range, from the largest key down.
+    pub fn scan_back(&self, range: KeyRange, limit: usize) -> TxnOperation<'_, Vec<(Bytes, Bytes)>> {
+        Pending::new(self.0.scan_back(range, limit).boxed())
+    }
+}
