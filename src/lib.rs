@@ -81,6 +81,10 @@ struct EmbeddedTransactions;
 struct Leases;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/raw-watches.md")]
+struct RawWatches;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/replica-reads.md")]
 struct ReplicaReads;
 

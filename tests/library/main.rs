@@ -15,6 +15,7 @@ mod expiry;
 mod jobs;
 mod layers;
 mod log_backups;
+mod notices;
 mod public_api;
 #[path = "../../examples/queue.rs"]
 mod queue;

@@ -4,6 +4,7 @@
 //! - [`serve`] executes a request at the store that has its region.
 //! - [`members`] is static mode: a fixed set of stores that form a cluster without a coordinator.
 //! - [`route`] takes a program's operation to the leader of its region, and retries it.
+//! - [`notices`] reads the watches of raw keys.
 //! - [`layers`] gives a member's layer its host: the way to the leaders, and tasks.
 //! - [`StaticNode`] opens a member of a static cluster from these parts.
 //!
@@ -17,6 +18,7 @@ pub mod error;
 pub mod failure;
 pub mod layers;
 pub mod members;
+pub mod notices;
 pub mod route;
 pub mod serve;
 mod static_node;

@@ -10,7 +10,7 @@ use region::Inconsistency;
 use runtime::clock::Clock;
 use slog::{Logger, o, warn};
 use store::{Engines, RegionView, Store, StoreConfig, StoreEnv, StoreError, StoreHandle, StoreObserver};
-use types::{InstanceId, Peer, RegionDescriptor, RegionId, StoreId};
+use types::{ColumnFamily, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::error::Error;
 use crate::failure::StoreFailure;
@@ -19,7 +19,8 @@ use crate::members::agreement::layer_in_words;
 use crate::members::{
     Coordination, IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, RecordUpgrade, SealingOutbox,
 };
-use crate::route::{OneRegion, Reader, Routing, Timers, Writer};
+use crate::notices::{Notice, watch_at_member};
+use crate::route::{Feed, OneRegion, Reader, Routing, Timers, Writer};
 
 /// What a member gets from the program that opens it.
 pub struct Environment {
@@ -217,6 +218,11 @@ impl StaticNode {
     /// Reads that this member's own replicas serve.
     pub fn replica(&self) -> &Reader {
         &self.replica
+    }
+
+    /// The notices for a range of raw keys (W17).
+    pub fn notices(&self, family: ColumnFamily, range: KeyRange) -> Feed<Result<Notice, Error>> {
+        watch_at_member(&self.routing, family, range)
     }
 
     /// Writes, splits and changes of members.

@@ -37,6 +37,7 @@
 //! | [`reads`] | `Reads` | reads of user data and of logs | `ReadLog` |
 //! | `passes` | `Passes` | deletes the expired keys that no client reads | |
 //! | `layers` | `Layers` | a layer's requests: tenures, latches and waits; the cover | |
+//! | `notices` | `Notices` | the changed keys for watches of raw keys | |
 //! | `lifecycle` | `Lifecycle` | creating, replacing and removing peers | `Range`, `Consistency` |
 //! | [`mod@bootstrap`], `restart` | | the first start; every later start | |
 //! | `parts` | `StoreParts`, `Supervisor` | puts the parts together; stops them after a failure | |
@@ -62,6 +63,7 @@ pub mod handle;
 mod layers;
 mod lifecycle;
 mod liveness;
+mod notices;
 mod parts;
 mod passes;
 mod peer;

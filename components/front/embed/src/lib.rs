@@ -77,6 +77,7 @@ pub use config::Config;
 pub use coordinator::member::{ClusterHandle, MemberInfo, MemberState, RouteInfo};
 pub use network::{LocalNetwork, Network};
 pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
+pub use node::notices::Notice;
 pub use node::route::{Feed, Operation, Reader, ScanPage, Snapshot, Timers, operation, snapshot};
 pub use node::{Error, StoreFailure, error, failure};
 pub use raw::{RawBatch, RawKv, RawScan};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use apply::build;
 use bytes::Bytes;
 use node::Error;
+use node::notices::Notice;
 use node::route::{Feed, Operation, Reader, ScanOptions, ScanPage};
 use node::serve::request::Pair;
 use proto::log::{Guard, Operation as KeyOperation, operation};
@@ -101,6 +102,27 @@ impl RawKv {
     /// Removes the keys of a range, region by region: each region's part is atomic by itself.
     pub fn delete_range(&self, range: impl Into<KeyRange>) -> Operation<()> {
         self.store.delete_range(self.family, range.into())
+    }
+
+    /// Tells which keys of a range change, from any member. The first notice is a [`Rescan`](Notice::Rescan) of the whole range.
+    ///
+    /// That is enough to keep a copy right: the last write of each key shows, and no value goes back. Values in between may be missing, and
+    /// keys come in any order. The watch runs only while it is read. It holds the store's files open, so drop it before the store opens again.
+    ///
+    /// ```no_run
+    /// # fn example(store: &embed::Store) -> Result<(), embed::Error> {
+    /// for notice in store.raw().watch("jobs/".."jobs0").wait() {
+    ///     println!("{:?}", notice?);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// An error is the last item: `TimedOut` when a part of the range has had no leader for the [timeout](crate::Config::timeout), and
+    /// `Refused` for an empty range or a closed store. The copy may be stale from then on, until the rescan of a new watch.
+    pub fn watch(&self, range: impl Into<KeyRange>) -> Feed<Result<Notice, Error>> {
+        self.store.0.node.notices(self.family, range.into())
     }
 
     /// An empty batch.

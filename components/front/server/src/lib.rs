@@ -17,6 +17,7 @@
 //! | [`config`] | the settings, from a file and the environment |
 //! | [`health`], `read_only` | gRPC's health check; the rights of a read-only certificate |
 //! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
+//! | `notices` | the stream of a watch of raw keys |
 //! | [`pd`] | the coordinator's gRPC services |
 //! | [`http`] | the coordinator's HTTP paths, and the status port |
 //! | [`data_dir`] | the small files beside the engines |
@@ -34,6 +35,7 @@ mod error;
 pub mod health;
 pub mod http;
 pub mod kv;
+mod notices;
 pub mod pd;
 pub mod process;
 mod read_only;

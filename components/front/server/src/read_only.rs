@@ -24,6 +24,7 @@ const CALLS: &[(&str, &[&str])] = &[
     ("raftyard.txn.Layers", &["Call"]),
     ("raftyard.backup.Exports", &["Export"]),
     ("raftyard.feed.Feed", &["Watch"]),
+    ("raftyard.feed.Notices", &["Watch"]),
     ("pdpb.PD", &[
         "GetMembers", "GetClusterInfo", "GetClusterConfig", "IsBootstrapped", "Tso", "GetMinTS", "GetStore", "GetAllStores",
         "GetRegion", "GetPrevRegion", "GetRegionByID", "QueryRegion", "ScanRegions", "BatchScanRegions", "GetOperator",

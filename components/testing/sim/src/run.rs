@@ -62,7 +62,9 @@ fn prepare_cluster(settings: &Settings) -> Simulation {
     let seed = settings.seed;
     let is_disaster = settings.profile == Profile::Disaster;
     let mut fate = Dice::fork(seed, "disaster", 0);
-    let is_static = settings.profile == Profile::Static || is_disaster && fate.one_in(4);
+    // A disaster loses writes that a copy has shown.
+    let has_copies = settings.feature == Some(Feature::Notices) && !is_disaster && settings.profile != Profile::Idle;
+    let is_static = settings.profile == Profile::Static || has_copies || is_disaster && fate.one_in(4);
     // With more stores than replicas, some regions keep their quorum, and others lose all replicas.
     let stores = if is_disaster { settings.stores.max(3) + 2 * fate.place(2) } else { settings.stores };
     let is_idle = settings.profile == Profile::Idle;

@@ -222,6 +222,9 @@ metric_set! {
             gauge("awake_regions", "Regions that want ticks. All other regions of the store sleep.");
         pub lease_reads: IntCounter =
             counter("lease_read_total", "Reads that a leader served under its lease, without a message.");
+        pub notice_subscriptions: IntGauge = gauge("notice_subscriptions", "Watches of raw keys that get notices from this store.");
+        pub notice_overflows: IntCounter =
+            counter("notice_overflows_total", "Times that a watch of raw keys had too many unread keys, and got a rescan for them.");
         pub read_index_pending: IntGauge = gauge("read_index_pending", "Reads that wait for their confirmation.");
 
         pub log_compactions: IntCounter = counter("raft_log_gc_total", "Raft log compactions.");

@@ -275,6 +275,41 @@ pub struct Position {
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
 }
+/// A call to a raw store that names no region: which keys of a range have changed since the last answer (W17)?
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoticePoll {
+    /// 0 default, 1 lock, 2 write.
+    #[prost(uint32, tag = "1")]
+    pub column_family: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub start_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub end_key: ::prost::bytes::Bytes,
+    /// Those of the last answer; 0 at first. With other numbers the store begins anew.
+    #[prost(fixed64, tag = "4")]
+    pub subscription: u64,
+    #[prost(uint64, tag = "5")]
+    pub answers: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NoticeAnswer {
+    #[prost(fixed64, tag = "1")]
+    pub subscription: u64,
+    #[prost(uint64, tag = "2")]
+    pub answers: u64,
+    /// Keys that were put or deleted.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Ranges in which any key may have changed.
+    #[prost(message, repeated, tag = "4")]
+    pub rescans: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    /// Whether `led` is new. Otherwise it is empty, and the last one holds.
+    #[prost(bool, tag = "5")]
+    pub has_led: bool,
+    /// The parts of the range that the store leads.
+    #[prost(message, repeated, tag = "6")]
+    pub led: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+}
 /// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod layers_client {

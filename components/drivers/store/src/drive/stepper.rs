@@ -69,6 +69,7 @@ impl Stepper {
         self.parts.liveness.tick();
         self.parts.layers.tick();
         self.parts.passes.tick();
+        self.parts.notices.tick();
     }
 
     /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.

@@ -80,11 +80,12 @@ impl Store {
             others.push(spawn(spawner, &format!("scan-{store}-{number}"), run)?);
         }
         others.push(spawn_periodic(spawner, format!("tick-{store}"), config.tick, stopped.clone(), {
-            let StoreParts { liveness, layers, passes, supervisor, .. } = StoreParts::clone(&parts);
+            let StoreParts { liveness, layers, passes, notices, supervisor, .. } = StoreParts::clone(&parts);
             let tick = move || {
                 liveness.tick();
                 layers.tick();
                 passes.tick();
+                notices.tick();
             };
             move || _ = supervisor.check(catch(&tick).map(Ok), RegionId(0))
         })?);
@@ -315,6 +316,7 @@ impl RunningStore {
         let pools = [self.raft.take().map(Pool::stop), self.apply.take().map(Pool::stop)];
         self.parts.reads.stop();
         self.parts.layers.stop();
+        self.parts.notices.stop();
         let others = self.others.drain(..).filter_map(|thread| thread.join().err()).count();
         if others > 0 || pools.contains(&Some(false)) {
             warn!(self.parts.env.logger, "a thread of the store ended by a panic");

@@ -118,11 +118,19 @@ impl StoreHandle {
     }
 
     /// [`LayerHandle::call`] for a caller that does not know the layer's type: request and answer are in the layer's encoding.
+    /// Without a layer, a call [for the store](Call::is_for_store) is a [poll for notices](Self::poll_notices).
     pub fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
         match self.parts.layers.encoded() {
             Some(serve) => serve(call, responder),
+            None if call.is_for_store() => self.poll_notices(&call.request, responder),
             None => responder.respond(Err(RequestError::Invalid { reason: "the store has no layer".to_owned() })),
         }
+    }
+
+    /// Answers a poll of a watch of raw keys, when the watch has news, or after a second (W17). Request and answer are the encoded
+    /// messages `NoticePoll` and `NoticeAnswer`.
+    pub fn poll_notices(&self, poll: &[u8], responder: Responder<Result<Bytes, RequestError>>) {
+        self.parts.notices.poll(poll, responder);
     }
 
     /// The nearest key at or below this one that may be a border: its row, or in a raw store the key itself (T7). `None` if the key

@@ -14,6 +14,7 @@ use crate::expiry::Expiry;
 use crate::layers::Layers;
 use crate::lifecycle::{Claims, Lifecycle};
 use crate::liveness::Liveness;
+use crate::notices::Notices;
 use crate::passes::Passes;
 use crate::peer::Router;
 use crate::reads::Reads;
@@ -37,6 +38,7 @@ pub(crate) struct StoreParts {
     pub(crate) reads: Arc<Reads>,
     pub(crate) passes: Arc<Passes>,
     pub(crate) layers: Arc<Layers>,
+    pub(crate) notices: Arc<Notices>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) supervisor: Arc<Supervisor>,
 }
@@ -56,6 +58,7 @@ impl StoreParts {
         let reads = Arc::new(Reads::new(&env, &regions, &router, &expiry, &watermark));
         let passes = Passes::new(&env, &regions, &router, &expiry, &reads);
         let layers = Layers::new(&env, &regions, &router, &reads);
+        let notices = Notices::new(&env, &regions, &liveness, &reads);
         let lifecycle = Arc::new(Lifecycle::new(&env, &regions, &router, &liveness, &watermark, &snapshots, claims)?);
         let supervisor = Arc::new(Supervisor::new(&env, &router, &reads, &layers));
         Ok(Self {
@@ -71,6 +74,7 @@ impl StoreParts {
             reads,
             passes,
             layers,
+            notices,
             lifecycle,
             supervisor,
         })

@@ -63,6 +63,13 @@ impl Inner {
         self.by_start.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|(_, id)| id)
     }
 
+    /// The regions with a key of a range, from the last one down.
+    fn overlapping<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = &'a RegionView> {
+        let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
+        let ids = self.by_start.range::<[u8], _>((Bound::Unbounded, end)).rev();
+        ids.filter_map(|(_, id)| self.by_id.get(id)).take_while(|view| view.descriptor.range.overlaps(range))
+    }
+
     /// Takes a view out. The read lease stays, because a changed view may follow.
     fn remove(&mut self, id: RegionId) -> Option<RegionView> {
         let view = self.by_id.remove(&id)?;
@@ -166,12 +173,14 @@ impl RegionTable {
     /// The same for the regions in a range; `None` if it has more than `most` regions.
     pub(crate) fn hosts_in(&self, range: &KeyRange, most: usize) -> Option<BTreeSet<StoreId>> {
         let inner = self.inner.read();
-        let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
-        let ids = inner.by_start.range::<[u8], _>((Bound::Unbounded, end)).rev();
-        let regions = ids.filter_map(|(_, id)| inner.by_id.get(id)).map(|view| &view.descriptor);
-        let mut regions = regions.take_while(|region| region.range.overlaps(range));
+        let mut regions = inner.overlapping(range).map(|view| &view.descriptor);
         let hosts = regions.by_ref().take(most).flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
         regions.next().is_none().then_some(hosts)
+    }
+
+    /// Shows each region with a key of a range. The table takes no change meanwhile.
+    pub(crate) fn visit(&self, range: &KeyRange, see: impl FnMut(&RegionView)) {
+        self.inner.read().overlapping(range).for_each(see);
     }
 
     /// The regions that have a member on a store. Walks over all regions, so it is for rare events.

@@ -36,7 +36,6 @@ use crate::cluster::{census, standing};
 use crate::config::{Config, RaftstoreConfig};
 use crate::data_dir::role::NodeRole;
 use crate::error::NodeError;
-use crate::health;
 use crate::http::status;
 use crate::http::status::{
     CollectionStatus, Readiness, StoreOperations, StoreStatus, Succession, Watchers, page, process,
@@ -45,6 +44,7 @@ use crate::kv::moves::Splits;
 use crate::kv::{Forwarder, TikvService};
 use crate::pd::PdServices;
 use crate::read_only;
+use crate::{health, notices};
 
 /// How long a region stays in a joint configuration under pd-server, which sends a step to leave it.
 const JOINT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -267,6 +267,7 @@ async fn start(
     let routes = kv
         .add_to(routes, Some(forwarder))
         .add_service(health::service(handle.clone()))
+        .add_service(notices::service(handle.clone(), pd.clone(), Arc::clone(&clock)))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
     let router = grpc::server()

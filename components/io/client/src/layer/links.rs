@@ -11,7 +11,7 @@ use proto::txn::layers_client::LayersClient;
 use routes::Seek;
 use runtime::clock::Clock;
 use tonic::Code;
-use types::{Peer, RegionDescriptor, RequestError, StoreId};
+use types::{Peer, RegionDescriptor, RequestError, RequestHeader, StoreId};
 
 use super::wire;
 use crate::pd::PdClient;
@@ -45,6 +45,12 @@ impl GrpcLinks {
                 found.ok_or(RequestError::ServerIsBusy { reason: "the coordinator knows no such region yet" })?;
             Ok((found.descriptor, found.leader))
         })
+    }
+
+    /// Takes the poll of a watch of raw keys to a store (W17).
+    pub fn poll_notices(&self, to: StoreId, poll: Bytes) -> Reply<Bytes> {
+        let call = Call { header: RequestHeader::default(), deadline: None, is_background: true, request: poll };
+        self.send_encoded(to, "raw", call)
     }
 
     /// Not generic, so that gRPC's code is compiled once for all layers.

@@ -14,6 +14,7 @@ pub mod leases;
 pub mod leftovers;
 pub mod linearizability;
 pub mod merges;
+mod notices;
 pub mod opening;
 pub mod oracle;
 pub mod owners;
@@ -106,6 +107,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
         Box::new(merges::Merges),
         Box::new(promotion::Promotion::default()),
         Box::new(burial::Burial),
+        Box::new(notices::Notices::default()),
         Box::new(leftovers::Leftovers),
         Box::new(proposals::Proposals::default()),
         Box::new(resources::Resources::new(config.store.clone())),

@@ -57,6 +57,11 @@ pub struct Replay {
 }
 
 impl Replay {
+    /// The value of a user's key.
+    pub fn value(&self, family: ColumnFamily, key: &Bytes) -> Option<Bytes> {
+        self.content.get(&(Family::User(family), key.clone())).cloned()
+    }
+
     /// A region without data, whose log begins behind an index.
     pub fn new(descriptor: RegionDescriptor, truncated: (LogIndex, Term)) -> Self {
         Self { descriptor: Arc::new(descriptor), truncated, frozen: None, content: Content::new(), digest: 0 }

@@ -16,7 +16,10 @@ use lease::PromiseNumber;
 use proto::log::Command;
 use region::RegionMessage;
 use store::RegionView;
-use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, SafePoints, StoreId, Term, Timestamp};
+use types::{
+    ColumnFamily, InstanceId, Instant, KeyRange, LogIndex, RegionDescriptor, RegionId, SafePoints, StoreId, Term,
+    Timestamp,
+};
 
 use self::txn::TxnEvent;
 
@@ -229,6 +232,8 @@ pub enum Event {
     Recovery(RecoveryEvent),
     /// A step of a transaction: in this store, or with store 0 at a client.
     Txn(TxnEvent),
+    /// A step of the copy of raw keys in this store's process.
+    Copy(CopyEvent),
     /// It did a piece of work: what its queues hold now.
     Worked {
         /// Messages and requests that wait for its regions, all together.
@@ -262,4 +267,32 @@ pub enum Given {
 /// The time of day by a clock that is right.
 pub(crate) fn true_unix_ms(now: Instant) -> u64 {
     EPOCH_MS + now.0 / 1_000_000
+}
+
+/// A step of a program that keeps a copy of raw keys.
+#[derive(Clone, Debug)]
+pub enum CopyEvent {
+    /// A new process begins with an empty copy.
+    Begins {
+        /// The column family of the copy.
+        family: ColumnFamily,
+        /// Its keys.
+        range: KeyRange,
+    },
+    /// It has scanned a range for a rescan.
+    Scanned {
+        /// The range.
+        range: KeyRange,
+        /// Its pairs.
+        pairs: Vec<(Bytes, Bytes)>,
+    },
+    /// It has taken the notice of a key.
+    Changed {
+        /// The key.
+        key: Bytes,
+        /// Its value.
+        value: Option<Bytes>,
+    },
+    /// No client has written for long, so the copy must equal the data.
+    Settled,
 }

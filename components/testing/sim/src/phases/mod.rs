@@ -2,6 +2,7 @@
 //!
 //! A phase lets time pass, so it is a function over the whole [`Simulation`]. [`run_all`] has their order.
 
+mod copies;
 mod disaster;
 mod expiry;
 pub(crate) mod founding;
@@ -72,11 +73,13 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
     if keys_expire {
         expiry::await_expiry(simulation)?;
     }
+    copies::compare_copies(simulation)?;
     rebalance::play_scene(simulation)?;
     jobs::serve_transactions(simulation)?;
     sleep::check_sleep(simulation, settings.profile)?;
     serve_clients(simulation)?;
     read_back(simulation)?;
+    copies::compare_copies(simulation)?;
     jobs::read_transactions_back(simulation)?;
     reports::check_reports(simulation)?;
     rest::come_to_rest_settled(simulation)?;

@@ -285,6 +285,11 @@ bugs! {
         "A follower checks an old read against safe points from before a GC pass.",
         &[("versions", "a read at")];
 
+    // Watches of raw keys.
+    a_move_without_a_rescan: "move-without-rescan", "W17", Calm with Raw using Notices,
+        "A store that begins to lead a range tells its watches only of later writes.",
+        &[("notices", "misses the last write")];
+
     // Embedded members with replicas.
     first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
         "A member that has lost its disk before it registered joins again under its old id.",

@@ -17,13 +17,16 @@ use types::StoreId;
 use types::seed::Seed;
 
 use super::stores;
+use crate::chance::Dice;
 use crate::node::cell::Life;
 use crate::node::guests::Host;
 use crate::node::member::MemberProcess;
+use crate::node::member::copies::keep_copy;
 use crate::node::member::network::MemberNetwork;
 use crate::node::txn::server::Unattached;
 use crate::node::{Loss, Node, Process, Running};
 use crate::observation::Event;
+use crate::setup::feature::Feature;
 use crate::setup::shape::CLUSTER;
 use crate::world::{World, Wrong, static_cluster, turn};
 
@@ -79,7 +82,12 @@ pub(super) fn open(world: &mut World, at: usize, life: Life, engines: Engines) -
     let server = layer.map(|layer| layer.serve(&stepper.handle(), &life, None));
     let running =
         Running { server, hosted: cluster.hosted(), ..Running::new(&life, stepper, metrics, &mut machine.dice) };
-    processes.insert(config.store, MemberProcess { node: Arc::new(node), cluster, network });
+    let node = Arc::new(node);
+    if world.shape.feature == Some(Feature::Notices) && !world.shape.has_disaster {
+        let dice = Dice::fork(machine.dice.number(), "copy", 0);
+        network.spawn(keep_copy(Arc::clone(&node), Arc::clone(&network), world.shape.split_keys.clone(), dice));
+    }
+    processes.insert(config.store, MemberProcess { node, cluster, network });
     world.guests.moved_in(Host::of(&running));
     machine.process = Process::Running(Box::new(running));
     turn::take_up(world, at)?;

@@ -43,6 +43,8 @@ features! {
     Backups: "backups" with Txn;
     /// Most reads of transactions go to any replica first, and some are stale.
     Replicas: "replicas" with Txn;
+    /// Embedded members keep copies of ranges of raw keys. The profiles `idle`, `balance` and `disaster` have no such members.
+    Notices: "notices" with Raw;
 }
 
 impl fmt::Display for Feature {

@@ -1,4 +1,5 @@
 //! The service `raftyard.txn.Layers`: calls of other stores and of our tools, whose errors arrive as the store gave them.
+//! A call for the layer `raw` is the poll of a watch of raw keys (W17).
 
 use std::sync::Arc;
 
@@ -9,11 +10,12 @@ use net::ReadOnly;
 use proto::txn::layers_server::Layers;
 use proto::txn::{LayerRequest, LayerResponse};
 use tonic::{Request, Response, Status};
-use types::RequestError;
+use types::{ClusterKind, RequestError};
 
 use crate::kv::evaluate::Evaluator;
 use crate::kv::limits::deadline;
 use crate::kv::limits::outgoing::{delivery, with_reservations};
+use crate::kv::moves::ask;
 
 /// Serves `raftyard.txn.Layers` for one store.
 pub(in crate::kv) struct LayersService(pub(in crate::kv) Arc<Evaluator>);
@@ -28,6 +30,10 @@ impl Layers for LayersService {
         let conditions = self.0.conditions(request.context.as_ref(), left);
         let mut conditions = conditions.map_err(|error| Status::failed_precondition(error.to_string()))?;
         conditions.is_background = request.is_background;
+        if request.layer == ClusterKind::Raw.name() {
+            let answer = ask(|responder| self.0.store().poll_notices(&request.request, responder));
+            return Ok(Response::new(wire::response(answer.await)));
+        }
         let request = match decode(request) {
             Ok(request) => request,
             Err(error) => return Ok(Response::new(wire::response(Err(error)))),

@@ -1,7 +1,9 @@
 //! An embedded member's process: its node, and the executor of its operations.
 //!
 //! `network` says how members meet and call each other. `programs` is users' code in place of the workload.
+//! `copies` watches raw keys.
 
+pub(crate) mod copies;
 pub(crate) mod network;
 pub(crate) mod programs;
 
