@@ -140,3 +140,29 @@ fn a_forgotten_hold_keeps_its_cursor_and_shows_in_health() {
         assert!(refusal(&cluster, &watch, 4).contains("RY-TXN-007"));
     });
 }
+
+#[test]
+fn a_raw_cluster_gives_notices_over_the_loss_of_each_server() {
+    run(async {
+        let shape = ClusterShape { split_keys: vec!["jobs/5".to_owned()], ..ClusterShape::default().hosted() };
+        let mut cluster = Cluster::start(shape).await;
+        cluster.ctl(&["put", "jobs/0", "old"]).unwrap();
+        assert!(refusal(&cluster, &["watch", "--once"], 2).contains("--once needs a transactional cluster"));
+        let mut watch = cluster.start_ctl(&cluster.endpoints(), &["watch", "--prefix", "jobs/", "--snapshot"]);
+        watch.wait_for(r#"{"key":"jobs/0","value":"old"}"#);
+        let client = cluster.raw_client().await;
+        for store in 0..cluster.stores.len() {
+            cluster.stores[store].kill();
+            for key in [format!("other/{store}"), format!("jobs/{}", 3 * store + 1)] {
+                until("a put", async || client.put(key.clone(), "new").await.map_err(|error| error.to_string())).await;
+            }
+            watch.wait_for(&format!(r#"{{"key":"jobs/{}","value":"new"}}"#, 3 * store + 1));
+            cluster.restart(store).await;
+        }
+        watch.terminate();
+        let (status, said) = watch.end();
+        let first = said.lines().find(|line| line.starts_with('{'));
+        assert_eq!(first, Some(r#"{"rescan":true,"from":"jobs/","to":"jobs0"}"#));
+        assert!(status.success() && !said.contains("other/"), "{status}: {said}");
+    });
+}

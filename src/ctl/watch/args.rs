@@ -16,7 +16,7 @@ pub struct WatchArgs {
     /// Save the position in this file after the lines. If the file has a position, go on from there.
     #[arg(long, value_name = "FILE")]
     pub cursor_file: Option<PathBuf>,
-    /// Begin with a line for each present pair.
+    /// Begin with a line for each present pair. In a raw cluster, the pairs follow each rescan.
     #[arg(long)]
     pub snapshot: bool,
     /// Begin behind this timestamp, such as the `commit` of a line, and not now.
@@ -51,5 +51,8 @@ fn hold_time(text: &str) -> Result<Duration, &'static str> {
 const LINES: &str = r#"Lines:
   {"key":"jobs/7","value":"new","commit":471403118871904258}
   {"key":"jobs/7","deleted":true,"commit":471403119133523970}
+
+In a raw cluster lines have no commit, and a rescan says that any key of a range may have changed:
+  {"rescan":true,"from":"jobs/","to":"jobs0"}
 
 Keys and values are written as by `export`. The command runs until SIGINT or SIGTERM, or until its output is closed. While no server serves the watch it waits, with --timeout only for that time."#;

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 
 use backup::json_member;
+use proto::feed::notice::Kind;
 use proto::feed::{Change, WatchResponse};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -47,6 +48,22 @@ impl Lines {
         self.out.write_all(&piece)
     }
 
+    /// Writes a notice of a raw cluster. An empty `to` means no end.
+    pub fn write_notice(&mut self, notice: &Kind) -> io::Result<()> {
+        let mut line = Vec::from(b"{");
+        match notice {
+            Kind::Changed(changed) => key_and_value(&mut line, &changed.key, changed.value.as_deref(), self.notation),
+            Kind::Rescan(range) => {
+                line.extend(br#""rescan":true,"#);
+                json_member(&mut line, "from", &range.start_key, self.notation);
+                line.push(b',');
+                json_member(&mut line, "to", &range.end_key, self.notation);
+            }
+        }
+        line.extend(b"}\n");
+        self.out.write_all(&line)
+    }
+
     /// Makes the lines durable, if the output is a file.
     pub fn sync(&mut self) -> io::Result<()> {
         let has_unsynced = std::mem::take(&mut self.has_unsynced);
@@ -64,12 +81,7 @@ pub async fn closed() {
 
 fn line(change: &Change, notation: backup::Notation) -> Vec<u8> {
     let mut line = Vec::from(b"{");
-    json_member(&mut line, "key", &change.key, notation);
-    line.push(b',');
-    match &change.value {
-        Some(value) => json_member(&mut line, "value", value, notation),
-        None => line.extend(br#""deleted":true"#),
-    }
+    key_and_value(&mut line, &change.key, change.value.as_deref(), notation);
     line.extend(format!(r#","commit":{}"#, change.commit_ts).bytes());
     if let Some(previous) = &change.previous_value {
         line.push(b',');
@@ -77,4 +89,13 @@ fn line(change: &Change, notation: backup::Notation) -> Vec<u8> {
     }
     line.extend(b"}\n");
     line
+}
+
+fn key_and_value(line: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>, notation: backup::Notation) {
+    json_member(line, "key", key, notation);
+    line.push(b',');
+    match value {
+        Some(value) => json_member(line, "value", value, notation),
+        None => line.extend(br#""deleted":true"#),
+    }
 }

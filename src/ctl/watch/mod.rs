@@ -3,11 +3,12 @@
 //! Invariant: first the lines, then the cursor file, then the hold (W20). After a crash at any point, a restart repeats lines and
 //! skips none.
 //!
-//! Reading order: `args`, this file, `lines`, `cursor_file`.
+//! Reading order: `args`, this file, `lines`, `cursor_file`; for raw clusters `raw`.
 
 mod args;
 mod cursor_file;
 mod lines;
+mod raw;
 
 use std::future::pending;
 use std::io;
@@ -50,7 +51,10 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
     let pd = data::connect(args, args.timeout()).await?;
     // Before the wait for the kind: the first transaction decides the kind, and must be shown.
     let began = pd.timestamps(1).await?;
-    let has_waited = wait_for_kind(admin).await?;
+    let (kind, has_waited) = wait_for_kind(admin).await?;
+    if kind == ClusterKind::Raw {
+        return raw::run(args, pd, output, wanted, range).await;
+    }
     let request = WatchRequest {
         start_key: range.start,
         end_key: range.end,
@@ -90,8 +94,8 @@ fn first_start(
     }
 }
 
-/// A request to a store would decide an open cluster for life (T21). Gives whether the cluster was open.
-async fn wait_for_kind(admin: &AdminClient) -> Result<bool, CtlError> {
+/// A request to a store would decide an open cluster for life (T21). Gives the kind, and whether the cluster was open.
+async fn wait_for_kind(admin: &AdminClient) -> Result<(ClusterKind, bool), CtlError> {
     let mut kind = admin.kind().await?;
     let was_open = kind == ClusterKind::Open;
     if was_open {
@@ -101,7 +105,8 @@ async fn wait_for_kind(admin: &AdminClient) -> Result<bool, CtlError> {
         sleep(KIND_PAUSE).await;
         kind = admin.kind().await.unwrap_or(kind);
     }
-    if kind == ClusterKind::TXN { Ok(was_open) } else { Err(CtlError::NoTransactions(kind)) }
+    let has_watches = kind == ClusterKind::TXN || kind == ClusterKind::Raw;
+    if has_watches { Ok((kind, was_open)) } else { Err(CtlError::NoTransactions(kind)) }
 }
 
 struct Watcher<'a> {
@@ -204,28 +209,35 @@ impl Trouble {
 
     /// The response of a try, if it has one. An error ends the command.
     fn judge(&mut self, next: Result<WatchResponse, FeedError>) -> Result<Option<WatchResponse>, FeedError> {
-        self.is_all_earlier &= matches!(next, Err(FeedError::EarlierRelease { .. }));
-        match &next {
-            Ok(response) if !response.stall.is_empty() => drop(self.note(&response.stall)),
+        let Some(response) = self.bear(next)? else { return Ok(None) };
+        if !response.stall.is_empty() {
+            self.note(&response.stall);
+        } else if response.cursor != self.cursor {
             // A repeated cursor is no progress.
-            Ok(response) if response.cursor == self.cursor => {}
-            Ok(response) => {
-                self.cursor = response.cursor.clone();
-                if self.is_told {
-                    eprintln!("the watch goes on");
-                }
-                self.since = None;
-                self.is_told = false;
+            self.cursor = response.cursor.clone();
+            self.note_progress();
+        }
+        Ok(Some(response))
+    }
+
+    /// `None` after a failure that another try may mend.
+    fn bear<T>(&mut self, next: Result<T, FeedError>) -> Result<Option<T>, FeedError> {
+        self.is_all_earlier &= matches!(next, Err(FeedError::EarlierRelease { .. }));
+        if let Some(error) = next.as_ref().err().filter(|error| error.is_retryable()) {
+            let waited = self.note(&error.to_string());
+            if waited < self.timeout || !(self.has_timeout || self.is_all_earlier) {
+                return Ok(None);
             }
-            Err(error) if error.is_retryable() => {
-                let waited = self.note(&error.to_string());
-                if waited < self.timeout || !(self.has_timeout || self.is_all_earlier) {
-                    return Ok(None);
-                }
-            }
-            Err(_) => {}
         }
         next.map(Some)
+    }
+
+    fn note_progress(&mut self) {
+        if self.is_told {
+            eprintln!("the watch goes on");
+        }
+        self.since = None;
+        self.is_told = false;
     }
 
     /// Gives for how long the watch has stood still.

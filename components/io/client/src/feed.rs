@@ -1,4 +1,4 @@
-//! The client of `raftyard.feed.Feed`: one watch that outlasts its servers.
+//! The clients of `raftyard.feed.Feed` and `raftyard.feed.Notices`: watches that outlast their servers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::limits::CONNECT_TIMEOUT;
 use proto::feed::feed_client::FeedClient;
+use proto::feed::notices_client::NoticesClient;
 use proto::feed::watch_request::Start;
-use proto::feed::{HoldRequest, WatchRequest, WatchResponse};
+use proto::feed::{HoldRequest, Notice, NoticesRequest, WatchRequest, WatchResponse};
 use runtime::clock::entropy_seed;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
@@ -93,16 +94,10 @@ impl FeedError {
 
 /// A watch over gRPC. After a failure it resumes at the next server, behind the last response that it has given.
 pub struct RemoteWatch {
-    pd: PdClient,
+    servers: Servers,
     request: WatchRequest,
     /// A timestamp from before the first try. A later try of a watch from "now" starts there.
     began: Timestamp,
-    /// The addresses that are tried first, if they are those of stores.
-    preferred: Vec<String>,
-    /// All stores, as the coordinator has listed them last.
-    servers: Vec<String>,
-    /// The servers that come before the next look at that list.
-    untried: VecDeque<String>,
     open: Option<Open>,
 }
 
@@ -115,7 +110,7 @@ struct Open {
 impl RemoteWatch {
     /// A watch that has asked no server yet. `began` is a new timestamp of the cluster.
     pub fn new(pd: PdClient, preferred: Vec<String>, request: WatchRequest, began: Timestamp) -> Self {
-        Self { pd, request, began, preferred, servers: Vec::new(), untried: VecDeque::new(), open: None }
+        Self { servers: Servers::new(pd, preferred), request, began, open: None }
     }
 
     /// One try to get the next response. A dropped future loses no response.
@@ -150,22 +145,89 @@ impl RemoteWatch {
         let request = self.request.clone();
         // The commits during a failed try must not be skipped.
         self.request.start.get_or_insert(Start::AfterTs(self.began.get()));
-        if self.untried.is_empty() {
-            self.list_servers().await;
-        }
-        let server = self.untried.pop_front().ok_or_else(|| FeedError::Interrupted {
-            server: self.preferred.join(","),
-            cause: "the coordinator lists no store".to_owned(),
-        })?;
+        let server = self.servers.next().await?;
+        let servers = &self.servers;
         let opening = async {
-            let channel = net::grpc::connect(&server, CONNECT_TIMEOUT, self.pd.security()).await;
-            let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+            let channel = servers.connect(&server).await?;
             let mut client = FeedClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
             let responses = client.watch(request).await?.into_inner();
             Ok((client, responses))
         };
         let (client, responses) = in_time(&server, opening).await?;
         Ok(Open { server, client, responses })
+    }
+}
+
+/// A watch of raw keys over gRPC. After a failure it begins anew at the next server, and so with a rescan.
+pub struct RemoteNotices {
+    servers: Servers,
+    request: NoticesRequest,
+    open: Option<(String, Streaming<Notice>)>,
+}
+
+impl RemoteNotices {
+    /// A watch that has asked no server yet.
+    pub fn new(pd: PdClient, preferred: Vec<String>, request: NoticesRequest) -> Self {
+        Self { servers: Servers::new(pd, preferred), request, open: None }
+    }
+
+    /// One try to get the next notice, which may be empty.
+    ///
+    /// # Errors
+    /// As for [`RemoteWatch::next`].
+    pub async fn next(&mut self) -> Result<Notice, FeedError> {
+        let (server, mut notices) = match self.open.take() {
+            Some(open) => open,
+            None => self.connect().await?,
+        };
+        let ended = || Status::unavailable("the stream has ended");
+        let notice = in_time(&server, async { notices.message().await?.ok_or_else(ended) }).await?;
+        self.open = Some((server, notices));
+        Ok(notice)
+    }
+
+    async fn connect(&mut self) -> Result<(String, Streaming<Notice>), FeedError> {
+        let server = self.servers.next().await?;
+        let request = self.request.clone();
+        let servers = &self.servers;
+        let opening = async {
+            let client = NoticesClient::new(servers.connect(&server).await?);
+            client.max_decoding_message_size(MAX_ANSWER_BYTES).watch(request).await
+        };
+        let notices = in_time(&server, opening).await?.into_inner();
+        Ok((server, notices))
+    }
+}
+
+/// The servers that a watch tries in turn.
+struct Servers {
+    pd: PdClient,
+    /// The addresses that are tried first, if they are those of stores.
+    preferred: Vec<String>,
+    /// All stores, as the coordinator has listed them last.
+    servers: Vec<String>,
+    /// The servers that come before the next look at that list.
+    untried: VecDeque<String>,
+}
+
+impl Servers {
+    fn new(pd: PdClient, preferred: Vec<String>) -> Self {
+        Self { pd, preferred, servers: Vec::new(), untried: VecDeque::new() }
+    }
+
+    async fn next(&mut self) -> Result<String, FeedError> {
+        if self.untried.is_empty() {
+            self.list_servers().await;
+        }
+        self.untried.pop_front().ok_or_else(|| FeedError::Interrupted {
+            server: self.preferred.join(","),
+            cause: "the coordinator lists no store".to_owned(),
+        })
+    }
+
+    async fn connect(&self, server: &str) -> Result<Channel, Status> {
+        let channel = net::grpc::connect(server, CONNECT_TIMEOUT, self.pd.security()).await;
+        channel.map_err(|error| Status::unavailable(error.to_string()))
     }
 
     /// Without an answer of the coordinator, the last list stays.

@@ -88,7 +88,7 @@ impl FeedService {
                 Err(Status::unavailable("the coordinator has not told the kind of the cluster"))
             }
             (kind, _) => Err(Status::failed_precondition(format!(
-                "this cluster is of kind {kind}, and has no commits to watch: only a new cluster can take `--api txn`"
+                "this cluster is of kind {kind}, and has no commits to watch: use raftyard.feed.Notices for raw keys"
             ))),
         }
     }
