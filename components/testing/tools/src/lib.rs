@@ -27,6 +27,7 @@ pub const DETERMINISTIC: &[&str] = &[
     "mvcc",
     "txn",
     "backup",
+    "etcd",
 ];
 
 /// The directory of the workspace.

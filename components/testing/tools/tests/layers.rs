@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
         "machines",
         &[&["lease", "routes"], &["layer"], &["region", "apply", "placement", "overview", "mvcc"], &["metadata"]],
     ),
-    ("drivers", &[&["snapshot", "txn"], &["store", "backup"], &["node"], &["coordinator"]]),
+    ("drivers", &[&["snapshot", "txn"], &["store", "backup", "etcd"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
     ("front", &[&["embed"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
@@ -108,7 +108,7 @@ const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "ru
 
 /// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of the store's
 /// inner crates.
-const ON_THE_SEAM: &[&str] = &["mvcc", "txn", "backup"];
+const ON_THE_SEAM: &[&str] = &["mvcc", "txn", "backup", "etcd"];
 const BEHIND_THE_SEAM: &[&str] = &["region", "apply", "snapshot", "store"];
 
 /// Crates in which threads start.

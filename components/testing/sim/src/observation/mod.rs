@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod digest;
+pub mod etcd;
 pub(crate) mod recorder;
 pub(crate) mod trace;
 pub mod txn;

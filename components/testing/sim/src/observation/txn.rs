@@ -105,6 +105,8 @@ pub enum TxnEvent {
     },
     /// A follower has looked at its folder.
     Backup(BackupEvent),
+    /// A step of a client of an etcd front.
+    Etcd(super::etcd::EtcdEvent),
     /// From now on there are faults, or none.
     Faults(bool),
     /// Clients have ended, and resolve-locks and GC passes have had their time.

@@ -295,6 +295,26 @@ bugs! {
         "A member that has lost its disk before it registered joins again under its old id.",
         &[("members", "takes part with an emptied disk")];
 
+    // The etcd front.
+    revisions_that_are_computed: "revision-computed", "E1", Calm with Txn using Etcd,
+        "A front lets the stores compute its commit timestamps, so two writes get one revision.",
+        &[("etcd", "share revision")];
+    an_own_write_that_sorts_first: "own-write-sorts-first", "E3", Calm with Txn using Etcd,
+        "A Txn takes its own new key for the oldest one, so each caller of etcd's mutex owns it.",
+        &[("etcd", "the mutex has another owner")];
+    a_compare_that_no_commit_checks: "compare-unvalidated", "E5", Calm with Txn using Etcd,
+        "A Txn commits although a key that it has only read was written meanwhile.",
+        &[("etcd", "the compare of"), ("etcd", "has another")];
+    a_ring_that_keeps_its_floor: "ring-keeps-floor", "E6", Calm with Txn using Etcd,
+        "A ring drops events, and a slow watcher goes on behind them.",
+        &[("etcd", "in the place of")];
+    progress_that_overtakes: "progress-overtakes", "E7", Calm with Txn using Etcd,
+        "A progress request is answered while a watcher of its stream catches up.",
+        &[("etcd", "after it was complete"), ("etcd", "is cancelled at")];
+    progress_that_goes_back: "progress-goes-back", "E7", Calm with Txn using Etcd,
+        "A progress request is answered with its own timestamp, although later events were sent.",
+        &[("etcd", "goes back")];
+
     // The recovery after a lost quorum.
     a_tail_that_is_dropped: "tail-dropped", "U8", Calm in a_survivor_misses_the_commits,
         "A successor gets the applied data of its winner, and not the writes in the tail.",

@@ -45,6 +45,8 @@ features! {
     Replicas: "replicas" with Txn;
     /// Embedded members keep copies of ranges of raw keys. The profiles `idle`, `balance` and `disaster` have no such members.
     Notices: "notices" with Raw;
+    /// Clients use etcd's API, each through a front in its own process.
+    Etcd: "etcd" with Txn;
 }
 
 impl fmt::Display for Feature {

@@ -11,11 +11,13 @@
 //! | `waits` | without faults a cycle of waits ends soon, and no wait is invented (T16) |
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
 //! | `restore` | a log backup has the history at each of its times, and the cluster keeps the later changes (K13 to K15) |
+//! | `etcd` | calls and watches of etcd's API fit a model with rising revisions, of which no two writes share one (E1 to E7) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
 //! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers` and `kept`, `isolation` with `purposes`.
 
 mod answers;
+mod etcd;
 pub mod garbage;
 mod history;
 mod isolation;
@@ -53,6 +55,7 @@ struct Transactions {
     kept: kept::Kept,
     isolation: isolation::Isolation,
     waits: waits::Waits,
+    etcd: etcd::Etcd,
 }
 
 impl Transactions {
@@ -71,6 +74,7 @@ impl Transactions {
         if let TxnEvent::Backup(event) = event {
             restore::observe(event, &self.history)?;
         }
+        self.etcd.observe(event)?;
         self.kept.observe(event, &mut self.history)?;
         self.waits.observe(at, event, &self.history)?;
         self.answers.observe(event, &mut self.history)?;
@@ -105,6 +109,7 @@ impl Checker for Transactions {
     }
 
     fn finish(&mut self, _: &Ledger) -> Result<(), Violation> {
+        self.etcd.finish(&self.history)?;
         self.isolation.finish(&self.history)
     }
 }

@@ -11,6 +11,7 @@
 mod attempt;
 mod bodies;
 pub(crate) mod clients;
+mod etcd;
 pub(crate) mod follower;
 mod foreign;
 mod jobs;
@@ -43,6 +44,9 @@ impl Clients {
         self.add_mix(world, mix, dice);
         if let (Some(Feature::Backups), Some(clients)) = (settings.feature, &mut self.transactional) {
             clients.add_worker(follower::program(&mut Dice::fork(settings.seed, "follower", 0)));
+        }
+        if settings.feature == Some(Feature::Etcd) {
+            self.transactional.iter_mut().for_each(etcd::add_to);
         }
     }
 

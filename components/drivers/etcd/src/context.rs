@@ -1,0 +1,145 @@
+//! What all requests of a front share: its client, its settings, and the bounds of its history.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::channel::oneshot;
+use futures::future::Shared;
+use layer::{Host, Pauses, Retry};
+use mvcc::Mvcc;
+use observe::metrics::etcd::EtcdMetrics;
+use parking_lot::Mutex;
+use proto::etcdserverpb::ResponseHeader;
+use txn::{Client, Leases, Oracle, Snapshot, TxnOptions};
+use types::{ClusterId, KeyRange, StoreId, Timestamp};
+
+use crate::error::Error;
+use crate::records::{self, COMPACTED, LEASES};
+use crate::revision::{self, FittingOracle};
+use crate::turns::Turns;
+
+/// How long a request waits for a region or the coordinator. etcd waits as long.
+pub const TIMEOUT: Duration = Duration::from_secs(7);
+/// The locks of a dead server stop all watches until they expire (E6).
+const LOCK_TTL: Duration = Duration::from_secs(1);
+/// Some clients take a server with a lower term for a stale one. No front is stale, so all name one term for ever.
+pub const TERM: u64 = 1;
+/// The pauses between the runs of a write that meets conflicts.
+const PAUSES: Pauses = Pauses::growing_ms(2, 100);
+
+/// The identity and the bounds of a front.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The store of the front. Clients see it as the member's id.
+    pub store: StoreId,
+    /// Where clients reach the front.
+    pub url: String,
+    /// The largest write, and the size of a fragment of a watch.
+    pub max_request_bytes: usize,
+    /// The most compares of a Txn, and the most operations in each of its branches.
+    pub max_txn_operations: usize,
+    /// The most watches of all streams.
+    pub max_watchers: usize,
+    /// The memory for recent events. Watches that are further behind share as much again.
+    pub ring_bytes: usize,
+}
+
+pub struct Context {
+    pub config: Config,
+    pub metrics: EtcdMetrics,
+    pub leases: Leases,
+    /// Writers of one key would only make each other run again, so they wait here.
+    pub writers: Turns<Bytes>,
+    /// How many keys follow the last pages that were given out, the newest first (E4).
+    pub counts: Mutex<VecDeque<(Timestamp, KeyRange, i64)>>,
+    /// The revision at which the first front began. It comes when this front may serve (E9).
+    origin: Shared<oneshot::Receiver<i64>>,
+    newest: Arc<AtomicI64>,
+}
+
+impl Context {
+    pub fn new(
+        host: Host<Mvcc>,
+        oracle: Arc<dyn Oracle>,
+        config: Config,
+        metrics: EtcdMetrics,
+        origin: oneshot::Receiver<i64>,
+    ) -> Self {
+        let newest = Arc::<AtomicI64>::default();
+        let oracle = Arc::new(FittingOracle { oracle, newest: Arc::clone(&newest) });
+        let client = Client::new(host, oracle).with_timeout(TIMEOUT).with_unique_commits();
+        let leases = Leases::new(&client, config.cluster, LEASES);
+        Self {
+            config,
+            metrics,
+            leases,
+            writers: Turns::new(),
+            counts: Mutex::default(),
+            origin: origin.shared(),
+            newest,
+        }
+    }
+
+    pub fn client(&self) -> &Client {
+        self.leases.client()
+    }
+
+    pub fn host(&self) -> &Host<Mvcc> {
+        self.client().host()
+    }
+
+    pub fn options() -> TxnOptions {
+        TxnOptions { lock_ttl: Some(LOCK_TTL), ..TxnOptions::default() }
+    }
+
+    /// For the runs of a write that begins now.
+    pub fn retry(&self) -> Retry<'_> {
+        Retry::until(&**self.host().executor(), PAUSES, self.host().now() + TIMEOUT)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        matches!(self.origin.clone().now_or_never(), Some(Ok(_)))
+    }
+
+    /// Waits until the front may serve. Gives the revision at which the first front began.
+    pub async fn ready(&self) -> Result<i64, Error> {
+        if let Some(Ok(origin)) = self.origin.peek() {
+            return Ok(*origin);
+        }
+        let origin = self.host().before(self.host().now() + TIMEOUT, self.origin.clone()).await;
+        origin.and_then(Result::ok).ok_or(Error::NoLeader)
+    }
+
+    /// The data at a new timestamp.
+    pub async fn present(&self) -> Result<Snapshot, Error> {
+        self.ready().await?;
+        Ok(self.client().snapshot(self.client().timestamp().await?))
+    }
+
+    /// The revision of the last Compact.
+    pub async fn compacted(&self, present: &Snapshot) -> Result<i64, txn::Error> {
+        Ok(records::compacted(present.get(COMPACTED).await?))
+    }
+
+    /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older revision
+    /// is as good as that moment.
+    pub async fn timestamp_of(&self, revision: i64) -> Result<Timestamp, Error> {
+        Ok(revision::timestamp(revision.max(self.ready().await?)))
+    }
+
+    pub fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        let Config { cluster, store, .. } = self.config;
+        Some(ResponseHeader { cluster_id: cluster.0, member_id: store.0, revision, raft_term: TERM })
+    }
+
+    /// For an answer that shows no keys. Its revision is at least that of each timestamp which the request has used.
+    pub fn newest_header(&self) -> Option<ResponseHeader> {
+        self.header(self.newest.load(Ordering::Relaxed))
+    }
+}

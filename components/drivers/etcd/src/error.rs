@@ -1,0 +1,125 @@
+//! etcd's errors. Clients compare their codes and texts, so those of etcd are exact.
+
+use observe::metrics::etcd::EtcdFailure;
+use types::RequestError;
+
+/// Why a request has failed. Only after [`Timeout`](Self::Timeout) may a write have taken effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the texts say it")]
+pub enum Error {
+    #[error("etcdserver: key is not provided")]
+    EmptyKey,
+    #[error("etcdserver: key not found")]
+    KeyNotFound,
+    #[error("etcdserver: value is provided")]
+    ValueProvided,
+    #[error("etcdserver: lease is provided")]
+    LeaseProvided,
+    #[error("etcdserver: too many operations in txn request")]
+    TooManyOperations,
+    #[error("etcdserver: duplicate key given in txn request")]
+    DuplicateKey,
+    #[error("etcdserver: invalid sort option")]
+    InvalidSort,
+    #[error("etcdserver: request is too large")]
+    TooLarge,
+    #[error("etcdserver: mvcc: required revision has been compacted")]
+    Compacted,
+    #[error("etcdserver: mvcc: required revision is a future revision")]
+    FutureRevision,
+    #[error("etcdserver: mvcc: database space exceeded")]
+    NoSpace,
+    #[error("etcdserver: requested lease not found")]
+    LeaseNotFound,
+    #[error("etcdserver: lease already exists")]
+    LeaseExists,
+    #[error("etcdserver: too large lease TTL")]
+    LeaseTooLong,
+    #[error("etcdserver: too many requests")]
+    TooManyRequests,
+    #[error("etcdserver: permission denied")]
+    PermissionDenied,
+    #[error("etcdserver: no leader")]
+    NoLeader,
+    #[error("etcdserver: request timed out")]
+    Timeout,
+    /// The request is wrong in a way for which etcd has no text.
+    #[error("raftyard: {0}")]
+    Invalid(String),
+    /// etcd would serve the request.
+    #[error("raftyard: {0}")]
+    Unserved(String),
+}
+
+impl Error {
+    /// The status code of gRPC.
+    pub const fn grpc_code(&self) -> i32 {
+        match self {
+            Self::EmptyKey | Self::KeyNotFound | Self::ValueProvided | Self::LeaseProvided => 3,
+            Self::TooManyOperations | Self::DuplicateKey | Self::InvalidSort | Self::TooLarge | Self::Invalid(_) => 3,
+            Self::LeaseNotFound => 5,
+            Self::PermissionDenied => 7,
+            Self::NoSpace | Self::TooManyRequests => 8,
+            Self::LeaseExists => 9,
+            Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
+            Self::Unserved(_) => 12,
+            Self::NoLeader | Self::Timeout => 14,
+        }
+    }
+
+    /// The label in the metric of failures.
+    pub const fn label(&self) -> EtcdFailure {
+        match self {
+            Self::Compacted => EtcdFailure::Compacted,
+            Self::NoSpace | Self::TooManyRequests => EtcdFailure::Bound,
+            Self::NoLeader | Self::Timeout => EtcdFailure::Unavailable,
+            _ => EtcdFailure::Refused,
+        }
+    }
+
+    /// The meaning of a refusal by one of the server's bounds.
+    pub fn of_bound(refusal: RequestError) -> Self {
+        if let RequestError::Invalid { reason } = refusal { Self::Invalid(reason) } else { Self::TooManyRequests }
+    }
+}
+
+impl From<txn::Error> for Error {
+    fn from(error: txn::Error) -> Self {
+        match error {
+            txn::Error::LeaseEnded { .. } => Self::LeaseNotFound,
+            txn::Error::Request(RequestError::DiskFull { .. }) => Self::NoSpace,
+            txn::Error::Request(RequestError::Invalid { reason }) | txn::Error::Aborted { reason } => {
+                Self::Invalid(reason)
+            }
+            _ => Self::Timeout,
+        }
+    }
+}
+
+/// Why one run of a request has stopped. The request decides whether it runs again.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    Refused(Error),
+    Failed(txn::Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<txn::Error> for Stop {
+    fn from(error: txn::Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Stop> for Error {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Refused(error) => error,
+            Stop::Failed(error) => error.into(),
+        }
+    }
+}

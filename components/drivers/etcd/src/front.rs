@@ -1,0 +1,255 @@
+//! The way in: one method for each call of etcd's API.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::stream::BoxStream;
+use layer::{Host, unless};
+use mvcc::Mvcc;
+use observe::LeaseMetrics;
+use observe::metrics::etcd::EtcdMetrics;
+use parking_lot::Mutex;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
+    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeRequest,
+    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, MemberListResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, StatusResponse, TxnRequest, TxnResponse,
+    WatchRequest,
+};
+use slog::{Logger, info};
+use txn::{Oracle, Reaper};
+
+use crate::context::{Config, Context, TERM};
+use crate::error::Error;
+use crate::view::{Budget, Room, View};
+use crate::watch::{Hub, WatchStream};
+use crate::{adoption, check, leases, range, revision, write};
+
+/// The version of etcd that a front names. kube-apiserver asks for the progress of watches only from this one on (E7).
+pub const VERSION: &str = "3.5.13";
+/// The pause after a failed step of the adoption.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Watches that stand still for so long are a problem of health.
+const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
+
+/// Serves etcd's API from a transactional cluster. Cheap to clone; its tasks end with the last clone.
+///
+/// Each call may fail with [`Error::Timeout`], with [`Error::NoLeader`] before the front has reached the cluster once, and with the
+/// errors that etcd has for the call. A [`Budget`] bounds the memory of an answer.
+#[derive(Clone)]
+pub struct Front {
+    context: Arc<Context>,
+    hub: Arc<Hub>,
+    start: Arc<Startup>,
+    _running: Arc<Running>,
+}
+
+/// Ends the front's tasks when it is dropped.
+struct Running {
+    hub: Arc<Hub>,
+    _adoption: oneshot::Sender<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.hub.close();
+    }
+}
+
+#[derive(Default)]
+struct Startup {
+    /// Why the last step of the adoption has failed.
+    failure: Mutex<Option<txn::Error>>,
+    reaper: OnceLock<Reaper>,
+}
+
+impl Front {
+    /// Starts a front. Its requests wait until it has adopted the stored keys (E9).
+    pub fn start(
+        host: Host<Mvcc>,
+        oracle: Arc<dyn Oracle>,
+        config: Config,
+        (metrics, lease_metrics): (EtcdMetrics, LeaseMetrics),
+        logger: Logger,
+    ) -> Self {
+        let (ready, origin) = oneshot::channel();
+        let (running, ended) = oneshot::channel::<()>();
+        let context = Arc::new(Context::new(host.clone(), oracle, config, metrics, origin));
+        let start = Arc::<Startup>::default();
+        let adoption = {
+            let context = Arc::clone(&context);
+            let start = Arc::clone(&start);
+            async move {
+                let origin = adopt(&context, &start).await;
+                start.reaper.get_or_init(|| context.leases.start_reaper(lease_metrics, &logger));
+                info!(logger, "store serves etcd's clients"; "url" => &context.config.url);
+                let _ = ready.send(origin);
+            }
+        };
+        host.spawn(async move {
+            unless(ended, adoption).await;
+        });
+        let hub = Hub::new(Arc::clone(&context));
+        Self { _running: Arc::new(Running { hub: Arc::clone(&hub), _adoption: running }), hub, context, start }
+    }
+
+    /// The front's identity and bounds.
+    pub fn config(&self) -> &Config {
+        &self.context.config
+    }
+
+    /// The front's metrics. The caller counts the durations and the failures of single requests.
+    pub fn metrics(&self) -> &EtcdMetrics {
+        &self.context.metrics
+    }
+
+    /// A sentence about what is stuck, for the cluster's health.
+    pub fn trouble(&self) -> Option<String> {
+        if !self.context.is_ready() {
+            return self.start.failure.lock().as_ref().map(|error| format!("it does not serve yet: {error}"));
+        }
+        let delay = self.hub.delay();
+        (delay >= MAX_WATCH_DELAY).then(|| {
+            let cause = self.hub.obstacle().unwrap_or_else(|| "a region or the coordinator does not answer".to_owned());
+            format!("the watches have stood still for {} s: {cause}", delay.as_secs())
+        })
+    }
+
+    /// Why leases stay after their time, if they do.
+    pub fn lease_trouble(&self) -> Option<String> {
+        self.start.reaper.get()?.trouble()
+    }
+
+    /// `KV.Range`.
+    pub async fn range(&self, request: RangeRequest, budget: Budget<'_>) -> Result<RangeResponse, Error> {
+        check::range(&request)?;
+        let present = self.context.present().await?;
+        let header = self.context.header(revision::of(present.timestamp()));
+        let response =
+            range::range(&self.context, &mut View::new(present, None), &request, &mut Room::new(budget)).await?;
+        Ok(RangeResponse { header, ..response })
+    }
+
+    /// `KV.Put`.
+    pub async fn put(&self, request: PutRequest, budget: Budget<'_>) -> Result<PutResponse, Error> {
+        match self.alone(Request::RequestPut(request), budget).await? {
+            (header, Some(Response::ResponsePut(response))) => Ok(PutResponse { header, ..response }),
+            _ => unreachable!("a Txn answers each operation in its kind"),
+        }
+    }
+
+    /// `KV.DeleteRange`.
+    pub async fn delete_range(
+        &self,
+        request: DeleteRangeRequest,
+        budget: Budget<'_>,
+    ) -> Result<DeleteRangeResponse, Error> {
+        match self.alone(Request::RequestDeleteRange(request), budget).await? {
+            (header, Some(Response::ResponseDeleteRange(response))) => Ok(DeleteRangeResponse { header, ..response }),
+            _ => unreachable!("a Txn answers each operation in its kind"),
+        }
+    }
+
+    async fn alone(
+        &self,
+        request: Request,
+        budget: Budget<'_>,
+    ) -> Result<(Option<ResponseHeader>, Option<Response>), Error> {
+        let request = TxnRequest { success: vec![RequestOp { request: Some(request) }], ..TxnRequest::default() };
+        let mut response = self.txn(request, budget).await?;
+        Ok((response.header, response.responses.pop().and_then(|only| only.response)))
+    }
+
+    /// `KV.Txn`.
+    pub async fn txn(&self, request: TxnRequest, budget: Budget<'_>) -> Result<TxnResponse, Error> {
+        write::txn(&self.context, &request, &mut Room::new(budget)).await
+    }
+
+    /// Whether a Txn has a put or a delete in any branch.
+    pub fn may_write(request: &TxnRequest) -> bool {
+        check::first_write(request).is_some()
+    }
+
+    /// `KV.Compact`.
+    pub async fn compact(&self, request: CompactionRequest) -> Result<CompactionResponse, Error> {
+        write::compact(&self.context, request.revision).await?;
+        Ok(CompactionResponse { header: self.context.newest_header() })
+    }
+
+    /// `Watch.Watch`. A stream that `requires_leader` ends with [`Error::NoLeader`] when the front's watches stand still.
+    pub fn watch(&self, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> WatchStream {
+        WatchStream::new(Arc::clone(&self.hub), requests, requires_leader)
+    }
+
+    /// `Lease.LeaseGrant`.
+    pub async fn grant(&self, request: LeaseGrantRequest) -> Result<LeaseGrantResponse, Error> {
+        leases::grant(&self.context, request).await
+    }
+
+    /// `Lease.LeaseRevoke`.
+    pub async fn revoke(&self, request: LeaseRevokeRequest) -> Result<LeaseRevokeResponse, Error> {
+        leases::revoke(&self.context, request.id).await
+    }
+
+    /// One request of `Lease.LeaseKeepAlive`.
+    pub async fn keep_alive(&self, request: LeaseKeepAliveRequest) -> Result<LeaseKeepAliveResponse, Error> {
+        leases::keep_alive(&self.context, request.id).await
+    }
+
+    /// `Lease.LeaseTimeToLive`.
+    pub async fn time_to_live(
+        &self,
+        request: LeaseTimeToLiveRequest,
+        budget: Budget<'_>,
+    ) -> Result<LeaseTimeToLiveResponse, Error> {
+        leases::time_to_live(&self.context, request, &mut Room::new(budget)).await
+    }
+
+    /// `Lease.LeaseLeases`.
+    pub async fn leases(&self, budget: Budget<'_>) -> Result<LeaseLeasesResponse, Error> {
+        leases::list(&self.context, &mut Room::new(budget)).await
+    }
+
+    /// `Cluster.MemberList`: each store that has run a front. The caller removes the stores that have left the cluster.
+    pub async fn members(&self) -> Result<MemberListResponse, Error> {
+        let stores = adoption::members(&self.context.present().await?).await?;
+        let members = stores.into_iter().map(|(store, url)| Member {
+            id: store.0,
+            name: format!("store-{}", store.0),
+            peer_ur_ls: vec![url.clone()],
+            client_ur_ls: vec![url],
+            is_learner: false,
+        });
+        Ok(MemberListResponse { header: self.context.newest_header(), members: members.collect() })
+    }
+
+    /// `Maintenance.Status`, without sizes. Each front names itself as the leader, because none passes requests on to another.
+    pub async fn status(&self) -> Result<StatusResponse, Error> {
+        let revision = revision::of(self.context.present().await?.timestamp());
+        Ok(StatusResponse {
+            header: self.context.header(revision),
+            version: VERSION.to_owned(),
+            leader: self.context.config.store.0,
+            raft_index: revision as u64,
+            raft_applied_index: revision as u64,
+            raft_term: TERM,
+            ..StatusResponse::default()
+        })
+    }
+}
+
+async fn adopt(context: &Context, start: &Startup) -> i64 {
+    loop {
+        match adoption::step(context).await {
+            Ok(Some(origin)) => return origin,
+            Ok(None) => {}
+            Err(error) => {
+                *start.failure.lock() = Some(error);
+                context.host().sleep(PAUSE).await;
+            }
+        }
+    }
+}

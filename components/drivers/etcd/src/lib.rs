@@ -1,0 +1,36 @@
+//! etcd's keys, watches and leases, as futures over transactions.
+//!
+//! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the fronts of a
+//! cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E10.
+//!
+//! Invariants:
+//! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
+//! - A write with an unknown outcome is never repeated (E5).
+//! - A watch gets each event once and in order, or is cancelled. No answer about progress passes an event (E6, E7).
+//!
+//! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
+//!
+//! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `write`; `leases`, `adoption`,
+//! `watch`, `front`.
+
+mod adoption;
+mod check;
+mod context;
+mod error;
+mod front;
+mod leases;
+mod range;
+mod records;
+mod revision;
+mod turns;
+mod view;
+mod watch;
+mod write;
+
+pub use adoption::reset;
+pub use context::Config;
+pub use error::Error;
+pub use front::{Front, VERSION};
+pub use records::{MAX_KEY_BYTES, PREFIX};
+pub use view::Budget;
+pub use watch::WatchStream;

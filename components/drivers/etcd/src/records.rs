@@ -1,0 +1,141 @@
+//! The stored keys of the front, and the form of their values (E3). `docs/internals/format.md` has the bytes.
+
+use bytes::{BufMut, Bytes};
+use prost::encoding::{decode_varint, encode_varint};
+use proto::etcdserverpb::KeyValue;
+use txn::Versioned;
+use types::{KeyRange, successor};
+
+use crate::revision;
+
+/// All stored keys of the front begin with this. No other program may write there.
+pub const PREFIX: &[u8] = b"etcd/";
+/// The longest key of a client. The records of a lease add their prefixes to it.
+pub const MAX_KEY_BYTES: usize = 8000;
+
+/// The revision of the last Compact (E8).
+pub const COMPACTED: Bytes = Bytes::from_static(b"etcd/compacted");
+/// The cluster in which the revisions were given, and the revision at which the first front began (E9).
+pub const OWNER: Bytes = Bytes::from_static(b"etcd/id");
+/// The prefix of the clients' keys.
+pub const KEYS: &[u8] = b"etcd/k/";
+/// The prefix of the records of leases.
+pub const LEASES: Bytes = Bytes::from_static(b"etcd/l/");
+/// The prefix of the fronts' URLs, by the id of their store.
+pub const MEMBERS: &[u8] = b"etcd/m/";
+
+/// The first byte of a value. No text in UTF-8 has it.
+const FORMAT: u8 = 0xF8;
+
+/// The revision of a transaction's own writes until its commit. It sorts behind every revision.
+pub const OWN: i64 = i64::MAX;
+
+/// The stored key of a client's key.
+pub fn stored_key(key: &[u8]) -> Bytes {
+    [KEYS, key].concat().into()
+}
+
+/// The stored keys of a client's range.
+pub fn stored_range(keys: &KeyRange) -> KeyRange {
+    let end = keys.end_bound().map_or_else(|| KeyRange::prefix(KEYS).end, stored_key);
+    KeyRange::new(stored_key(&keys.start), end)
+}
+
+/// The client's keys of a range in etcd's form: an empty end means the one key, and a zero byte means "no end".
+pub fn client_range(key: &Bytes, end: &Bytes) -> KeyRange {
+    match &end[..] {
+        [] => KeyRange::new(key.clone(), successor(key)),
+        [0] => KeyRange::new(key.clone(), Bytes::new()),
+        _ => KeyRange::new(key.clone(), end.clone()),
+    }
+}
+
+/// The stored value of a pair. The commit timestamp is not known yet, so a new key gets the create revision 0.
+pub fn encode(pair: &KeyValue) -> Vec<u8> {
+    let created = if pair.create_revision == OWN { 0 } else { pair.create_revision };
+    let mut bytes = encode_numbers([created, pair.version, pair.lease]);
+    bytes.put_slice(&pair.value);
+    bytes
+}
+
+/// The pair of a stored version. A value of another writer counts as a new key's value, so that a client can see and delete it.
+pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
+    let ([created, version, lease], value) = decode_numbers(&value).unwrap_or(([0, 1, 0], value));
+    let mod_revision = revision::of(commit);
+    let create_revision = if created == 0 { mod_revision } else { created };
+    KeyValue { key: key.slice(KEYS.len()..), create_revision, mod_revision, version, value, lease }
+}
+
+/// The format byte, and each number as a varint.
+pub fn encode_numbers<const N: usize>(numbers: [i64; N]) -> Vec<u8> {
+    let mut bytes = vec![FORMAT];
+    numbers.into_iter().for_each(|number| encode_varint(number as u64, &mut bytes));
+    bytes
+}
+
+/// The numbers at the start of a value, and the rest of the value.
+pub fn decode_numbers<const N: usize>(value: &Bytes) -> Option<([i64; N], Bytes)> {
+    let mut rest = value.strip_prefix(&[FORMAT])?;
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        *number = decode_varint(&mut rest).ok()? as i64;
+    }
+    Some((numbers, value.slice(value.len() - rest.len()..)))
+}
+
+/// The revision in the record of Compact. As in etcd, it is -1 before the first one.
+pub fn compacted(record: Option<Bytes>) -> i64 {
+    record.as_ref().and_then(decode_numbers).map_or(-1, |([revision], _)| revision)
+}
+
+/// About the memory of a pair.
+pub fn weight(pair: &KeyValue) -> usize {
+    size_of::<KeyValue>() + pair.key.len() + pair.value.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use types::seed::Rng;
+
+    use super::*;
+
+    fn read(value: Vec<u8>) -> KeyValue {
+        decode(Versioned { key: stored_key(b"k"), value: value.into(), commit: revision::timestamp(900) })
+    }
+
+    #[test]
+    fn values_keep_their_bytes() {
+        let pair = KeyValue {
+            key: "k".into(),
+            create_revision: 300,
+            mod_revision: 900,
+            version: 2,
+            value: "v".into(),
+            lease: 7,
+        };
+        assert_eq!(encode(&pair), b"\xf8\xac\x02\x02\x07v");
+        assert_eq!(read(encode(&pair)), pair);
+        let new = KeyValue { create_revision: OWN, lease: -1, ..pair };
+        assert_eq!(read(encode(&new)), KeyValue { create_revision: 900, ..new });
+    }
+
+    #[test]
+    fn any_bytes_give_a_pair_with_their_end() {
+        let mut rng = Rng::new(3);
+        for _ in 0..10_000 {
+            let mut bytes: Vec<u8> = (0..rng.below(24)).map(|_| rng.next_u64() as u8).collect();
+            bytes.iter_mut().take(rng.below(2) as usize).for_each(|first| *first = FORMAT);
+            let pair = read(bytes.clone());
+            assert!(bytes.ends_with(&pair.value) && (bytes.first() == Some(&FORMAT) || pair.value == bytes));
+        }
+    }
+
+    #[test]
+    fn a_range_without_an_end_stays_among_the_clients_keys() {
+        let all = stored_range(&client_range(&"\0".into(), &"\0".into()));
+        assert!(all.contains(&stored_key(b"\xff\xff")));
+        assert!(
+            [&COMPACTED[..], &OWNER, &LEASES, MEMBERS].iter().all(|key| key.starts_with(PREFIX) && !all.contains(key))
+        );
+    }
+}

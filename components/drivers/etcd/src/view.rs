@@ -1,0 +1,171 @@
+//! The clients' keys at one timestamp, with a transaction's own writes over them.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use layer::in_parallel;
+use proto::etcdserverpb::KeyValue;
+use txn::{Snapshot, Transaction, VersionScan};
+use types::{KeyRange, RequestError, Timestamp, successor};
+
+use crate::error::{Error, Stop};
+use crate::records::{self, KEYS};
+
+/// A request takes no part of the budget for so many bytes.
+const FREE_BYTES: usize = 64 << 10;
+/// The most reads that one request has in flight.
+const MAX_PARALLEL: usize = 16;
+
+/// A page is in memory before the budget counts it. So the first page is short, and the next ones aim at so many bytes.
+const FIRST_PAGE_PAIRS: usize = 16;
+const PAGE_BYTES: usize = 4 << 20;
+
+/// Takes so many more bytes of the server's memory for answers, or refuses.
+pub type Budget<'a> = &'a (dyn Fn(usize) -> Result<(), RequestError> + Sync);
+
+/// The memory of one request.
+pub struct Room<'a> {
+    budget: Budget<'a>,
+    /// The bytes that the request holds.
+    pub used: usize,
+    /// The most that it has held. The budget takes nothing back before the request's end.
+    granted: usize,
+}
+
+impl<'a> Room<'a> {
+    pub fn new(budget: Budget<'a>) -> Self {
+        Self { budget, used: 0, granted: FREE_BYTES }
+    }
+
+    pub fn take(&mut self, bytes: usize) -> Result<(), Error> {
+        self.used += bytes;
+        if self.used > self.granted {
+            (self.budget)(self.used - self.granted).map_err(Error::of_bound)?;
+            self.granted = self.used;
+        }
+        Ok(())
+    }
+}
+
+type Pairs = BTreeMap<Bytes, Option<KeyValue>>;
+
+/// All keys and ranges of its methods are the client's.
+pub struct View {
+    snapshot: Snapshot,
+    /// The transaction whose commit must check the reads.
+    txn: Option<Transaction>,
+    /// The single keys that were read, as the snapshot has them.
+    read: Pairs,
+    own: Pairs,
+}
+
+/// A walk over a range, page by page.
+pub struct Pages {
+    /// The stored keys that are still to read.
+    rest: Option<KeyRange>,
+    is_backward: bool,
+    /// The most pairs of the next page.
+    length: usize,
+}
+
+impl View {
+    pub fn new(snapshot: Snapshot, txn: Option<Transaction>) -> Self {
+        Self { snapshot, txn, read: Pairs::new(), own: Pairs::new() }
+    }
+
+    pub fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// The timestamp of a view that shows nothing but its snapshot, and whose reads no commit checks.
+    pub fn plain_timestamp(&self) -> Option<Timestamp> {
+        self.txn.is_none().then(|| self.snapshot.timestamp())
+    }
+
+    pub fn has_writes(&self) -> bool {
+        !self.own.is_empty()
+    }
+
+    pub fn write(&mut self, key: Bytes, pair: Option<KeyValue>) {
+        self.own.insert(key, pair);
+    }
+
+    pub async fn get(&mut self, key: &Bytes) -> Result<Option<KeyValue>, txn::Error> {
+        if let Some(known) = self.own.get(key).or_else(|| self.read.get(key)) {
+            return Ok(known.clone());
+        }
+        let (key, pair) = self.fetch(key.clone()).await?;
+        self.read.insert(key, pair.clone());
+        Ok(pair)
+    }
+
+    /// Reads keys side by side, for later calls of [`get`](Self::get).
+    pub(crate) async fn prefetch(&mut self, mut keys: Vec<Bytes>, room: &mut Room<'_>) -> Result<(), Stop> {
+        keys.retain(|key| !self.read.contains_key(key));
+        keys.sort();
+        keys.dedup();
+        if keys.len() < 2 {
+            return Ok(());
+        }
+        let view = &*self;
+        let mut reads = in_parallel(MAX_PARALLEL, keys.into_iter().map(|key| view.fetch(key)));
+        let mut found = Vec::new();
+        while let Some((key, pair)) = reads.try_next().await? {
+            room.take(pair.as_ref().map_or(0, records::weight))?;
+            found.push((key, pair));
+        }
+        drop(reads);
+        self.read.extend(found);
+        Ok(())
+    }
+
+    async fn fetch(&self, key: Bytes) -> Result<(Bytes, Option<KeyValue>), txn::Error> {
+        let stored = records::stored_key(&key);
+        if let Some(txn) = &self.txn {
+            txn.depend_on(KeyRange::new(stored.clone(), successor(&stored)));
+        }
+        Ok((key, self.snapshot.get_versioned(stored).await?.map(records::decode)))
+    }
+
+    /// Begins a walk. The whole range counts as read.
+    pub fn pages(&self, keys: &KeyRange, is_backward: bool) -> Pages {
+        let rest = Some(records::stored_range(keys)).filter(|range| !range.is_empty());
+        if let (Some(txn), Some(range)) = (&self.txn, &rest) {
+            txn.depend_on(range.clone());
+        }
+        Pages { rest, is_backward, length: FIRST_PAGE_PAIRS }
+    }
+
+    /// The next pairs of a walk, as a rule at most `limit`; `None` at its end. With `keys_only` all other fields are without meaning.
+    pub async fn next(
+        &self,
+        pages: &mut Pages,
+        limit: usize,
+        keys_only: bool,
+    ) -> Result<Option<Vec<KeyValue>>, txn::Error> {
+        let Some(range) = pages.rest.take() else { return Ok(None) };
+        let is_backward = pages.is_backward;
+        let limit = if keys_only { limit } else { limit.min(pages.length) };
+        let (found, rest) =
+            self.snapshot.scan_versioned(range.clone(), VersionScan { limit, is_backward, keys_only }).await?;
+        let covered = match &rest {
+            None => range,
+            Some(rest) if is_backward => KeyRange::new(rest.end.clone(), range.end),
+            Some(rest) => KeyRange::new(range.start, rest.start.clone()),
+        };
+        pages.rest = rest;
+        let mut pairs: Vec<KeyValue> = found.into_iter().map(records::decode).collect();
+        pages.length =
+            pairs.iter().map(records::weight).max().map_or(pages.length, |largest| PAGE_BYTES.div_ceil(largest));
+        if self.has_writes() {
+            let start = covered.start.strip_prefix(KEYS).unwrap_or_default();
+            let end = covered.end.strip_prefix(KEYS).map_or(Bound::Unbounded, Bound::Excluded);
+            pairs.retain(|pair| !self.own.contains_key(&pair.key));
+            pairs.extend(self.own.range::<[u8], _>((Bound::Included(start), end)).filter_map(|(_, pair)| pair.clone()));
+            pairs.sort_by(|one, other| if is_backward { other.key.cmp(&one.key) } else { one.key.cmp(&other.key) });
+        }
+        Ok(Some(pairs))
+    }
+}

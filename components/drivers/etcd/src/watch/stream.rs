@@ -1,0 +1,329 @@
+//! One call of Watch: its requests, and the order of its answers.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{self, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{BoxStream, Fuse};
+use futures::{FutureExt, Stream, StreamExt};
+use layer::BoxFuture;
+use observe::metrics::etcd::EtcdFailure;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use types::planted;
+use types::range::copied;
+
+use super::fetch::{Fetch, Fetched};
+use super::hub::{Hub, Subscription};
+use super::watchers::{Watcher, Watchers};
+use crate::context::Context;
+use crate::error::Error;
+use crate::{check, records, revision};
+
+/// The id in a refusal, and in the answer to a progress request.
+const NO_WATCH: i64 = -1;
+/// A stream that requires a leader ends when the ring's mark has not risen for so long (E6).
+const MAX_DELAY: Duration = Duration::from_secs(5);
+const TICK: Duration = Duration::from_secs(1);
+/// A quiet watch with `progress_notify` gets a mark after so many ticks (E7).
+const NOTIFY_TICKS: u64 = 5;
+/// The most progress requests that wait. The newest one stands for all further ones.
+const MAX_PROGRESS_REQUESTS: usize = 16;
+/// The most watchers of one stream that catch up at a time.
+const MAX_CATCHING_UP: usize = 8;
+/// A stream lets other tasks run after so many steps without an answer.
+const MAX_STEPS: usize = 64;
+
+/// A request, with what the cluster had to say about it.
+enum Prepared {
+    Create { request: WatchCreateRequest, present: i64, done: i64, compacted: i64 },
+    Progress(i64),
+}
+
+/// The answers of one call of Watch. It works only while it is read, and goes on after the end of the requests.
+pub struct WatchStream {
+    hub: Arc<Hub>,
+    /// From the first watch on.
+    subscription: Option<Subscription>,
+    requests: Fuse<BoxStream<'static, WatchRequest>>,
+    /// A new watch waits here until the hub's reader is open. Its start then lies inside the ring.
+    waiting: Option<WatchCreateRequest>,
+    /// Later requests wait for this one, because clients match the answers by their order.
+    preparing: Option<BoxFuture<'static, Result<Prepared, Error>>>,
+    watchers: Watchers,
+    next_id: i64,
+    /// The revisions that progress requests wait for.
+    progress: VecDeque<i64>,
+    requires_leader: bool,
+    tick: Option<BoxFuture<'static, ()>>,
+    ticks: u64,
+    has_failed: bool,
+}
+
+impl WatchStream {
+    pub(crate) fn new(hub: Arc<Hub>, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> Self {
+        Self {
+            watchers: Watchers::new(Arc::clone(&hub.context)),
+            hub,
+            subscription: None,
+            requests: requests.fuse(),
+            waiting: None,
+            preparing: None,
+            next_id: 0,
+            progress: VecDeque::new(),
+            requires_leader,
+            tick: None,
+            ticks: 0,
+            has_failed: false,
+        }
+    }
+
+    /// Does a bounded amount of each kind of work. False if there was none.
+    fn step(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
+        // First: the hub has skipped events only for the watchers that the stream had when it fell asleep.
+        if let Some(position) = self.subscription.as_ref().and_then(Subscription::wake) {
+            self.watchers.position = position;
+        }
+        let has_request = self.take_request(task)?;
+        let has_followed = self.follow();
+        let has_caught_up = self.catch_up(task);
+        self.answer_progress();
+        let has_ticked = self.tick(task)?;
+        Ok(has_request || has_followed || has_caught_up || has_ticked)
+    }
+
+    fn take_request(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
+        let context = Arc::clone(&self.hub.context);
+        if let Some(preparing) = &mut self.preparing {
+            let Poll::Ready(prepared) = preparing.poll_unpin(task) else { return Ok(false) };
+            self.preparing = None;
+            match prepared? {
+                Prepared::Create { request, present, done, compacted } => {
+                    self.create(request, present, done, compacted)
+                }
+                Prepared::Progress(revision) => self.want_progress(revision),
+            }
+            return Ok(true);
+        }
+        if self.waiting.is_some() {
+            let request = self.waiting.take_if(|_| self.hub.span().is_some());
+            self.preparing = request.map(|request| prepare(context, request).boxed());
+            return Ok(self.preparing.is_some());
+        }
+        let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(task) else { return Ok(false) };
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(request)) => {
+                self.subscription.get_or_insert_with(|| self.hub.subscribe());
+                self.waiting = Some(request);
+            }
+            Some(RequestUnion::CancelRequest(request)) => self.watchers.cancel(request.watch_id, 0),
+            Some(RequestUnion::ProgressRequest(_)) => {
+                let present = async move { Ok(Prepared::Progress(revision::of(context.present().await?.timestamp()))) };
+                self.preparing = Some(present.boxed());
+            }
+            None => {}
+        }
+        Ok(true)
+    }
+
+    fn create(&mut self, request: WatchCreateRequest, present: i64, done: i64, compacted: i64) {
+        let context = Arc::clone(&self.hub.context);
+        let created = WatchResponse { header: context.header(present), created: true, ..Default::default() };
+        let start_revision = request.start_revision;
+        match self.admit(request, done) {
+            Ok(watch_id) => {
+                self.watchers.ready.push_back(WatchResponse { watch_id, ..created });
+                if start_revision != 0 && start_revision < compacted {
+                    self.cancel_compacted(watch_id, compacted);
+                }
+            }
+            Err((label, cancel_reason)) => {
+                context.metrics.failures[label].inc();
+                self.watchers.ready.push_back(WatchResponse {
+                    watch_id: NO_WATCH,
+                    canceled: true,
+                    cancel_reason,
+                    ..created
+                });
+            }
+        }
+    }
+
+    /// Adds a watcher, and gives its id.
+    fn admit(&mut self, mut request: WatchCreateRequest, done: i64) -> Result<i64, (EtcdFailure, String)> {
+        let refused = |reason: &dyn ToString| (EtcdFailure::Refused, reason.to_string());
+        // Copies: the request's bytes may be a part of a large buffer.
+        request.key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copied(&request.key) };
+        request.range_end = copied(&request.range_end);
+        request.filters = [0, 1].into_iter().filter(|filter| request.filters.contains(filter)).collect();
+        check::bounds(&request.key, &request.range_end).map_err(|error| refused(&error))?;
+        let keys = records::client_range(&request.key, &request.range_end);
+        if request.start_revision < 0 {
+            return Err(refused(&Error::Compacted));
+        }
+        if keys.is_empty() {
+            return Err(refused(&"mvcc: watcher range is empty"));
+        }
+        if request.watch_id != 0 && self.watchers.all.contains_key(&request.watch_id) {
+            return Err(refused(&"mvcc: duplicate watch ID provided on the WatchStream"));
+        }
+        let permit = self.hub.permit().ok_or_else(|| {
+            let most = self.hub.context.config.max_watchers;
+            (
+                EtcdFailure::Bound,
+                format!("raftyard: this server has {most} watches: use another one, or raise etcd.max-watchers"),
+            )
+        })?;
+        let mut id = request.watch_id;
+        if id == 0 {
+            id = (self.next_id..).find(|id| !self.watchers.all.contains_key(id)).unwrap_or_default();
+            self.next_id = id + 1;
+        }
+        self.watchers.add(id, Watcher { request, keys, done, is_quiet: true, _permit: permit });
+        Ok(id)
+    }
+
+    fn cancel_compacted(&mut self, id: i64, oldest: i64) {
+        self.hub.context.metrics.failures[EtcdFailure::Compacted].inc();
+        self.watchers.cancel(id, oldest);
+    }
+
+    /// Gives the joined watchers the ring's next events.
+    fn follow(&mut self) -> bool {
+        let position = self.watchers.position;
+        let span = self.subscription.as_ref().and_then(|_| self.hub.span());
+        let Some((floor, mark)) = span.filter(|(_, mark)| *mark > position) else { return false };
+        if self.watchers.all.is_empty() {
+            self.watchers.jump(mark);
+        } else if let Some(piece) = self.hub.read(position) {
+            self.watchers.advance(&piece);
+        } else {
+            // The ring may have dropped more since the look at its span.
+            self.watchers.jump(floor.max(position));
+        }
+        true
+    }
+
+    /// Gives one watcher that is behind its next events: from the ring if that reaches back, or else from a fetch.
+    fn catch_up(&mut self, task: &mut task::Context<'_>) -> bool {
+        let waiting = self.watchers.behind().iter().filter(|id| !self.watchers.fetches.contains_key(id));
+        let ids: Vec<i64> = self.watchers.fetches.keys().chain(waiting).take(MAX_CATCHING_UP).copied().collect();
+        for id in ids {
+            let Watcher { keys, done, .. } = &self.watchers.all[&id];
+            let done = *done;
+            if let Some(piece) = self.hub.read(done) {
+                self.watchers.fetches.remove(&id);
+                self.watchers.catch_up(id, &piece);
+                return true;
+            }
+            let fetch = self.watchers.fetches.entry(id).or_insert_with(|| Fetch::start(&self.hub, keys.clone(), done));
+            match fetch.poll(task) {
+                Poll::Pending => continue,
+                Poll::Ready(&Fetched::Compacted(oldest)) => self.cancel_compacted(id, oldest),
+                Poll::Ready(Fetched::Events(ring)) => {
+                    match ring.upgrade().and_then(|ring| ring.read(done)).filter(|piece| piece.mark > done) {
+                        Some(piece) => self.watchers.catch_up(id, &piece),
+                        None => drop(self.watchers.fetches.remove(&id)),
+                    }
+                }
+            }
+            return true;
+        }
+        false
+    }
+
+    fn want_progress(&mut self, revision: i64) {
+        self.progress.truncate(MAX_PROGRESS_REQUESTS - 1);
+        self.progress.push_back(revision);
+        self.hub.want(revision);
+    }
+
+    /// A client sets the position of each of its watches to the answer. So all of them must stand exactly there (E7).
+    fn answer_progress(&mut self) {
+        while let Some(&wanted) = self.progress.front() {
+            let Watchers { all, position, .. } = &self.watchers;
+            let mark = if all.is_empty() { wanted.max(*position) } else { *position };
+            let are_joined = self.watchers.behind().is_empty() || planted!("progress-overtakes");
+            if mark < wanted || !are_joined || all.values().any(|watcher| watcher.done > mark) {
+                return;
+            }
+            planted!("progress-goes-back", mark = wanted);
+            self.progress.pop_front();
+            let header = self.hub.context.header(mark);
+            self.watchers.ready.push_back(WatchResponse { header, watch_id: NO_WATCH, ..Default::default() });
+        }
+    }
+
+    fn tick(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
+        if self.subscription.is_none() {
+            return Ok(false);
+        }
+        let tick = self.tick.get_or_insert_with(|| self.hub.context.host().sleep(TICK)).poll_unpin(task);
+        if tick.is_pending() {
+            return Ok(false);
+        }
+        self.tick = None;
+        self.ticks += 1;
+        if self.requires_leader && self.hub.delay() >= MAX_DELAY {
+            return Err(Error::NoLeader);
+        }
+        if self.ticks.is_multiple_of(NOTIFY_TICKS) {
+            self.watchers.notify_quiet();
+        }
+        Ok(true)
+    }
+
+    /// False if the ring has news meanwhile.
+    fn sleep(&self, task: &task::Context<'_>) -> bool {
+        let waits_for_mark = !self.progress.is_empty() || self.waiting.is_some();
+        let keys = self.watchers.hull.clone().filter(|_| !waits_for_mark);
+        self.subscription.as_ref().is_none_or(|place| place.sleep(self.watchers.position, keys, task.waker()))
+    }
+}
+
+/// Fixes the start of a new watch.
+async fn prepare(context: Arc<Context>, request: WatchCreateRequest) -> Result<Prepared, Error> {
+    let snapshot = context.present().await?;
+    let present = revision::of(snapshot.timestamp());
+    if request.start_revision <= 0 {
+        return Ok(Prepared::Create { request, present, done: present, compacted: 0 });
+    }
+    let compacted = context.compacted(&snapshot).await?;
+    let done = (request.start_revision - 1).max(context.ready().await?);
+    Ok(Prepared::Create { request, present, done, compacted })
+}
+
+impl Stream for WatchStream {
+    type Item = Result<WatchResponse, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, task: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
+        let stream = self.get_mut();
+        for _ in 0..MAX_STEPS {
+            if stream.has_failed {
+                return Poll::Ready(None);
+            }
+            if let Some(response) = stream.watchers.ready.pop_front() {
+                return Poll::Ready(Some(Ok(response)));
+            }
+            match stream.step(task) {
+                Ok(has_worked) if has_worked || !stream.watchers.ready.is_empty() => {}
+                Ok(_) => {
+                    let is_asleep = stream.sleep(task);
+                    if is_asleep {
+                        return Poll::Pending;
+                    }
+                }
+                Err(error) => {
+                    stream.has_failed = true;
+                    stream.hub.context.metrics.failures[error.label()].inc();
+                    return Poll::Ready(Some(Err(error)));
+                }
+            }
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    }
+}

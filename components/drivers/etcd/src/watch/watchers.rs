@@ -1,0 +1,217 @@
+//! The watchers of one stream, and the answers that wait for its client.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use proto::etcdserverpb::event::EventType;
+use proto::etcdserverpb::watch_create_request::FilterType;
+use proto::etcdserverpb::{Event, WatchCreateRequest, WatchResponse};
+use types::KeyRange;
+
+use super::fetch::Fetch;
+use super::hub::Permit;
+use super::ring::{self, Piece};
+use crate::context::Context;
+
+/// A stream takes no further revision when its answers have so many bytes.
+const READY_BYTES: usize = 256 << 10;
+
+pub struct Watcher {
+    pub request: WatchCreateRequest,
+    pub keys: KeyRange,
+    /// The watcher wants no event up to this revision: it has them, or they lie before its start.
+    pub done: i64,
+    /// Whether it has had no event since its last mark.
+    pub is_quiet: bool,
+    pub _permit: Permit,
+}
+
+impl Watcher {
+    fn select(&self, revision: i64, event: &Event) -> Option<Event> {
+        let filter = if event.r#type() == EventType::Put { FilterType::Noput } else { FilterType::Nodelete };
+        let is_wanted = revision > self.done
+            && self.keys.contains(ring::key(event))
+            && !self.request.filters.contains(&filter.into());
+        let prev_kv = event.prev_kv.as_ref().filter(|_| self.request.prev_kv);
+        is_wanted.then(|| Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv: prev_kv.cloned() })
+    }
+}
+
+/// Most watchers are *joined*: they have all events up to `position`, and take the next ones together. The others are *behind*.
+pub struct Watchers {
+    context: Arc<Context>,
+    pub all: BTreeMap<i64, Watcher>,
+    pub position: i64,
+    behind: BTreeSet<i64>,
+    pub fetches: BTreeMap<i64, Fetch>,
+    /// The watchers of single keys, and those of ranges.
+    by_key: BTreeMap<Bytes, BTreeSet<i64>>,
+    of_ranges: BTreeSet<i64>,
+    /// Encloses the keys of all watchers that the stream has had.
+    pub hull: Option<KeyRange>,
+    pub ready: VecDeque<WatchResponse>,
+}
+
+impl Watchers {
+    pub fn new(context: Arc<Context>) -> Self {
+        let (all, behind, fetches, by_key, of_ranges, ready) = Default::default();
+        Self { context, all, position: 0, behind, fetches, by_key, of_ranges, hull: None, ready }
+    }
+
+    pub fn behind(&self) -> &BTreeSet<i64> {
+        &self.behind
+    }
+
+    pub fn add(&mut self, id: i64, watcher: Watcher) {
+        if watcher.request.range_end.is_empty() {
+            self.by_key.entry(watcher.keys.start.clone()).or_default().insert(id);
+        } else {
+            self.of_ranges.insert(id);
+        }
+        let keys = &watcher.keys;
+        let hull = self.hull.get_or_insert_with(|| keys.clone());
+        hull.start = keys.start.clone().min(hull.start.clone());
+        if !hull.encloses(keys) {
+            hull.end = keys.end.clone();
+        }
+        let is_behind = watcher.done < self.position;
+        self.all.insert(id, watcher);
+        self.set_behind(id, is_behind);
+    }
+
+    /// Ends a watcher, and tells its client. Does nothing for an unknown id.
+    pub fn cancel(&mut self, id: i64, compact_revision: i64) {
+        let Some(watcher) = self.all.remove(&id) else { return };
+        self.set_behind(id, false);
+        self.of_ranges.remove(&id);
+        if let Some(ids) = self.by_key.get_mut(&watcher.keys.start) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_key.remove(&watcher.keys.start);
+            }
+        }
+        let header = self.context.newest_header();
+        self.ready.push_back(WatchResponse {
+            header,
+            watch_id: id,
+            canceled: true,
+            compact_revision,
+            ..Default::default()
+        });
+    }
+
+    fn set_behind(&mut self, id: i64, is_behind: bool) {
+        let before = self.behind.len() as i64;
+        if is_behind {
+            self.behind.insert(id);
+        } else {
+            self.behind.remove(&id);
+            self.fetches.remove(&id);
+        }
+        self.context.metrics.slow_watchers.add(self.behind.len() as i64 - before);
+    }
+
+    /// Moves the position over events that the ring has dropped. The joined watchers stay where they were.
+    pub fn jump(&mut self, position: i64) {
+        let joined: Vec<i64> = self.all.keys().filter(|id| !self.behind.contains(id)).copied().collect();
+        for id in joined {
+            let watcher = self.all.get_mut(&id).expect("the id is from this map");
+            watcher.done = watcher.done.max(self.position);
+            let is_behind = watcher.done < position;
+            self.set_behind(id, is_behind);
+        }
+        self.position = position;
+    }
+
+    /// Gives the joined watchers revisions that follow the position.
+    pub fn advance(&mut self, piece: &Piece) {
+        let (by_key, of_ranges, behind) = (&self.by_key, &self.of_ranges, &self.behind);
+        let joined = |event: &Event| {
+            by_key
+                .get(ring::key(event))
+                .into_iter()
+                .flatten()
+                .chain(of_ranges)
+                .filter(|id| !behind.contains(id))
+                .copied()
+        };
+        let (selected, mark) = select(&self.all, piece, joined);
+        self.position = self.position.max(mark);
+        self.send(selected, mark);
+    }
+
+    /// Gives a watcher that is behind revisions that follow its own position. It joins the others when it has reached them.
+    pub fn catch_up(&mut self, id: i64, piece: &Piece) {
+        let (selected, mark) = select(&self.all, piece, |_| [id].into_iter());
+        self.send(selected, mark);
+        let Some(watcher) = self.all.get_mut(&id) else { return };
+        watcher.done = watcher.done.max(mark);
+        let is_behind = watcher.done < self.position;
+        self.set_behind(id, is_behind);
+    }
+
+    /// Sends the position to each joined watcher that has asked for marks, and has had no event since the last call.
+    pub fn notify_quiet(&mut self) {
+        for (&watch_id, watcher) in self.all.iter_mut().filter(|(_, watcher)| watcher.request.progress_notify) {
+            if watcher.is_quiet && watcher.done <= self.position && !self.behind.contains(&watch_id) {
+                let header = self.context.header(self.position);
+                self.ready.push_back(WatchResponse { header, watch_id, ..Default::default() });
+            }
+            watcher.is_quiet = true;
+        }
+    }
+
+    /// One answer for each watcher, or fragments if it has asked for them.
+    fn send(&mut self, selected: BTreeMap<i64, Vec<Event>>, mark: i64) {
+        for (watch_id, events) in selected {
+            let Some(watcher) = self.all.get_mut(&watch_id) else { continue };
+            watcher.is_quiet = false;
+            self.context.metrics.events.inc_by(events.len() as u64);
+            let max_bytes = if watcher.request.fragment { self.context.config.max_request_bytes } else { usize::MAX };
+            let empty = WatchResponse { header: self.context.header(mark), watch_id, ..Default::default() };
+            let mut response = empty.clone();
+            let mut bytes = 0;
+            for event in events {
+                let weight = ring::weight(&event);
+                if bytes > 0 && bytes + weight > max_bytes {
+                    self.ready
+                        .push_back(WatchResponse { fragment: true, ..std::mem::replace(&mut response, empty.clone()) });
+                    bytes = 0;
+                }
+                bytes += weight;
+                response.events.push(event);
+            }
+            self.ready.push_back(response);
+        }
+    }
+}
+
+/// The events of a piece by watcher, and the revision up to which they are complete.
+fn select<I: Iterator<Item = i64>>(
+    watchers: &BTreeMap<i64, Watcher>,
+    piece: &Piece,
+    candidates: impl Fn(&Event) -> I,
+) -> (BTreeMap<i64, Vec<Event>>, i64) {
+    let mut selected = BTreeMap::<i64, Vec<Event>>::new();
+    let mut bytes = 0;
+    for commit in &piece.commits {
+        for event in &commit.events {
+            for id in candidates(event) {
+                let Some(event) = watchers[&id].select(commit.revision, event) else { continue };
+                bytes += ring::weight(&event);
+                selected.entry(id).or_default().push(event);
+            }
+        }
+        if bytes >= READY_BYTES {
+            return (selected, commit.revision);
+        }
+    }
+    (selected, piece.mark)
+}
+
+impl Drop for Watchers {
+    fn drop(&mut self) {
+        self.context.metrics.slow_watchers.sub(self.behind.len() as i64);
+    }
+}

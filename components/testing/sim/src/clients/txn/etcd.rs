@@ -1,0 +1,274 @@
+//! Processes with an etcd front and its clients: writers, readers of pages, callers of etcd's mutex, and a slow watcher.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use etcd::{Budget, Config, Error, Front, WatchStream};
+use futures::channel::mpsc::{UnboundedSender, unbounded};
+use futures::future::{join, join_all};
+use futures::{FutureExt, StreamExt};
+use observe::metrics::etcd::EtcdMetrics;
+use observe::{LeaseMetrics, Registry};
+use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest,
+};
+use types::{KeyRange, StoreId, successor};
+
+use super::clients::TxnClients;
+use super::user::User;
+use crate::check::txn::TxnEvent;
+use crate::node::txn::mix::Job;
+use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
+use crate::setup::shape::CLUSTER;
+
+const PROCESSES: u64 = 3;
+const KEYS: u64 = 6;
+/// About the time of a transaction.
+const MOMENT: Duration = Duration::from_millis(20);
+const ANY_MEMORY: Budget<'static> = &|_| Ok(());
+
+pub(super) fn add_to(clients: &mut TxnClients) {
+    for place in 1..=PROCESSES {
+        clients.add_worker(Arc::new(move |user| work(user, place).boxed()));
+    }
+}
+
+async fn work(user: Arc<User>, place: u64) {
+    if !user.port.shared.state.lock().is_working {
+        return;
+    }
+    let store = StoreId(place);
+    let config = Config {
+        cluster: CLUSTER,
+        store,
+        url: String::new(),
+        max_request_bytes: 1 << 20,
+        max_txn_operations: 8,
+        max_watchers: 8,
+        // For a few events, for some dozen, or for all.
+        ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),
+    };
+    let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
+    let front = Front::start(user.client.host().clone(), user.port.clone(), config, metrics, observe::discard_logger());
+    let client = &Client { user, front, place };
+    // Errors are part of a disturbed run.
+    let task = |kind: u64| async move {
+        while client.is_working() {
+            let _ = match kind {
+                0 => client.lock().await,
+                1 => client.list().await,
+                _ => client.change().await,
+            };
+            client.user.rest(client.user.mix().rest.max(MOMENT)).await;
+        }
+    };
+    let watcher = async {
+        while client.is_working() {
+            let _ = client.watch().await;
+            client.user.rest(MOMENT).await;
+        }
+    };
+    join(join_all((0..4).map(task)), watcher).await;
+}
+
+struct Client {
+    user: Arc<User>,
+    front: Front,
+    place: u64,
+}
+
+fn operations<const N: usize>(requests: [Request; N]) -> Vec<RequestOp> {
+    requests.map(|request| RequestOp { request: Some(request) }).to_vec()
+}
+
+fn prefix(text: &str) -> RangeRequest {
+    let KeyRange { start, end } = KeyRange::prefix(text);
+    RangeRequest { key: start, range_end: end, ..Default::default() }
+}
+
+fn revision(header: Option<ResponseHeader>) -> i64 {
+    header.unwrap_or_default().revision
+}
+
+impl Client {
+    fn is_working(&self) -> bool {
+        self.user.port.shared.state.lock().is_working
+    }
+
+    fn tell(&self, event: EtcdEvent) {
+        self.user.port.observe(TxnEvent::Etcd(event));
+    }
+
+    fn number(&self) -> u64 {
+        self.user.port.shared.recorder.number_request()
+    }
+
+    fn key(&self) -> Bytes {
+        format!("key/{}", self.user.within(1, KEYS)).into()
+    }
+
+    fn put(&self, key: Bytes, lease: i64) -> Request {
+        let value = format!("{:0VALUE_BYTES$}", self.user.number(Job::Blind)).into();
+        Request::RequestPut(PutRequest { key, value, lease, prev_kv: true, ..Default::default() })
+    }
+
+    async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        let call = self.number();
+        self.tell(EtcdEvent::Calls(call));
+        let response = self.front.txn(request.clone(), ANY_MEMORY).await?;
+        self.tell(EtcdEvent::Answered(call, Arc::new((request, response.clone()))));
+        Ok(response)
+    }
+
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        let call = self.number();
+        self.tell(EtcdEvent::Calls(call));
+        let response = self.front.range(request.clone(), ANY_MEMORY).await?;
+        let asked = TxnRequest { success: operations([Request::RequestRange(request)]), ..Default::default() };
+        let responses = vec![ResponseOp { response: Some(Response::ResponseRange(response.clone())) }];
+        let told = TxnResponse { header: response.header, succeeded: true, responses };
+        self.tell(EtcdEvent::Answered(call, Arc::new((asked, told))));
+        Ok(response)
+    }
+
+    /// Reads a key. If it is unchanged, writes it or other keys.
+    async fn change(&self) -> Result<(), Error> {
+        let read = RangeRequest { key: self.key(), ..Default::default() };
+        let found = self.range(read.clone()).await?.kvs.first().map_or(0, |pair| pair.mod_revision);
+        let target_union = Some(TargetUnion::ModRevision(found));
+        let unchanged =
+            Compare { key: read.key.clone(), target: CompareTarget::Mod.into(), target_union, ..Default::default() };
+        let delete = |key, range_end| Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: true });
+        let success = match self.user.within(0, 7) {
+            0 => operations([delete(self.key(), Bytes::new())]),
+            1 => operations([delete(self.key(), self.key()), Request::RequestRange(prefix("key/"))]),
+            2 => operations([self.put(self.key(), 0), self.put(self.key(), 0)]),
+            3 | 4 => operations([self.put(self.key(), 0)]),
+            _ => operations([self.put(read.key.clone(), 0)]),
+        };
+        let failure = operations([Request::RequestRange(read)]);
+        self.txn(TxnRequest { compare: vec![unchanged], success, failure }).await.map(drop)
+    }
+
+    /// Lists all keys in pages, as kube-apiserver does.
+    async fn list(&self) -> Result<(), Error> {
+        let mut request = RangeRequest { limit: 2, ..prefix("key/") };
+        loop {
+            let page = self.range(request.clone()).await?;
+            let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
+            request.key = successor(&last.key);
+            request.revision = if request.revision == 0 { revision(page.header) } else { request.revision };
+        }
+    }
+
+    /// Joins the queue of etcd's mutex, and asks for its owner in the same Txn. At times the lease is left to expire.
+    async fn lock(&self) -> Result<(), Error> {
+        let id = self.front.grant(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
+        let key = Bytes::from(format!("lock/{}", self.place));
+        let is_new = Compare { key: key.clone(), target: CompareTarget::Create.into(), ..Default::default() };
+        let (sort_order, sort_target) = (SortOrder::Ascend.into(), SortTarget::Create.into());
+        let owner = Request::RequestRange(RangeRequest { limit: 1, sort_order, sort_target, ..prefix("lock/") });
+        let success = operations([self.put(key, id), owner.clone()]);
+        self.txn(TxnRequest { compare: vec![is_new], success, failure: operations([owner]) }).await?;
+        self.user.rest(10 * MOMENT).await;
+        if self.user.one_in(8) { Ok(()) } else { self.front.revoke(LeaseRevokeRequest { id }).await.map(drop) }
+    }
+
+    /// One stream. It gets watches that begin now or a while ago, asks for progress, and is read with pauses.
+    async fn watch(&self) -> Result<(), Error> {
+        let mut starts = vec![revision(self.range(prefix("none")).await?.header)];
+        let (sender, requests) = unbounded();
+        let answers = self.front.watch(requests.boxed(), self.user.one_in(2));
+        let mut stream = Stream { number: self.number(), sender, answers, asked: Vec::new(), progress: 0 };
+        while self.is_working() && !self.user.one_in(100) {
+            match self.user.within(0, 9) {
+                0 | 1 if stream.asked.len() < 6 => {
+                    let keys = if self.user.one_in(3) {
+                        RangeRequest { key: self.key(), ..Default::default() }
+                    } else {
+                        prefix(self.user.pick(&["key/", "lock/"]))
+                    };
+                    let start_revision = if self.user.one_in(3) { 0 } else { self.user.pick(&starts) + 1 };
+                    let (key, range_end) = (keys.key, keys.range_end);
+                    let watch_id = stream.asked.len() as i64 + 1;
+                    let request = WatchCreateRequest {
+                        key,
+                        range_end,
+                        start_revision,
+                        watch_id,
+                        prev_kv: true,
+                        progress_notify: true,
+                        ..Default::default()
+                    };
+                    stream.asked.push(request.clone());
+                    stream.send(RequestUnion::CreateRequest(request));
+                    stream.ask_progress();
+                }
+                2 | 3 => stream.ask_progress(),
+                4 => self.user.rest(30 * MOMENT).await,
+                5 => starts = vec![starts[starts.len() - 1], revision(self.range(prefix("none")).await?.header)],
+                _ => {}
+            }
+            let host = self.user.client.host();
+            let until = host.now() + 5 * MOMENT;
+            while let Some(read) = host.before(until, self.read(&mut stream)).await {
+                read?;
+            }
+        }
+        // After the faults each watch reaches the present.
+        if !self.is_working() {
+            stream.progress = 0;
+            stream.ask_progress();
+            while stream.progress > 0 {
+                self.read(&mut stream).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, stream: &mut Stream) -> Result<(), Error> {
+        let response = stream.answers.next().await.ok_or(Error::Timeout)??;
+        let id = response.watch_id;
+        if response.created && !response.canceled {
+            let WatchCreateRequest { key, range_end, start_revision, .. } = stream.asked[id as usize - 1].clone();
+            let keys = KeyRange::new(key.clone(), if range_end.is_empty() { successor(&key) } else { range_end });
+            let after = if start_revision == 0 { revision(response.header) } else { start_revision - 1 };
+            self.tell(EtcdEvent::Watches { stream: stream.number, id, keys, after });
+        } else if !response.created {
+            stream.progress = stream.progress.saturating_sub(u64::from(id < 0));
+            self.tell(EtcdEvent::Told(stream.number, Arc::new(response)));
+        }
+        Ok(())
+    }
+}
+
+struct Stream {
+    number: u64,
+    sender: UnboundedSender<WatchRequest>,
+    answers: WatchStream,
+    /// The watch with the id 1 comes first.
+    asked: Vec<WatchCreateRequest>,
+    /// The progress requests without an answer.
+    progress: u64,
+}
+
+impl Stream {
+    fn send(&self, request: RequestUnion) {
+        self.sender
+            .unbounded_send(WatchRequest { request_union: Some(request) })
+            .expect("the answers hold the receiver");
+    }
+
+    fn ask_progress(&mut self) {
+        self.progress += 1;
+        self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+    }
+}
