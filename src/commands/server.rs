@@ -37,6 +37,12 @@ pub struct ServerArgs {
     /// The kind of the cluster (storage.api). Needed for transactions under TiKV's pd-server; a cluster of the other kind refuses the store.
     #[arg(long, value_enum, value_name = "KIND")]
     api: Option<Api>,
+    /// Serve etcd's clients at this address (etcd.addr). It needs a transactional cluster, and makes a new cluster one.
+    #[arg(long, value_name = "HOST:PORT")]
+    etcd_addr: Option<String>,
+    /// Where etcd's clients reach this server, when that is not --etcd-addr (etcd.advertise-addr).
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise_etcd_addr: Option<String>,
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
@@ -60,6 +66,8 @@ impl ServerArgs {
         server.single = self.single || (server.single && self.pd_endpoints.is_none());
         let labels = self.labels.as_ref().map(|labels| labels.iter().cloned().collect::<BTreeMap<_, _>>());
         set(&mut server.labels, &labels);
+        set(&mut config.etcd.addr, &self.etcd_addr);
+        set(&mut config.etcd.advertise_addr, &self.advertise_etcd_addr);
         set(&mut config.storage.api, &self.api.map(Into::into));
     }
 }

@@ -158,6 +158,11 @@ pub enum CtlCommand {
         #[command(subcommand)]
         command: Option<HoldCommand>,
     },
+    /// Prepare the keys of the etcd port after a restore.
+    Etcd {
+        #[command(subcommand)]
+        command: EtcdCommand,
+    },
     /// Show stores, remove a store, or take its leaders away.
     Store(StoreArgs),
     /// Show regions.
@@ -246,7 +251,7 @@ impl CtlCommand {
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
-            Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } => true,
+            Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } | Self::Etcd { .. } => true,
             _ => false,
         }
     }
@@ -257,6 +262,7 @@ impl CtlCommand {
             Self::Operator { command } => matches!(command, Some(OperatorCommand::Add(NewOperator::Split { .. }))),
             Self::ConsistencyCheck { regions } => regions.is_empty(),
             Self::Compact { range, .. } => range.given().next().is_some(),
+            Self::Etcd { .. } => true,
             Self::Locks(_) | Self::Region(_) | Self::Rule { .. } | Self::Split { .. } => true,
             _ => false,
         }
@@ -275,6 +281,14 @@ pub enum CoordinatorCommand {
     },
     /// Move the process `raftyard coordinator` into the stores of its cluster. Cannot be undone.
     MoveIn,
+}
+
+/// What may be done with the keys of the etcd port.
+#[derive(Clone, Debug, Subcommand)]
+pub enum EtcdCommand {
+    /// After a restore into the same cluster: have the next server that starts with --etcd-addr end all leases, and compact to the
+    /// present. No server may run with --etcd-addr meanwhile.
+    Reset,
 }
 
 /// `raftyard ctl locks`.

@@ -14,6 +14,7 @@ mod confirm;
 mod coordinator;
 pub mod data;
 pub mod error;
+mod etcd;
 mod everywhere;
 pub mod health;
 mod hold;
@@ -166,6 +167,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
         CtlCommand::Watch(wanted) => watch::run(args, cluster, output, wanted).await,
         CtlCommand::Hold { command } => hold::run(args, cluster, output, command.as_ref()).await,
+        CtlCommand::Etcd { command } => etcd::run(args, kind, output, command).await,
         CtlCommand::Store(wanted) => store::run(args, cluster, output, wanted).await,
         CtlCommand::Region(wanted) => region::run(cluster, output, wanted).await,
         CtlCommand::Operator { command } => operator::run(args, cluster, output, command.as_ref()).await,

@@ -41,6 +41,8 @@ const STORE_DIR: &str = "store-";
 pub struct ClusterPlan {
     /// The kind; with `Auto`, a fresh cluster is open, and any other keeps its kind.
     pub api: Api,
+    /// The etcd port of the first store, if the stores have one.
+    pub etcd_addr: Option<String>,
     /// Stores, unless the data directory holds more of them.
     pub stores: usize,
     /// Regions that a fresh cluster begins with.
@@ -54,7 +56,7 @@ pub struct LocalCluster {
     entrance: Entrance,
     /// The kind, once a client has decided it.
     pub(super) decided: OnceLock<ClusterKind>,
-    data_dir: PathBuf,
+    plan: ClusterPlan,
     pub(super) members: BTreeMap<StoreId, Member>,
     /// The network between the stores.
     pub(super) network: Network,
@@ -92,11 +94,10 @@ impl LocalCluster {
         let may_found = matches!(entrance, Entrance::Hosted { .. }) && known.iter().all(|number| *number == 1);
         let members = BTreeMap::new();
         let network = Network::new(env.runtime.clone());
-        let data_dir = plan.data_dir.clone();
-        let mut cluster = Self { entrance, decided: OnceLock::new(), data_dir, members, network, env };
+        let mut cluster = Self { entrance, decided: OnceLock::new(), plan: plan.clone(), members, network, env };
         let (sender, started) = sync_channel(numbers.len());
         for (before, number) in numbers.iter().enumerate() {
-            let mut config = store_config(&plan.data_dir, cluster.entrance.addresses().0, *number, numbers.len());
+            let mut config = store_config(plan, cluster.entrance.addresses().0, *number, numbers.len());
             if may_found && before == 0 {
                 (config.server.founds, config.coordinator) = (true, settings.coordinator.clone());
             }
@@ -129,7 +130,7 @@ impl LocalCluster {
         };
         for number in numbers {
             (ident.store, ident.instance) = (StoreId(*number as u64), runtime::entropy_seed().into());
-            intent::write(&store_dir(&self.data_dir, *number), ident).map_err(NodeError::from)?;
+            intent::write(&store_dir(&self.plan.data_dir, *number), ident).map_err(NodeError::from)?;
         }
         Ok(())
     }
@@ -145,7 +146,7 @@ impl LocalCluster {
         }
         let number = (1..).find(|number| !taken.contains(number)).expect("numbers do not end");
         let before: BTreeSet<StoreId> = self.members.keys().copied().collect();
-        let config = store_config(&self.data_dir, self.entrance.addresses().0, number, taken.len() + 1);
+        let config = store_config(&self.plan, self.entrance.addresses().0, number, taken.len() + 1);
         let (sender, started) = sync_channel(1);
         self.start_in_background(config, number, sender)?;
         loop {
@@ -200,6 +201,7 @@ impl LocalCluster {
         let node = node?;
         node.address().clone_into(&mut config.server.addr);
         node.status_address().clone_into(&mut config.server.status_addr);
+        node.etcd_address().unwrap_or_default().clone_into(&mut config.etcd.addr);
         self.members.insert(node.store_id(), Member { config, node: Some(node), number });
         self.entrance.lead_to(self.nodes().next());
         Ok(())
@@ -208,6 +210,15 @@ impl LocalCluster {
     /// The coordinator's addresses: for clients and stores, and for status requests.
     pub fn coordinator_addresses(&self) -> (&str, &str) {
         self.entrance.addresses()
+    }
+
+    /// The etcd ports of the stores.
+    pub fn etcd_addresses(&self) -> Vec<&str> {
+        self.members
+            .values()
+            .map(|member| member.config.etcd.addr.as_str())
+            .filter(|address| !address.is_empty())
+            .collect()
     }
 
     /// The running store that leads a hosted coordinator, by its own knowledge.
@@ -330,13 +341,17 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
 /// Shares of the machine that stay free for stores that are added later.
 const SPARE_SHARES: usize = 2;
 
-fn store_config(data_dir: &Path, endpoint: &str, number: usize, stores: usize) -> Config {
+fn store_config(plan: &ClusterPlan, endpoint: &str, number: usize, stores: usize) -> Config {
     let mut config = Config::default();
     let server = &mut config.server;
     server.addr = ports::store(number);
     server.status_addr = ports::store_status(number);
-    server.data_dir = store_dir(data_dir, number);
+    server.data_dir = store_dir(&plan.data_dir, number);
     server.pd_endpoints = vec![endpoint.to_owned()];
+    if let Some(first) = &plan.etcd_addr {
+        config.etcd.addr = ports::etcd(first, number);
+        config.storage.api = plan.api;
+    }
     config.fit(Machine::of_process().shared_by(stores + SPARE_SHARES), |_| false);
     config
 }
@@ -370,7 +385,7 @@ mod tests {
     use super::*;
 
     fn plan(stores: usize, regions: usize) -> ClusterPlan {
-        ClusterPlan { api: Api::Auto, stores, regions, data_dir: PathBuf::from("/d") }
+        ClusterPlan { api: Api::Auto, etcd_addr: None, stores, regions, data_dir: PathBuf::from("/d") }
     }
 
     #[test]
@@ -387,7 +402,7 @@ mod tests {
 
     #[test]
     fn stores_have_their_own_places() {
-        let [one, two] = [1, 2].map(|number| store_config(Path::new("/d"), "127.0.0.1:2379", number, 2).server);
+        let [one, two] = [1, 2].map(|number| store_config(&plan(2, 1), "127.0.0.1:2379", number, 2).server);
         assert_ne!((&one.addr, &one.status_addr, &one.data_dir), (&two.addr, &two.status_addr, &two.data_dir));
         assert_eq!(one.pd_endpoints, ["127.0.0.1:2379"]);
     }

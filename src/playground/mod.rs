@@ -60,6 +60,10 @@ pub struct PlaygroundArgs {
     /// The kind of a fresh cluster. Without the flag the first client decides: a load, traffic or `put` makes the cluster raw.
     #[arg(long, value_enum, value_name = "KIND")]
     api: Option<Api>,
+    /// Serve etcd's clients: the first store at this address, and the other stores at the next ports. Makes a fresh cluster
+    /// transactional.
+    #[arg(long, value_name = "HOST:PORT")]
+    etcd_addr: Option<String>,
     /// Stores.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u16).range(1..=MAX_STORES as i64))]
     stores: u16,
@@ -121,7 +125,8 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
 
 fn play(args: &PlaygroundArgs, data_dir: &DataDir, env: PlaygroundEnv) -> Result<(), PlaygroundError> {
     let plan = ClusterPlan {
-        api: args.api.map(Into::into).unwrap_or_default(),
+        api: args.api.or(args.etcd_addr.as_ref().map(|_| Api::Txn)).map(Into::into).unwrap_or_default(),
+        etcd_addr: args.etcd_addr.clone(),
         stores: args.stores.into(),
         regions: args.regions as usize,
         data_dir: data_dir.path().to_owned(),

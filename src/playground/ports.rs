@@ -22,6 +22,14 @@ pub fn store_status(number: usize) -> String {
     format!("127.0.0.1:{}", 20180 + number)
 }
 
+/// The etcd port of a store, if that of the first store is `first`. Any other text stays, so that the store's check names it.
+pub fn etcd(first: &str, number: usize) -> String {
+    match first.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?))) {
+        Some((host, port @ 1..)) => format!("{host}:{}", usize::from(port) + number - 1),
+        _ => first.to_owned(),
+    }
+}
+
 /// Those of the usual addresses of a coordinator and `stores` stores that are not among the `actual` ones, because
 /// others use them.
 pub fn in_use_by_others(stores: usize, actual: &[&str]) -> Vec<String> {

@@ -95,6 +95,10 @@ impl Session {
         writeln!(out, "{}", tables::regions(&self.cluster.regions(), REGIONS_AT_START))?;
         writeln!(out, "{}", kind(self.cluster.kind()?))?;
         writeln!(out, "coordinator: {address} (clients connect here), status http://{status}")?;
+        let etcd = self.cluster.etcd_addresses().join(",");
+        if !etcd.is_empty() {
+            writeln!(out, "etcd's clients: etcdctl --endpoints {etcd}")?;
+        }
         let addresses = stores.iter().flat_map(|store| [store.address.as_str(), &store.status_address]);
         let addresses: Vec<&str> = addresses.chain([address, status]).collect();
         let taken = ports::in_use_by_others(stores.len(), &addresses);

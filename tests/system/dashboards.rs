@@ -44,7 +44,8 @@ fn panels(dashboard: &str) -> Vec<Value> {
 
 #[test]
 fn every_panel_says_what_to_do_and_has_a_unit() {
-    for dashboard in DASHBOARDS {
+    // The playground of the other tests has no etcd port. The tests of that port look for the metrics of its dashboard.
+    for dashboard in DASHBOARDS.into_iter().chain(["etcd"]) {
         let panels = panels(dashboard);
         assert!(!panels.is_empty());
         assert_eq!(panels.iter().map(|panel| panel["id"].as_u64()).collect::<BTreeSet<_>>().len(), panels.len());

@@ -12,6 +12,7 @@ mod command_line;
 mod ctl;
 mod dashboards;
 mod embedding;
+mod etcd;
 mod expiry;
 mod failpoints;
 mod faults;

@@ -20,6 +20,7 @@
 //! | `notices` | the stream of a watch of raw keys |
 //! | [`pd`] | the coordinator's gRPC services |
 //! | [`http`] | the coordinator's HTTP paths, and the status port |
+//! | [`etcd`] | the etcd port: gRPC and the JSON gateway |
 //! | [`data_dir`] | the small files beside the engines |
 //! | `error` | [`NodeError`]: why a process cannot start or go on |
 //! | [`cluster`] | how a process founds, joins and finds its cluster |
@@ -32,6 +33,7 @@ pub mod cluster;
 pub mod config;
 pub mod data_dir;
 mod error;
+pub mod etcd;
 pub mod health;
 pub mod http;
 pub mod kv;

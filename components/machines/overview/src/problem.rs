@@ -137,6 +137,8 @@ kinds! {
     SweepsFail = "sweeps-fail",
     /// Key leases stay after their time.
     KeyLeasesStay = "key-leases-stay",
+    /// An etcd port does not serve, or its watches stand still.
+    EtcdStuck = "etcd-stuck",
     /// A store does not free the garbage in its blob files.
     BlobGarbageStays = "blob-garbage-stays",
     /// A store has not deleted expired keys for long.

@@ -9,6 +9,7 @@ mod budget;
 mod coordinator;
 mod derived;
 mod error;
+mod etcd;
 mod gc;
 mod known;
 mod kv;
@@ -36,6 +37,7 @@ use types::ClusterId;
 pub use self::budget::Chosen;
 pub use self::coordinator::CoordinatorConfig;
 pub use self::error::{ConfigError, Origin};
+pub use self::etcd::EtcdConfig;
 pub use self::gc::{GcConfig, Walks};
 pub use self::kv::KvConfig;
 pub use self::load::Loaded;
@@ -70,6 +72,8 @@ pub struct Config {
     pub txn: TxnConfig,
     /// The collection of old versions.
     pub gc: GcConfig,
+    /// The port for etcd's clients.
+    pub etcd: EtcdConfig,
     /// Raft and the pollers.
     pub raftstore: RaftstoreConfig,
     /// The log engine.
@@ -106,12 +110,17 @@ impl Config {
         config
     }
 
+    /// The kind that a store asks for. An etcd port needs transactions.
+    pub(crate) fn api(&self) -> Api {
+        if self.etcd.is_on() { Api::Txn } else { self.storage.api }
+    }
+
     /// The settings of the coordinator that a store hosts, for a cluster that would get the id `fresh`.
     pub(crate) fn hosted_coordinator(&self, fresh: ClusterId) -> metadata::CoordinatorConfig {
         let mut settings = self.coordinator.clone();
         // A founder must fit its own cluster.
-        if self.storage.api != Api::Auto {
-            settings.api = self.storage.api;
+        if self.api() != Api::Auto {
+            settings.api = self.api();
         }
         if self.server.single {
             (settings.replicas, settings.initial_stores) = (1, 1);
@@ -138,6 +147,7 @@ impl Config {
             self.storage.validate(),
             self.txn.validate(),
             self.gc.validate(),
+            self.etcd.validate(&self.server, &self.storage),
             self.log.validate(),
             self.security.validate(),
             self.raftstore.validate(),
@@ -246,6 +256,10 @@ mod tests {
             ),
             ("[raftstore]\nregion-split-size = 1_000_000\nregion-max-size = 1_000_000", "raftstore.region-max-size"),
             ("[txn]\nmax-watches = 5000", "txn.max-watches"),
+            ("[etcd]\naddr = 'http://a:1'", "etcd.addr"),
+            ("[etcd]\naddr = '127.0.0.1:20160'", "etcd.addr"),
+            ("[etcd]\naddr = 'a:1'\n[storage]\napi = 'raw'", "etcd.addr"),
+            ("[etcd]\nmax-request-bytes = '8MiB'", "etcd.max-request-bytes"),
             ("[gc]\nlife-time = '999ms'", "gc.life-time"),
             ("[gc]\nlife-time = '9000h'", "gc.life-time"),
             ("[raftstore]\nmax-unwritten-bytes = 0", "raftstore.max-unwritten-bytes"),

@@ -32,5 +32,10 @@ mod txn;
 mod unserved;
 
 pub use self::forward::Forwarder;
+pub(crate) use self::limits::SharedBounds;
+pub(crate) use self::limits::intake::Held;
+#[cfg(test)]
+pub(crate) use self::limits::intake::Intake;
+pub(crate) use self::limits::outgoing::{Outgoing, Reservations};
 pub use self::service::TikvService;
 pub use self::txn::{Transactions, TxnDependencies};

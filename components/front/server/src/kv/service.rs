@@ -28,6 +28,7 @@ use super::feed::{self, FeedService};
 use super::forward::Forwarder;
 use super::grpc::Guarded;
 use super::header::WrongCluster;
+use super::limits::SharedBounds;
 use super::limits::deadline;
 use super::limits::intake::Intake;
 use super::limits::outgoing::{Reservations, delivery, with_reservations};
@@ -43,6 +44,7 @@ pub struct TikvService {
     evaluator: Arc<Evaluator>,
     splits: Splits,
     health: HealthFeedbacks,
+    intake: Arc<Intake>,
 }
 
 impl TikvService {
@@ -56,7 +58,17 @@ impl TikvService {
     ) -> Self {
         let evaluator = Arc::new(Evaluator::new(store, splits.kind_check().clone(), transactions, config, metrics));
         let health = HealthFeedbacks { evaluator: Arc::clone(&evaluator), last: Arc::default() };
-        Self { evaluator, splits, health }
+        Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
+    }
+
+    /// The service's bounds, for another port of the store.
+    pub(crate) fn bounds(&self) -> SharedBounds {
+        let Evaluator { admission, answers, .. } = &*self.evaluator;
+        SharedBounds {
+            intake: Arc::clone(&self.intake),
+            admission: Arc::clone(admission),
+            answers: Arc::clone(answers),
+        }
     }
 
     /// Adds this service to `routes`, with those for other stores, tools, backups and watches. All share the store's bounds. Messages up
@@ -64,7 +76,7 @@ impl TikvService {
     pub fn add_to(self, routes: Routes, forwarder: Option<Forwarder>) -> Routes {
         let evaluator = Arc::clone(&self.evaluator);
         let limit = evaluator.config.max_message_bytes;
-        let intake = Intake::new(limit);
+        let intake = Arc::clone(&self.intake);
         let answers = Arc::clone(&evaluator.answers);
         let layers = LayersServer::new(LayersService(Arc::clone(&evaluator))).max_decoding_message_size(limit);
         let feed = FeedServer::new(FeedService::new(Arc::clone(&evaluator)))

@@ -51,18 +51,19 @@ pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
     let mut problems: Vec<NodeError> =
         [security, self::data_dir(data_dir, role)].into_iter().filter_map(Result::err).collect();
     if !is_running(data_dir) {
-        problems.extend(ports([addr, status_addr]));
+        let etcd = Some(config.etcd.addr.as_str()).filter(|_| role == NodeRole::Store && config.etcd.is_on());
+        problems.extend(ports([addr, status_addr].into_iter().chain(etcd)));
     }
     problems
 }
 
-/// Listens on both at a time, for they may be one port under two names.
-fn ports(addresses: [&str; 2]) -> Vec<NodeError> {
+/// Listens on all at a time, for two may be one port under two names.
+fn ports<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<NodeError> {
     let runtime = match NodeRuntime::new("check", 1) {
         Ok(runtime) => runtime,
         Err(error) => return vec![error],
     };
-    let listening = addresses.map(|address| runtime.block_on(listen(address, address)));
+    let listening: Vec<_> = addresses.map(|address| runtime.block_on(listen(address, address))).collect();
     listening.into_iter().filter_map(Result::err).collect()
 }
 

@@ -10,6 +10,7 @@ mod allocator;
 pub mod check;
 mod coordinator;
 mod early_port;
+mod etcd_port;
 mod listen;
 pub mod memory;
 mod observer;

@@ -8,6 +8,7 @@ use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
 use coordinator::discovery::Hosted;
 use net::{Bounds, Port, grpc};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
+use observe::metrics::store::StoreSize;
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
 use proto::metapb;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
@@ -21,6 +22,7 @@ use transport::{
 use types::{ClusterKind, StoreId};
 
 use super::early_port;
+use super::etcd_port::{EtcdParts, EtcdPort};
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
 use super::serving::{Opening, ServingNode, Started, claim_engines};
@@ -57,6 +59,7 @@ pub struct StoreRole {
     store: StoreHandle,
     hosted: Hosted,
     services: PdServices,
+    etcd_address: Option<String>,
 }
 
 impl StoreNode {
@@ -99,6 +102,11 @@ impl StoreNode {
         &self.started.role.hosted
     }
 
+    /// Where etcd's clients reach it, if it has that port.
+    pub fn etcd_address(&self) -> Option<&str> {
+        self.started.role.etcd_address.as_deref()
+    }
+
     /// Its id.
     pub fn store_id(&self) -> StoreId {
         self.handle().ident().store
@@ -132,8 +140,10 @@ async fn start(
     let server = &config.server;
     let Opening { ports, listener, security, guard, starting, shown, started, .. } =
         Opening::new(NodeRole::Store, config, registry, logger, runtime).await?;
+    let etcd_port = EtcdPort::listen(config).await?;
+    let etcd_address = etcd_port.as_ref().map(|port| port.address.clone());
     starting.wait_for("the store opens its data");
-    let api = config.storage.api.kind();
+    let api = config.api().kind();
     let engines = claim_engines(NodeRole::Store, api.unwrap_or(ClusterKind::Open), config, logger)?;
     let description = describe(config, &ports.address, &ports.status_address, started);
     let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
@@ -241,6 +251,7 @@ async fn start(
     let running = store.start(&ThreadSpawner)?;
 
     let metrics = Arc::new(ServerMetrics::new(registry, ident.store));
+    let used_bytes = store_metrics.size[StoreSize::Used].clone();
     let differing = inbox.differing().clone();
     let env = node::agent::AgentEnv {
         store: handle.clone(),
@@ -253,9 +264,26 @@ async fn start(
     let agent = Agent::new(clock.now(), agent_config, env, unregistered).with_description(description);
     let splits = Splits::new(handle.clone(), agent.split_requests(), Some(agent.kinds()), logger.clone());
 
-    let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
     let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
+    let connections = ConnectionMetrics::new(registry, Some(ident.store));
+    let front = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {
+        port.serve(EtcdParts {
+            config,
+            runtime,
+            registry,
+            ident,
+            transactions,
+            pd: &pd,
+            bounds: kv.bounds(),
+            security: security.clone(),
+            connections: connections.clone(),
+            used_bytes,
+            logger: &logger,
+        })
+    });
+    let collection =
+        transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions).with(front));
     let forwarder = Forwarder::new(security.clone(), {
         let addresses = Arc::clone(&addresses);
         let hosted = hosted.clone();
@@ -275,7 +303,6 @@ async fn start(
         .initial_stream_window_size(config.connection_window_bytes() / 2)
         .accept_http1(true)
         .add_routes(read_only::guard(routes, &security));
-    let connections = ConnectionMetrics::new(registry, Some(ident.store));
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port);
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
@@ -302,7 +329,7 @@ async fn start(
     runtime.spawn(Arc::clone(&observer).fail_with(objection));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &ports.address, "status_address" => &ports.status_address);
-    Ok(Started { ports, running, failed, logger, role: StoreRole { store: handle, hosted, services } })
+    Ok(Started { ports, running, failed, logger, role: StoreRole { store: handle, hosted, services, etcd_address } })
 }
 
 fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u64) -> AgentConfig {

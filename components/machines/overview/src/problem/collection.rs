@@ -19,7 +19,7 @@ const STORE_BARRIER: &str = "raftyard-store-";
 
 pub(super) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
     let versions = standstill(poll, summary, unix_ms).into_iter().chain(failing_gc(poll));
-    versions.chain(stale_locks(poll)).chain(late_reapers(poll)).collect()
+    versions.chain(stale_locks(poll)).chain(late_reapers(poll)).chain(stuck_etcd_ports(poll)).collect()
 }
 
 /// A sentence for a cluster whose stores leave the safe points to others.
@@ -100,6 +100,13 @@ fn failing_gc(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.collections().filter_map(|(store, collection)| {
         let text = format!("Store {store} cannot delete old versions: {}.", collection.last_gc_error.as_ref()?);
         Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text))
+    })
+}
+
+fn stuck_etcd_ports(poll: &Poll) -> impl Iterator<Item = Problem> {
+    poll.collections().filter_map(|(store, collection)| {
+        let text = format!("The etcd port of store {store} is stuck: {}.", collection.etcd_trouble.as_ref()?);
+        Some(Problem::of_store(Kind::EtcdStuck, StoreId(store), text))
     })
 }
 

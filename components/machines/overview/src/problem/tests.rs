@@ -583,6 +583,13 @@ fn gc_passes_that_fail_are_a_problem_while_the_safe_point_moves() {
 }
 
 #[test]
+fn a_stuck_etcd_port_is_a_problem() {
+    let found = find(&collecting(|store, now| now.etcd_trouble = (store == 2).then(|| "no answer".to_owned())));
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
+    assert_eq!(found, [(Kind::EtcdStuck, "The etcd port of store 2 is stuck: no answer.")]);
+}
+
+#[test]
 fn a_reaper_that_is_behind_is_a_problem() {
     let found = find(&collecting(|store, now| now.lease_trouble = (store == 2).then(|| "no answer".to_owned())));
     let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();

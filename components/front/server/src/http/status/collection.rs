@@ -29,6 +29,7 @@ const MAX_LOCKS: usize = 1 << 20;
 pub struct CollectionStatus {
     store: StoreHandle,
     transactions: Transactions,
+    front: Option<etcd::Front>,
     seen: Arc<Mutex<Seen>>,
 }
 
@@ -42,7 +43,13 @@ struct Seen {
 impl CollectionStatus {
     /// For a store that serves transactions, or may come to serve them.
     pub fn new(store: StoreHandle, transactions: Transactions) -> Self {
-        Self { store, transactions, seen: Arc::default() }
+        Self { store, transactions, front: None, seen: Arc::default() }
+    }
+
+    /// Also tells the troubles of the store's etcd front.
+    #[must_use]
+    pub(crate) fn with(self, front: Option<etcd::Front>) -> Self {
+        Self { front, ..self }
     }
 
     /// Searches for locks below the GC safe point, again and again. Reads the engine and the memory directly, and so wakes no region.
@@ -88,7 +95,8 @@ impl CollectionStatus {
             last_error: status.trouble,
             last_gc_error: tasks.last_gc_error(),
             stale_locks: seen.stale_locks.clone(),
-            lease_trouble: None,
+            lease_trouble: self.front.as_ref().and_then(etcd::Front::lease_trouble),
+            etcd_trouble: self.front.as_ref().and_then(etcd::Front::trouble),
         })
     }
 }

@@ -37,6 +37,11 @@ impl Intake {
         Arc::new(Self { max_bytes, bytes: AtomicUsize::new(0) })
     }
 
+    /// An empty part of the budget, for one request.
+    pub(crate) fn hold(self: &Arc<Self>) -> Held {
+        Held { intake: Arc::clone(self), bytes: 0 }
+    }
+
     /// Watches over the messages of a request, and unpacks them.
     pub(crate) fn wrap(self: &Arc<Self>, request: http::Request<Body>) -> http::Request<Body> {
         let (mut parts, body) = request.into_parts();
@@ -44,14 +49,14 @@ impl Intake {
         if is_packed {
             parts.headers.insert(ENCODING, http::HeaderValue::from_static("identity"));
         }
-        let held = Held { intake: Arc::clone(self), bytes: 0 };
+        let held = self.hold();
         let messages = if is_packed { Messages::Packed(BytesMut::new()) } else { Messages::Plain(Position::default()) };
         http::Request::from_parts(parts, Body::new(Incoming { body, messages, held, stop: None }))
     }
 }
 
 /// What one request holds of the budget.
-struct Held {
+pub(crate) struct Held {
     intake: Arc<Intake>,
     bytes: usize,
 }
@@ -59,7 +64,7 @@ struct Held {
 impl Held {
     /// # Errors
     /// When the budget does not have so many bytes.
-    fn set(&mut self, bytes: usize) -> Result<(), Status> {
+    pub(crate) fn set(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes <= self.bytes {
             self.intake.bytes.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
         } else {

@@ -5,3 +5,12 @@ pub(super) mod answers;
 pub(super) mod deadline;
 pub(super) mod intake;
 pub(super) mod outgoing;
+
+use std::sync::Arc;
+
+/// The bounds that all ports of a store share.
+pub(crate) struct SharedBounds {
+    pub(crate) intake: Arc<intake::Intake>,
+    pub(crate) admission: Arc<admission::Admission>,
+    pub(crate) answers: Arc<answers::Answers>,
+}

@@ -103,7 +103,7 @@ impl Transactions {
     }
 
     /// The store's own client.
-    pub(in crate::kv) fn client(&self) -> &txn::Client {
+    pub(crate) fn client(&self) -> &txn::Client {
         &self.0.client
     }
 

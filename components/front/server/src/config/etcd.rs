@@ -1,0 +1,67 @@
+//! The section `[etcd]`.
+
+use super::error::{at_least, between};
+use super::section::section;
+use super::{Api, ConfigError, ServerConfig, StorageConfig, address};
+
+/// A value of this size fits an entry of the log, beside its key and its lease.
+const MAX_REQUEST_BYTES: usize = 7 << 20;
+const MAX_TXN_OPS: usize = 16 << 10;
+
+section! {
+    /// The port for etcd's clients.
+    EtcdConfig {
+        /// Where to listen for etcd's clients: `host:port`; empty for no such port.
+        addr: String = String::new();
+        /// Where clients reach this port, when that is not `addr`. Empty for `addr`, or, when that is every address of the machine,
+        /// for its port at the host of `server.advertise-addr`.
+        advertise_addr: String = String::new();
+        /// The largest write.
+        max_request_bytes: usize = 1536 << 10;
+        /// The most compares of a Txn, and the most operations in each of its branches.
+        max_txn_ops: usize = 128;
+        /// The most watches at this server.
+        max_watchers: usize = 100_000;
+    }
+}
+
+impl EtcdConfig {
+    /// Whether the server has the port.
+    pub fn is_on(&self) -> bool {
+        !self.addr.is_empty()
+    }
+
+    /// Where clients reach the port.
+    pub fn advertised(&self, server: &ServerConfig) -> String {
+        address::advertised_status(&self.addr, &self.advertise_addr, server.advertised())
+    }
+
+    pub(super) fn validate(&self, server: &ServerConfig, storage: &StorageConfig) -> Result<(), ConfigError> {
+        ConfigError::all([
+            self.validate_port(server, storage),
+            between("etcd.max-request-bytes", self.max_request_bytes, 1024, MAX_REQUEST_BYTES),
+            between("etcd.max-txn-ops", self.max_txn_ops, 1, MAX_TXN_OPS),
+            at_least("etcd.max-watchers", self.max_watchers, 1),
+        ])
+    }
+
+    fn validate_port(&self, server: &ServerConfig, storage: &StorageConfig) -> Result<(), ConfigError> {
+        if !self.is_on() {
+            return Ok(());
+        }
+        if storage.api == Api::Raw || storage.enable_ttl {
+            return Err(ConfigError::value(
+                "etcd.addr",
+                "needs a transactional cluster, and [storage] asks for raw keys: remove one of the two",
+            ));
+        }
+        if [&server.addr, &server.status_addr].contains(&&self.addr) && !self.addr.ends_with(":0") {
+            return Err(ConfigError::value(
+                "etcd.addr",
+                format!("is {:?}, which [server] has too: give another port", self.addr),
+            ));
+        }
+        // The port has no status of its own.
+        address::check("etcd", [&self.addr, &self.advertised(server), "none:0", "none:0"])
+    }
+}

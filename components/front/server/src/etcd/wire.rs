@@ -1,0 +1,277 @@
+//! The two protocols of the etcd port: how each one frames messages and tells errors.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::stream::{self, BoxStream, StreamExt};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use prost::Message;
+use serde::de::IgnoredAny;
+use serde_json::{Deserializer, Value, json};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use super::json::{FromJson, ToJson};
+use crate::kv::Held;
+
+/// A message of gRPC begins with a flag and its length.
+const HEAD_BYTES: usize = 5;
+/// How long a client may stop in the middle of a message.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wire {
+    Grpc,
+    Json,
+}
+
+/// The status of an error of the front.
+pub(super) fn status(error: &etcd::Error) -> Status {
+    Status::new(Code::from_i32(error.grpc_code()), error.to_string())
+}
+
+impl Wire {
+    pub(super) fn decode<T: Message + Default + FromJson>(self, message: Bytes) -> Result<T, Status> {
+        let decoded = match self {
+            Self::Grpc => T::decode(message).map_err(|error| error.to_string()),
+            Self::Json => {
+                let value = serde_json::from_slice::<Value>(&message).map_err(|error| error.to_string());
+                value.and_then(|value| T::from_json(&value))
+            }
+        };
+        decoded.map_err(Status::invalid_argument)
+    }
+
+    /// The bytes of an answer. On a stream the gateway wraps each answer, and gives it a line.
+    pub(super) fn encode(self, answer: &(impl Message + ToJson), is_streamed: bool) -> Bytes {
+        if self == Self::Json {
+            let mut text = String::from(if is_streamed { "{\"result\":" } else { "" });
+            answer.write_json(&mut text);
+            text.push_str(if is_streamed { "}\n" } else { "" });
+            return text.into();
+        }
+        let length = answer.encoded_len();
+        let mut bytes = Vec::with_capacity(HEAD_BYTES + length);
+        bytes.put_u8(0);
+        bytes.put_u32(length as u32);
+        answer.encode(&mut bytes).expect("a vector grows");
+        bytes.into()
+    }
+
+    /// The response with one answer.
+    pub(super) fn answer(self, encoded: Bytes) -> Response {
+        match self {
+            Self::Grpc => self.response(stream::iter([Frame::data(encoded), self.end(&Status::ok(""))]).boxed()),
+            Self::Json => ([(CONTENT_TYPE, "application/json")], encoded).into_response(),
+        }
+    }
+
+    /// The response of a call that has failed before its first answer.
+    pub(super) fn refusal(self, status: Status) -> Response {
+        if self == Self::Grpc {
+            return status.into_http();
+        }
+        let body = json!({ "error": status.message(), "message": status.message(), "code": status.code() as i32 });
+        (http_status(status.code()), axum::Json(body)).into_response()
+    }
+
+    /// The response with a stream of answers. It ends at the first error.
+    pub(super) fn stream(self, answers: BoxStream<'static, Result<Bytes, Status>>) -> Response {
+        let frames = stream::unfold(Some(answers), move |answers| async move {
+            let mut answers = answers?;
+            match answers.next().await {
+                Some(Ok(encoded)) => Some((Frame::data(encoded), Some(answers))),
+                Some(Err(status)) => Some((self.end(&status), None)),
+                None => (self == Self::Grpc).then(|| (self.end(&Status::ok("")), None)),
+            }
+        });
+        self.response(frames.boxed())
+    }
+
+    fn response(self, frames: BoxStream<'static, Frame<Bytes>>) -> Response {
+        let kind = if self == Self::Grpc { "application/grpc" } else { "application/json" };
+        let mut response = Response::new(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        response
+    }
+
+    fn end(self, status: &Status) -> Frame<Bytes> {
+        if self == Self::Grpc {
+            let mut trailers = HeaderMap::new();
+            status.add_header(&mut trailers).expect("the message is escaped");
+            return Frame::trailers(trailers);
+        }
+        let http = http_status(status.code());
+        let error = json!({
+            "grpc_code": status.code() as i32,
+            "http_code": http.as_u16(),
+            "message": status.message(),
+            "http_status": http.canonical_reason(),
+        });
+        Frame::data(format!("{}\n", json!({ "error": error })).into())
+    }
+
+    /// Takes the first message from the buffer, if all of it is there.
+    fn split(self, buffer: &mut BytesMut, max_bytes: usize) -> Result<Option<Bytes>, Status> {
+        let too_large = |bytes| {
+            Status::resource_exhausted(format!("grpc: received message larger than max ({bytes} vs. {max_bytes})"))
+        };
+        if self == Self::Json {
+            // The parser reads from the start each time, so it runs only when an object may have ended.
+            let may_end = buffer.trim_ascii_end().ends_with(b"}") || buffer.len() < 1024;
+            let mut values = Deserializer::from_slice(buffer).into_iter::<IgnoredAny>();
+            return match may_end.then(|| values.next()).flatten() {
+                Some(Ok(_)) => {
+                    let length = values.byte_offset();
+                    Ok(Some(buffer.split_to(length).freeze()))
+                }
+                Some(Err(error)) if !error.is_eof() => Err(Status::invalid_argument(error.to_string())),
+                // Base64 needs a third more than the bytes.
+                _ if buffer.len() > 2 * max_bytes => Err(too_large(buffer.len())),
+                _ => Ok(None),
+            };
+        }
+        let Some(&[is_packed, length @ ..]) = buffer.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
+        let length = u32::from_be_bytes(length) as usize;
+        if is_packed != 0 {
+            return Err(Status::unimplemented("raftyard: the etcd port takes no compressed messages"));
+        }
+        if length > max_bytes {
+            return Err(too_large(length));
+        }
+        if buffer.len() < HEAD_BYTES + length {
+            return Ok(None);
+        }
+        buffer.advance(HEAD_BYTES);
+        Ok(Some(buffer.split_to(length).freeze()))
+    }
+}
+
+/// As etcd's gateway has them.
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::FailedPrecondition => StatusCode::PRECONDITION_FAILED,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// The messages in the body of a request.
+pub(super) struct Messages {
+    wire: Wire,
+    body: BodyDataStream,
+    buffer: BytesMut,
+    max_bytes: usize,
+    /// The buffer's part of the memory for unfinished messages.
+    held: Held,
+}
+
+impl Messages {
+    pub(super) fn new(wire: Wire, body: Body, max_bytes: usize, held: Held) -> Self {
+        Self { wire, body: body.into_data_stream(), buffer: BytesMut::new(), max_bytes, held }
+    }
+
+    /// `None` at the end of the body.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        loop {
+            let message = self.wire.split(&mut self.buffer, self.max_bytes)?;
+            if self.wire == Wire::Json && self.buffer.trim_ascii().is_empty() {
+                self.buffer.clear();
+            }
+            self.held.set(self.buffer.len())?;
+            if message.is_some() {
+                return Ok(message);
+            }
+            let piece = if self.buffer.is_empty() {
+                // A stream may rest for long, and keeps no memory of its last message.
+                self.buffer = BytesMut::new();
+                self.body.next().await
+            } else {
+                let stalled = |_| Status::deadline_exceeded("raftyard: a message stopped in its middle");
+                timeout(STALL_TIMEOUT, self.body.next()).await.map_err(stalled)?
+            };
+            match piece {
+                Some(piece) => self.buffer.put(piece.map_err(|error| Status::cancelled(error.to_string()))?),
+                None if self.buffer.is_empty() => return Ok(None),
+                None => return self.rest(),
+            }
+        }
+    }
+
+    /// The body has ended, and the buffer has bytes that did not look like a whole message.
+    fn rest(&mut self) -> Result<Option<Bytes>, Status> {
+        let mut values = Deserializer::from_slice(&self.buffer).into_iter::<IgnoredAny>();
+        let is_whole = self.wire == Wire::Json && matches!(values.next(), Some(Ok(_)));
+        let length = values.byte_offset();
+        if is_whole {
+            Ok(Some(self.buffer.split_to(length).freeze()))
+        } else {
+            Err(Status::invalid_argument("unexpected EOF"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use proto::etcdserverpb::LeaseStatus;
+    use types::seed::Rng;
+
+    use super::*;
+    use crate::kv::Intake;
+
+    /// All messages of a body that comes in pieces of this size, and how the body ends.
+    async fn read(wire: Wire, bytes: &[u8], piece: usize) -> (Vec<Bytes>, Option<Code>) {
+        let pieces: Vec<_> = bytes.chunks(piece).map(|piece| Ok::<_, Infallible>(piece.to_vec())).collect();
+        let mut messages =
+            Messages::new(wire, Body::from_stream(stream::iter(pieces)), 4096, Intake::new(1 << 20).hold());
+        let mut found = Vec::new();
+        loop {
+            match messages.next().await {
+                Ok(Some(message)) => found.push(message),
+                end => return (found, end.err().map(|status| status.code())),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn messages_come_out_whole_however_they_are_cut() {
+        let mut rng = Rng::new(7);
+        for round in 0..200 {
+            let wire = [Wire::Grpc, Wire::Json][round % 2];
+            let sent: Vec<_> =
+                (0..rng.below(99)).map(|_| wire.encode(&LeaseStatus { id: rng.below(999) as i64 }, true)).collect();
+            let (found, end) = read(wire, &sent.concat(), 1 + rng.below(1500) as usize).await;
+            let bare = |message: &Bytes| {
+                if wire == Wire::Grpc { message[HEAD_BYTES..].to_vec() } else { message.trim_ascii().to_vec() }
+            };
+            let found =
+                found.iter().map(|message| if wire == Wire::Grpc { &message[..] } else { message.trim_ascii() });
+            assert!(found.eq(sent.iter().map(bare)) && end.is_none(), "round {round}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_too_large_or_cut_is_refused() {
+        assert_eq!(read(Wire::Grpc, &[0, 0, 1, 0, 0], 9).await.1, Some(Code::ResourceExhausted));
+        assert_eq!(
+            read(Wire::Json, &[b"{\"key\":\"", &[b'A'; 9000][..]].concat(), 99).await.1,
+            Some(Code::ResourceExhausted)
+        );
+        for (wire, bytes) in [(Wire::Grpc, &[0, 0, 0, 0, 2, 1][..]), (Wire::Json, b"{\"key\":"), (Wire::Json, b"{x")] {
+            assert_eq!(read(wire, bytes, 3).await, (Vec::new(), Some(Code::InvalidArgument)));
+        }
+    }
+}

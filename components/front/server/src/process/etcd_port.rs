@@ -1,0 +1,120 @@
+//! Starts a store's etcd front, and serves its port.
+
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+
+use client::PdClient;
+use engine::StoreIdent;
+use etcd::Front;
+use net::{Bounds, Port, Security, grpc};
+use observe::metrics::etcd::EtcdMetrics;
+use observe::prometheus::IntGauge;
+use observe::{ConnectionMetrics, LeaseMetrics, Registry};
+use slog::{Logger, warn};
+use tokio::net::TcpListener;
+
+use super::listen::listen;
+use super::runtime::NodeRuntime;
+use crate::config::Config;
+use crate::error::NodeError;
+use crate::etcd::{Service, routes};
+use crate::http::Guard;
+use crate::kv::{SharedBounds, Transactions};
+
+/// The system probes a connection that has been silent for so long.
+const PROBE_AFTER_S: libc::c_int = 60;
+
+/// A port that listens, and does not serve yet.
+pub(super) struct EtcdPort {
+    listener: TcpListener,
+    /// Where clients reach it.
+    pub(super) address: String,
+}
+
+/// The parts of a store that the port uses.
+pub(super) struct EtcdParts<'a> {
+    pub(super) config: &'a Config,
+    pub(super) runtime: &'a NodeRuntime,
+    pub(super) registry: &'a Registry,
+    pub(super) ident: StoreIdent,
+    pub(super) transactions: &'a Transactions,
+    pub(super) pd: &'a PdClient,
+    pub(super) bounds: SharedBounds,
+    pub(super) security: Security,
+    pub(super) connections: ConnectionMetrics,
+    pub(super) used_bytes: IntGauge,
+    pub(super) logger: &'a Logger,
+}
+
+impl EtcdPort {
+    /// `None` if the settings name no such port.
+    pub(super) async fn listen(config: &Config) -> Result<Option<Self>, NodeError> {
+        if !config.etcd.is_on() {
+            return Ok(None);
+        }
+        let (listener, address) = listen(&config.etcd.addr, &config.etcd.advertised(&config.server)).await?;
+        Ok(Some(Self { listener, address }))
+    }
+
+    pub(super) fn serve(self, parts: EtcdParts<'_>) -> Front {
+        let EtcdParts {
+            config,
+            runtime,
+            registry,
+            ident,
+            transactions,
+            pd,
+            bounds,
+            security,
+            connections,
+            used_bytes,
+            logger,
+        } = parts;
+        let scheme = if security.is_encrypted() { "https" } else { "http" };
+        let settings = etcd::Config {
+            cluster: ident.cluster,
+            store: ident.store,
+            url: format!("{scheme}://{}", self.address),
+            max_request_bytes: config.etcd.max_request_bytes,
+            max_txn_operations: config.etcd.max_txn_ops,
+            max_watchers: config.etcd.max_watchers,
+            ring_bytes: config.etcd_ring_bytes() as usize,
+        };
+        let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
+        let front =
+            Front::start(transactions.client().host().clone(), Arc::new(pd.clone()), settings, metrics, logger.clone());
+        let service = Service { front: front.clone(), bounds, pd: pd.clone(), used_bytes };
+        let router = grpc::server()
+            .initial_connection_window_size(config.connection_window_bytes())
+            .initial_stream_window_size(config.connection_window_bytes() / 2)
+            .accept_http1(true)
+            .add_routes(routes(service, Guard::new([config.etcd.addr.as_str(), &self.address])));
+        // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
+        let are_probed = probe_connections(&self.listener);
+        if !are_probed {
+            warn!(
+                logger,
+                "the system does not probe the connections of the etcd port: those of dead machines may stay"
+            );
+        }
+        let port = Port::new(
+            self.listener,
+            Bounds { silence: None, ..Bounds::clients() },
+            security,
+            connections,
+            logger.clone(),
+        );
+        runtime.serve("etcd", router.serve_with_incoming(port.into_stream()), logger);
+        front
+    }
+}
+
+/// Turns TCP's keep-alive on. Accepted connections inherit it.
+fn probe_connections(listener: &TcpListener) -> bool {
+    let options = [(libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1), (libc::IPPROTO_TCP, libc::TCP_KEEPIDLE, PROBE_AFTER_S)];
+    options.into_iter().all(|(level, name, value): (_, _, libc::c_int)| {
+        let length = size_of_val(&value) as libc::socklen_t;
+        // SAFETY: the socket is open, and the pointer and the length are those of `value`, which outlives the call.
+        unsafe { libc::setsockopt(listener.as_raw_fd(), level, name, (&raw const value).cast(), length) == 0 }
+    })
+}

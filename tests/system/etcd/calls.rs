@@ -1,0 +1,147 @@
+//! Calls of etcd's API in either protocol. Requests and answers are JSON in the gateway's form, so that tests need only one of each.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures::stream::{self, BoxStream, StreamExt};
+use net::Security;
+use prost::Message;
+use proto::etcdserverpb as pb;
+use serde_json::{Value, json};
+use server::etcd::json::{FromJson, ToJson};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+use tonic_prost::ProstCodec;
+
+use crate::support::http;
+use crate::support::wait::TIMEOUT;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wire {
+    Grpc,
+    Json,
+}
+
+pub fn base64(text: impl AsRef<[u8]>) -> String {
+    STANDARD.encode(text)
+}
+
+/// A number of an answer. An absent one is zero.
+pub fn number(value: &Value) -> i64 {
+    value.as_str().map_or(0, |text| text.parse().unwrap())
+}
+
+pub fn revision(answer: &Value) -> i64 {
+    number(&answer["header"]["revision"])
+}
+
+/// The answers of a call. An error is `{"code": …, "error": …}`.
+pub type Answers = BoxStream<'static, Value>;
+
+pub struct Endpoint {
+    address: String,
+    /// `None` for the gateway.
+    channel: Option<Channel>,
+}
+
+impl Endpoint {
+    pub fn new(address: &str, wire: Wire) -> Self {
+        let endpoint = Self::secured(address, &Security::plain());
+        Self { channel: endpoint.channel.filter(|_| wire == Wire::Grpc), ..endpoint }
+    }
+
+    pub fn secured(address: &str, security: &Security) -> Self {
+        Self { address: address.to_owned(), channel: net::grpc::connect_lazily(address, TIMEOUT, security) }
+    }
+
+    pub async fn health(&self) -> Result<(), String> {
+        let answer = http::json(&self.address, "/health").await?;
+        if answer["health"] == "true" { Ok(()) } else { Err(answer.to_string()) }
+    }
+
+    /// The first answer of a call. `path` is the gateway's, behind `/v3/`.
+    pub async fn call(&self, path: &str, request: Value) -> Value {
+        self.stream(path, &[request]).await.next().await.unwrap()
+    }
+
+    /// Puts a key, and gives its revision.
+    pub async fn put(&self, key: &str, value: &str) -> i64 {
+        let answer = self.call("kv/put", json!({ "key": base64(key), "value": base64(value) })).await;
+        assert!(answer["error"].is_null(), "{answer}");
+        revision(&answer)
+    }
+
+    pub async fn stream(&self, path: &str, requests: &[Value]) -> Answers {
+        let Some(channel) = self.channel.clone() else { return self.post(path, requests).await };
+        macro_rules! calls {
+            ($($path:literal $method:literal $request:ident $answer:ident)*) => {
+                match path {
+                    $($path => grpc::<pb::$request, pb::$answer>(channel, concat!("/etcdserverpb.", $method), requests).await,)*
+                    _ => panic!("{path} is unknown"),
+                }
+            };
+        }
+        calls! {
+            "kv/range" "KV/Range" RangeRequest RangeResponse
+            "kv/put" "KV/Put" PutRequest PutResponse
+            "kv/deleterange" "KV/DeleteRange" DeleteRangeRequest DeleteRangeResponse
+            "kv/txn" "KV/Txn" TxnRequest TxnResponse
+            "kv/compaction" "KV/Compact" CompactionRequest CompactionResponse
+            "watch" "Watch/Watch" WatchRequest WatchResponse
+            "lease/grant" "Lease/LeaseGrant" LeaseGrantRequest LeaseGrantResponse
+            "lease/revoke" "Lease/LeaseRevoke" LeaseRevokeRequest LeaseRevokeResponse
+            "lease/keepalive" "Lease/LeaseKeepAlive" LeaseKeepAliveRequest LeaseKeepAliveResponse
+            "lease/timetolive" "Lease/LeaseTimeToLive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse
+            "lease/leases" "Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
+        }
+    }
+
+    /// In HTTP/1.0 a stream has no chunks.
+    async fn post(&self, path: &str, requests: &[Value]) -> Answers {
+        let body: String = requests.iter().map(Value::to_string).collect();
+        let mut socket = TcpStream::connect(&self.address).await.unwrap();
+        let request = format!(
+            "POST /v3/{path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            self.address,
+            body.len()
+        );
+        socket.write_all(request.as_bytes()).await.unwrap();
+        let mut lines = BufReader::new(socket).lines();
+        let status = lines.next_line().await.unwrap().unwrap().split(' ').nth(1).unwrap().to_owned();
+        while lines.next_line().await.unwrap().is_some_and(|header| !header.is_empty()) {}
+        let answers = stream::unfold(lines, async |mut lines| Some((lines.next_line().await.unwrap()?, lines)));
+        let unwrapped = move |line: String| {
+            let mut answer: Value = serde_json::from_str(&line).unwrap_or_else(|_| panic!("no JSON: {line}"));
+            if status != "200" {
+                answer["status"] = status.as_str().into();
+            }
+            answer.get_mut("result").map(Value::take).unwrap_or(answer)
+        };
+        answers.map(unwrapped).boxed()
+    }
+}
+
+async fn grpc<Q, A>(channel: Channel, method: &'static str, requests: &[Value]) -> Answers
+where
+    Q: Message + FromJson + 'static,
+    A: Message + Default + ToJson + 'static,
+{
+    let requests: Vec<Q> = requests.iter().map(|request| Q::from_json(request).unwrap()).collect();
+    let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(usize::MAX);
+    client.ready().await.unwrap();
+    let call =
+        client.streaming(Request::new(stream::iter(requests)), method.parse().unwrap(), ProstCodec::<Q, A>::default());
+    let shown = |answer: Result<A, Status>| match answer {
+        Ok(answer) => {
+            let mut text = String::new();
+            answer.write_json(&mut text);
+            serde_json::from_str(&text).unwrap()
+        }
+        Err(status) => json!({ "code": status.code() as i32, "error": status.message() }),
+    };
+    match call.await {
+        Ok(answers) => answers.into_inner().map(shown).boxed(),
+        Err(status) => stream::iter([shown(Err(status))]).boxed(),
+    }
+}

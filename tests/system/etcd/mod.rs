@@ -1,0 +1,88 @@
+//! The etcd port: against a real etcd as the model, under etcd's own tools, and at its bounds.
+//! Without `etcd`, `etcdctl` or `curl` the tests that need them print that they skip.
+
+mod bounds;
+mod calls;
+mod model;
+mod requests;
+mod tools;
+
+use std::process::Command;
+
+use tempfile::TempDir;
+use testkit::ports::free_address;
+
+use self::calls::{Endpoint, Wire};
+use crate::support::process::Process;
+use crate::support::program::Program;
+use crate::support::wait::until;
+use crate::support::{Cluster, ClusterShape};
+
+pub fn is_missing(tool: &str) -> bool {
+    let is_missing = Command::new(tool).arg("--help").output().is_err();
+    if is_missing {
+        println!("skipped: {tool} cannot be run; on Debian install etcd-server, etcd-client and curl");
+    }
+    is_missing
+}
+
+/// Stores that host their coordinator, each with an etcd port. No flag names the kind: the port implies it.
+pub struct Fronts {
+    pub cluster: Cluster,
+    /// The etcd port of each store.
+    pub addresses: Vec<String>,
+}
+
+impl Fronts {
+    /// The clients' keys are divided among regions at these keys.
+    pub async fn start(shape: ClusterShape, borders: &[&str]) -> Self {
+        let addresses: Vec<String> = (0..shape.stores).map(|_| free_address()).collect();
+        let place = |process: Process, at: Option<usize>| process.flag("--etcd-addr", &addresses[at.unwrap()]);
+        let cluster = Cluster::start_placed(ClusterShape { split_keys: Vec::new(), ..shape.hosted() }, place).await;
+        let fronts = Self { cluster, addresses };
+        if !fronts.cluster.shape.is_encrypted {
+            for address in &fronts.addresses {
+                await_health(address).await;
+            }
+        }
+        for border in borders {
+            until("the region splits", async || fronts.cluster.ctl(&["split", &format!("etcd/k/{border}")])).await;
+        }
+        fronts
+    }
+
+    /// One store, and one region.
+    pub async fn single(shape: ClusterShape) -> Self {
+        Self::start(ClusterShape { stores: 1, ..shape }, &[]).await
+    }
+}
+
+pub async fn await_health(address: &str) {
+    let endpoint = Endpoint::new(address, Wire::Json);
+    until("the etcd port is healthy", async || endpoint.health().await).await;
+}
+
+/// A real etcd with one member.
+pub struct RealEtcd {
+    pub address: String,
+    _program: Program,
+    _data: TempDir,
+}
+
+impl RealEtcd {
+    pub async fn start() -> Self {
+        let data = TempDir::new().unwrap();
+        let address = free_address();
+        let [clients, peers] = [&address, &free_address()].map(|address| format!("http://{address}"));
+        let mut command = Command::new("etcd");
+        command
+            .arg("--data-dir")
+            .arg(data.path().join("etcd"))
+            .args(["--initial-cluster", &format!("default={peers}")]);
+        command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
+        command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
+        let program = Program::run(command, "");
+        await_health(&address).await;
+        Self { address, _program: program, _data: data }
+    }
+}

@@ -1,0 +1,189 @@
+//! A real etcd as the model: the same random requests go to both, and the answers agree but for the numbers of revisions.
+//!
+//! `RAFTYARD_ETCD_SEED` and `RAFTYARD_ETCD_CALLS` choose another run.
+
+use std::collections::BTreeSet;
+
+use futures::StreamExt;
+use serde_json::{Value, json};
+
+use super::calls::{Answers, Endpoint, Wire, base64, number, revision};
+use super::requests::Requests;
+use super::{Fronts, RealEtcd, is_missing};
+use crate::support::{ClusterShape, run};
+
+/// So many calls lie between two watches.
+const WATCH_PERIOD: u64 = 40;
+
+fn variable(name: &str, usual: u64) -> u64 {
+    std::env::var(name).map_or(usual, |text| text.parse().unwrap())
+}
+
+/// Changes each field whose name ends with "revision".
+fn translate(value: &mut Value, change: &impl Fn(&str, i64) -> i64) {
+    match value {
+        Value::Array(values) => values.iter_mut().for_each(|value| translate(value, change)),
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                if name.to_lowercase().ends_with("revision") {
+                    *value = change(name, value.as_i64().unwrap_or_else(|| number(value))).to_string().into();
+                }
+                translate(value, change);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Removes what may differ: the ids of members, the time that a lease has left, and the order of lists that etcd takes from a map.
+fn normalise(mut answer: Value) -> Value {
+    if let Some(header) = answer.get_mut("header") {
+        *header = header["revision"].take();
+    }
+    if answer.get("grantedTTL").is_some() {
+        answer["TTL"] = (number(&answer["grantedTTL"]) - number(&answer["TTL"]) < 600).into();
+    }
+    for list in ["keys", "leases"] {
+        answer
+            .get_mut(list)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .for_each(|list| list.sort_by_key(Value::to_string));
+    }
+    answer
+}
+
+struct Comparison {
+    model: Endpoint,
+    ours: Vec<Endpoint>,
+    requests: Requests,
+    /// Our revision for each of the model's, from 1 on.
+    revisions: Vec<i64>,
+    calls: usize,
+    errors: BTreeSet<String>,
+    events: usize,
+}
+
+impl Comparison {
+    fn to_ours(&self, mut request: Value) -> Value {
+        let future = self.revisions[0] + (1 << 40);
+        let ours = |_: &str, model: i64| {
+            if model <= 0 { model } else { *self.revisions.get(model as usize - 1).unwrap_or(&future) }
+        };
+        translate(&mut request, &ours);
+        request
+    }
+
+    /// A header may have any revision from one write up to the next. Each other field must name a write exactly.
+    fn to_model(&self, mut answer: Value) -> Value {
+        translate(&mut answer, &|name, ours| match self.revisions.binary_search(&ours) {
+            Ok(at) => at as i64 + 1,
+            Err(at) if name == "revision" => at as i64,
+            Err(_) => ours,
+        });
+        answer
+    }
+
+    /// Each call goes to the next one of our servers.
+    fn next_server(&mut self) -> usize {
+        self.calls += 1;
+        self.calls % self.ours.len()
+    }
+
+    async fn call(&mut self, path: &str, request: Value) {
+        let server = self.next_server();
+        let expected = self.model.call(path, request.clone()).await;
+        let found = self.ours[server].call(path, self.to_ours(request.clone())).await;
+        if revision(&expected) > self.requests.present {
+            self.requests.present += 1;
+            assert!(revision(&found) > *self.revisions.last().unwrap(), "{path} {request} has not written: {found}");
+            self.revisions.push(revision(&found));
+        }
+        if path == "kv/compaction" && expected["error"].is_null() {
+            self.requests.compacted = request["revision"].as_i64().unwrap();
+        }
+        self.errors.extend(expected["error"].as_str().map(str::to_owned));
+        assert_eq!(normalise(self.to_model(found)), normalise(expected), "call {}: {path} {request}", self.calls);
+    }
+
+    /// Opens a watch at both, and lets it run into a put and a delete of a key in its range.
+    async fn watch(&mut self) {
+        let request = self.requests.watch();
+        let wants_deletes = request["create_request"]["filters"] != json!([1]);
+        let server = self.next_server();
+        // The start may be the next revision, which we do not know yet.
+        self.call("kv/put", json!({ "key": base64("b") })).await;
+        let expected = self.model.stream("watch", std::slice::from_ref(&request)).await;
+        let found = self.ours[server].stream("watch", &[self.to_ours(request.clone())]).await;
+        self.call("kv/put", json!({ "key": base64("b") })).await;
+        self.call("kv/deleterange", json!({ "key": base64("b") })).await;
+        let last = self.requests.present - i64::from(!wants_deletes);
+        let expected = history(expected, last).await;
+        let found = history(found, self.revisions[last as usize - 1]).await;
+        self.events += expected.len();
+        assert_eq!(self.to_model(found.into()), Value::from(expected), "call {}: {request}", self.calls);
+    }
+}
+
+/// The events of a stream up to a revision, and its other answers. How events are divided among answers may differ, and we send
+/// those of one revision in the order of their keys.
+async fn history(mut answers: Answers, last: i64) -> Vec<Value> {
+    let mut seen = Vec::<Value>::new();
+    let revision = |event: &Value| number(&event["kv"]["mod_revision"]);
+    while seen.last().is_none_or(|latest| revision(latest) < last && latest["canceled"] != true) {
+        let mut answer = answers.next().await.unwrap();
+        answer.as_object_mut().unwrap().remove("header");
+        let Some(mut events) = answer["events"].as_array().cloned() else {
+            seen.push(answer);
+            continue;
+        };
+        let key = |event: &Value| {
+            base64::Engine::decode(&base64::prelude::BASE64_STANDARD, event["kv"]["key"].as_str().unwrap()).unwrap()
+        };
+        events.sort_by_key(|event| (revision(event), key(event)));
+        seen.extend(events);
+    }
+    seen
+}
+
+async fn compare(wire: Wire, seed: u64) {
+    let (real, fronts) = tokio::join!(RealEtcd::start(), Fronts::start(ClusterShape::default(), &["ab", "c/2"]));
+    let ours: Vec<_> = fronts.addresses.iter().map(|address| Endpoint::new(address, wire)).collect();
+    let first = revision(&ours[0].call("kv/range", json!({ "key": base64("a") })).await);
+    let mut comparison = Comparison {
+        model: Endpoint::new(&real.address, wire),
+        ours,
+        requests: Requests::new(seed),
+        revisions: vec![first],
+        calls: 0,
+        errors: BTreeSet::new(),
+        events: 0,
+    };
+    for step in 1..=variable("RAFTYARD_ETCD_CALLS", 400) {
+        let (path, request) = comparison.requests.call();
+        comparison.call(path, request).await;
+        if step % WATCH_PERIOD == 0 {
+            comparison.watch().await;
+        }
+    }
+    let Comparison { calls, revisions, errors, events, .. } = comparison;
+    let (writes, kinds) = (revisions.len() - 1, errors.len());
+    println!(
+        "{wire:?}, seed {seed}: {calls} calls agree, with {writes} writes, {events} events and {kinds} kinds of errors"
+    );
+    assert!(writes > 50 && events > 20 && kinds > 5, "the run was too dull: {errors:?}");
+}
+
+#[test]
+fn random_requests_get_the_answers_of_etcd_by_grpc() {
+    if !is_missing("etcd") {
+        run(compare(Wire::Grpc, variable("RAFTYARD_ETCD_SEED", 1)));
+    }
+}
+
+#[test]
+fn random_requests_get_the_answers_of_etcd_through_the_gateway() {
+    if !is_missing("etcd") {
+        run(compare(Wire::Json, variable("RAFTYARD_ETCD_SEED", 2)));
+    }
+}
