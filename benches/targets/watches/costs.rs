@@ -48,7 +48,7 @@ fn turn(launch: Launch<'_>, watches: Watches, options: &Options) -> Result<(Samp
     let directory = directory(options)?;
     let runtime = clients::runtime()?;
     let service = Service::launch_with(&launch, directory.path(), &runtime)?;
-    let mut streams = Vec::new();
+    let mut streams = Vec::<Events>::new();
     for store in 0..REPLICAS {
         let idle = |number| KeyRange::prefix(format!("{:05}idle{number:04}", number % LOAD.regions).as_bytes());
         let ranges = match watches {
@@ -126,7 +126,7 @@ pub fn stopped(options: &Options, report: &mut Report) -> Result<(), String> {
     let mut long = options.clone();
     long.measured = options.measured.max(if options.large { STOPPED.1 } else { STOPPED.0 });
     let limit = format!("{MEMORY_MIB}MiB");
-    let launch = Launch { settings: &[("SERVER__MEMORY_USAGE_LIMIT", &limit)], ..launch(this_build()) };
+    let launch = Launch { settings: &[("SERVER__MEMORY_USAGE_LIMIT", limit.as_str())], ..launch(this_build()) };
     let more = turn(launch, Watches::Stopped, &long)?.1 - turn(launch, Watches::None, &long)?.1;
     let what = format!("MiB that a reader adds to a store when it stops for {:?} under load", long.measured);
     report.add("WATCH", what, Spread::of([more / REPLICAS as f64 / 1024.0 / 1024.0]), Goal::AtMost(MEMORY_MIB / 32.0));

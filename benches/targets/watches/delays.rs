@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, join_all, ready};
 use futures::{FutureExt, StreamExt};
 use tokio::runtime::Runtime;
 use txn::watch::{Start, WatchOptions};
-use types::{KeyRange, StoreId};
+use types::{KeyRange, RegionId, StoreId};
 
 use super::{Events, LOAD, open, words};
 use crate::harness::load::{Keys, TIMEOUT};
@@ -20,7 +20,6 @@ use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
 use crate::harness::sample::REPLICAS;
 use crate::harness::{clients, wait};
-use crate::sides::batched::Batched;
 use crate::sides::service::Service;
 use crate::sides::{Write, first_key, key};
 use crate::targets::turns::directory;
@@ -55,7 +54,8 @@ impl Watched {
         let client = service.batched(runtime)?;
         let commit = move |key, value| {
             let client = client.clone();
-            async move { client.put(key, value).await }.boxed()
+            // A request to a killed store may never end.
+            async move { tokio::time::timeout(AFTER_KILL, client.put(key, value)).await == Ok(true) }.boxed()
         };
         Ok(Self::new(Arc::new(commit), open(service.address(0), [KeyRange::all()], runtime)?.remove(0)))
     }
@@ -63,7 +63,7 @@ impl Watched {
     /// Commits for a time, and waits for the events of all acknowledged commits.
     async fn run(&mut self, length: Duration, period: Duration) -> Result<Timeline, String> {
         let Self { commit, events, keys } = self;
-        let mut seen = BTreeMap::new();
+        let mut seen = BTreeMap::<Bytes, Instant>::new();
         let write = async {
             let mut ticks = tokio::time::interval(period);
             let mut commits = Vec::new();
@@ -186,15 +186,19 @@ fn pauses_of_a_cluster(options: &Options) -> Result<[f64; 4], String> {
     let runtime = clients::runtime()?;
     let mut service = Service::transactional(directory.path(), LOAD.regions, &[], &runtime)?;
     let admin = AdminClient::new(service.endpoints().to_vec(), TIMEOUT);
-    let client: Batched = service.batched(&runtime)?;
+    let client = service.batched(&runtime)?;
     let stores = runtime.block_on(service.pd(&runtime)?.get_all_stores()).map_err(words)?;
     // The watch runs at the first store, and the second one is killed.
     let victim = stores.iter().find(|store| store.address == service.address(1)).ok_or("a store is missing")?.id;
     let other = stores.iter().find(|store| store.id != victim).ok_or("a store is missing")?.id;
-    let region = runtime.block_on(admin.region_at(&[])).map_err(words)?.id.into();
+    let region: RegionId = runtime.block_on(admin.region_at(&[])).map_err(words)?.id.into();
     let transfer =
         async |to: u64| admin.command(region, &format!("transfer?to_store={to}"), None).await.map(drop).map_err(words);
-    wait::until("a leader at another store", TIMEOUT, || runtime.block_on(transfer(other)).is_ok())?;
+    let is_led_by_other = async || {
+        admin.region(region).await.is_ok_and(|region| region.leader_store() == Some(StoreId(other)))
+            || transfer(other).await.is_ok()
+    };
+    wait::until("a leader at another store", TIMEOUT, || runtime.block_on(is_led_by_other()))?;
     let mut watched = Watched::of(&service, &runtime)?;
     runtime.block_on(watched.run(BEFORE, CALM))?;
 

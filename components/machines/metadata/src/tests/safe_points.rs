@@ -246,7 +246,7 @@ fn the_first_ban_of_a_store_ends_the_history_of_a_transactional_cluster() {
     for kind in [ClusterKind::TXN, ClusterKind::Raw] {
         let mut bench = Bench::of_kind(kind);
         let store = bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap().last;
-        bench.put_store(description(store)).unwrap();
+        bench.ask(|reply| Change::PutStore { store: Box::new(description(store)), kind, reply }).unwrap();
         let cursor = timestamp(&mut bench);
         set_barrier(&mut bench, "raftyard-hold-cache", cursor.get()).unwrap();
         let ban = |bench: &mut Bench| {
