@@ -7,7 +7,7 @@ use bytes::Bytes;
 use layer::ReadError;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::{Change, Pushed};
-use types::Timestamp;
+use types::{Timestamp, planted};
 
 use crate::errors::lock_info;
 use crate::record::Lock;
@@ -25,7 +25,11 @@ pub const MAX_PAGE_BYTES: usize = 4 << 20;
 pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
     let found = pushed.binary_search_by_key(&lock.start_ts.0, |pushed| pushed.start_ts);
     let min_commit_ts = lock.min_commit_ts.0.max(found.map_or(0, |at| pushed[at].min_commit_ts));
-    lock.kind.is_data().then(|| lock.start_ts.max(Timestamp(min_commit_ts.saturating_sub(1))))
+    planted!("push-lasts-for-ever", min_commit_ts = found.map_or(min_commit_ts, |_| u64::MAX));
+    let holds = lock.kind.is_data();
+    planted!("lock-holds-nothing", holds = false);
+    planted!("pessimistic-lock-holds", holds = true);
+    holds.then(|| lock.start_ts.max(Timestamp(min_commit_ts.saturating_sub(1))))
 }
 
 /// The bytes that a change counts for in a page.

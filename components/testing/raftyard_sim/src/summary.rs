@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use sim::{Failure, LockCounts, Report};
+use sim::{Failure, LockCounts, Report, WatchCounts};
 
 use crate::failure::Severity;
 use crate::groups::Groups;
@@ -33,6 +33,7 @@ pub(crate) struct Summary {
     /// Operators of schedulers that finished during the faults.
     scheduled: u64,
     locks: LockCounts,
+    watches: WatchCounts,
     /// How long it took.
     pub(crate) real: Duration,
     /// The trace of the newest run, for comparing two.
@@ -52,6 +53,7 @@ impl Summary {
         self.successors += report.successors;
         self.scheduled += report.scheduled.iter().sum::<u64>();
         self.locks.add(&report.locks);
+        self.watches.add(&report.watches);
         self.last_hash = report.hash;
     }
 
@@ -106,6 +108,9 @@ impl fmt::Display for Summary {
         )?;
         if self.locks.kept > 0 {
             write!(f, "; {}", self.locks)?;
+        }
+        if self.watches.marks > 0 {
+            write!(f, "; {}", self.watches)?;
         }
         if self.reported.count() > 0 {
             write!(f, "; {} REPORTED by new checkers", self.reported.count())?;

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use sim::{Api, Profile, Settings, WayIn, run};
+use sim::{Api, Feature, Profile, Settings, WayIn, run};
 
 const STEPS: u64 = 30_000;
 
@@ -14,14 +14,15 @@ fn settings(seed: u64, profile: Profile) -> Settings {
 
 /// The trace of a run by the binary.
 fn trace_of_binary(settings: &Settings) -> u64 {
-    let Settings { seed, profile, api, coordinator, .. } = settings;
+    let Settings { seed, profile, api, feature, coordinator, .. } = settings;
+    let clients = feature.map_or_else(|| format!("--api={api}"), |feature| format!("--feature={feature}"));
     // Cargo builds examples before tests, in the directory beside theirs.
     let program = std::env::current_exe().unwrap().parent().unwrap().with_file_name("examples").join("raftyard-sim");
     assert!(program.exists(), "{} is missing: `make test` builds it", program.display());
     let output = Command::new(program)
         .args(["--seed", &seed.to_string(), "--profile", profile.name(), "--steps", &settings.steps.to_string()])
         .args(["--stores", &settings.stores.to_string(), "--regions", &settings.regions.to_string()])
-        .args(["--api", &api.to_string(), "--coordinator", &coordinator.to_string()])
+        .args([&clients, "--coordinator", &coordinator.to_string()])
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -96,4 +97,11 @@ fn transactions() {
         let settings = Settings { api, ..settings(1, profile) };
         assert_eq!(trace_of_binary(&settings), run(&settings).unwrap().hash, "{profile} {api}");
     }
+}
+
+#[test]
+fn watches() {
+    let feature = Some(Feature::Watches);
+    let settings = Settings { api: Api::Txn, feature, ..settings(1, Profile::Everything) };
+    assert_eq!(trace_of_binary(&settings), run(&settings).unwrap().hash);
 }

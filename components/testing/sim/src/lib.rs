@@ -57,6 +57,7 @@ pub use self::node::guests::{Guests, Host};
 pub use self::node::member::programs::{Members, OpenMember, Programs};
 pub use cluster::{ScenarioCluster, scenario, scenario_of_members};
 pub use node::txn::kept::{LockCounts, LockLoss};
+pub use node::txn::watchers::WatchCounts;
 pub use observation::{DiskContent, Event, Observation};
 pub use outcome::{Failure, Report};
 pub use run::run;

@@ -7,6 +7,7 @@ use placement::Scheduler;
 use types::Instant;
 
 use crate::node::txn::kept::LockCounts;
+use crate::node::txn::watchers::WatchCounts;
 use crate::setup::Settings;
 use crate::simulation::Simulation;
 use crate::world::Wrong;
@@ -37,6 +38,8 @@ pub struct Report {
     pub transactions: u64,
     /// What became of the pessimistic locks in the leaders' memory.
     pub locks: LockCounts,
+    /// What the simulator's own watchers have got.
+    pub watches: WatchCounts,
     /// How many attempts of clients were refused because disks were full.
     pub full_disks: u64,
     /// How many registers have no verdict, because the search for an order met its bound.
@@ -79,6 +82,7 @@ pub(crate) fn caught(
                 operations: simulation.clients.workload.as_ref().map_or(0, |workload| workload.tally().served()),
                 transactions: simulation.world.transactions.as_ref().map_or(0, Transactions::commits),
                 locks: with_state(&simulation.world, |state| state.lock_counts()).unwrap_or_default(),
+                watches: with_state(&simulation.world, |state| state.watchers.counts).unwrap_or_default(),
                 full_disks: simulation.clients.workload.as_ref().map_or(0, |workload| workload.tally().full_disks),
                 undecided_registers: simulation.clients.judged.map_or(0, |judged| judged.tally.undecided_registers),
             });

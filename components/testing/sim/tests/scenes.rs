@@ -88,6 +88,62 @@ scenes! {
     // A follower serves a read of the newest version (V9; TiKV 14715), or needs its leader below its statement.
     a_follower_is_cut_off: 1;
 
+    // A range is resolved above the secondary lock of a committed transaction (W4).
+    a_watch_meets_a_secondary: 0;
+    // A pessimistic lock, or a lock without a write, holds a watch (W4).
+    a_watch_passes_locks_without_data: 0;
+    // A watch passes a lock that it cannot push, or does not say why it waits (W7).
+    a_watch_waits_for_a_lock: 0;
+    // The locks of a pushed transaction hold nothing (W7).
+    a_pushed_transaction_commits: 0;
+    // Each watch pushes with a new timestamp (W7).
+    many_watches_push: 0;
+    // A window does not wait at a lock (W15).
+    a_window_meets_a_lock: 0;
+    // A cursor has no key (W13).
+    a_watch_resumes_inside_a_commit: 0;
+    // A watch goes on at the safe point itself (W14; etcd 18089).
+    a_delete_at_the_safe_point_is_swept: 0;
+    // A hold keeps no history, or outlives its removal (W14).
+    a_hold_keeps_a_cursor: 0;
+    // The requests of a watch do not count for the stores' barriers (W14).
+    a_consumer_takes_long: 0;
+    // A watch goes on over the writes that a recovery has lost (W14, U12).
+    a_recovery_loses_an_event: 0;
+
+    // A store closes its ranges ahead of the oracle (W1).
+    two_phases_follow_a_close: 0;
+    // A computed commit timestamp lies below the floor (W2).
+    one_phase_follows_a_close: 0;
+    // A store resolves above a pending commit, or knows such commits only under a subscription (W3, W9).
+    a_poll_meets_a_pending_commit: 0;
+    // A commit passes from the pending set to the journal unseen (W5).
+    a_poll_overtakes_the_tap: 0;
+    // `Changes` reads only the rows of the journal's versions (W11).
+    changes_meet_an_untapped_commit: 0;
+    // The locks outside of the cover hold the resolved timestamp (W4).
+    a_follower_lags_with_a_lock: 0;
+    // A transfer, a merge or a split leaves a range in the cover (W5, W6; CockroachDB 44878).
+    a_former_leader_is_polled: 0;
+    // A range stays in the cover after its supports have ended (W5, W6).
+    a_deposed_leader_is_polled: 0;
+    // An answer has only the last change of the cover (W6).
+    a_change_of_the_cover_is_lost: 0;
+    // A store answers for a new range with old safe points (W5, W14).
+    a_swept_region_joins_the_cover: 0;
+    // A journal counts as complete behind a snapshot (W9).
+    a_snapshot_passes_the_tap: 0;
+    // A dropped version does not raise *since*, or raises it for a cold region too (W10).
+    the_journal_overflows: 0;
+    // A full queue drops a lock unnoticed (W10).
+    the_queue_overflows: 0;
+    // A full table drops a lock unnoticed (W10).
+    the_locks_overflow: 0;
+    // A round skips a region without a leader (W12).
+    a_round_finds_no_leader: 0;
+    // A watch asks or wakes sleeping regions, or its mark stands still (W6, W13).
+    regions_sleep_under_a_watch: 0;
+
     // A caller joins a question to the oracle that has left already (T17).
     a_question_is_in_flight: 1;
     // A blind write commits above a newer version without another sync (T10).

@@ -1,7 +1,7 @@
 //! A few seeds of every profile, with each way in.
 
 use placement::Scheduler;
-use sim::{Api, LockLoss, Profile, Report, Settings, Topic, WayIn, run};
+use sim::{Api, Feature, LockLoss, Profile, Report, Settings, Topic, WayIn, run};
 
 /// Most seeds that are tried until something has happened.
 const MOST_SEEDS: u64 = 60;
@@ -189,6 +189,24 @@ fn locks_in_memory_are_handed_over_and_lost() {
         }
     }
     panic!("no lock in memory has met {missing:?}");
+}
+
+/// Watchers must get far enough to prove something.
+#[test]
+fn watchers_under_faults() {
+    let mut counts = sim::WatchCounts::default();
+    let profiles = [Profile::Calm, Profile::Crash, Profile::Everything, Profile::Static, Profile::Disaster];
+    for (seed, profile) in (0..10).zip(profiles.into_iter().cycle()) {
+        let feature = Some(Feature::Watches);
+        let coordinator = WayIn::ALL[seed as usize % WayIn::ALL.len()];
+        let report = run(&Settings { api: Api::Txn, feature, coordinator, regions: 6, ..Settings::new(seed, profile) });
+        counts.add(&report.unwrap_or_else(|failure| panic!("seed {seed} {profile}: {}", failure.what)).watches);
+    }
+    let sim::WatchCounts { changes, marks, polls, resumes, histories_gone, copies } = counts;
+    assert!(
+        changes > 300 && [marks, polls, resumes, histories_gone, copies].iter().all(|count| *count > 3),
+        "{counts}"
+    );
 }
 
 #[test]

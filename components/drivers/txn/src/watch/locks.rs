@@ -9,7 +9,7 @@ use layer::in_parallel;
 use mvcc::MAX_PUSHED;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::Pushed;
-use types::{Instant, Timestamp};
+use types::{Instant, Timestamp, planted};
 
 use super::batch::Stall;
 use super::handle::WatchHandle;
@@ -70,8 +70,10 @@ impl Locks {
                 return false;
             }
         };
+        let push = now.minus(PUSH_AGE);
+        planted!("push-at-present", push = now);
         let clear = move |locks: Vec<LockInfo>| async move {
-            let cleared = clear_regions(cluster, &locks, now.minus(PUSH_AGE), now).await;
+            let cleared = clear_regions(cluster, &locks, push, now).await;
             (locks, cleared)
         };
         let results: Vec<_> = in_parallel(MAX_PARALLEL, due.into_values().map(clear)).collect().await;

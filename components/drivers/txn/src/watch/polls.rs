@@ -11,7 +11,7 @@ use futures::{FutureExt, StreamExt};
 use layer::{BoxFuture, Host};
 use mvcc::Mvcc;
 use proto::txn::{PollRequest, PollResponse, Position, Pushed};
-use types::{KeyRange, KeySet, StoreId, Timestamp};
+use types::{KeyRange, KeySet, StoreId, Timestamp, planted};
 
 use super::cursor::{Keys, Point};
 use super::error::WatchError;
@@ -96,6 +96,7 @@ impl Polls {
         let mut gaps = KeySet::default();
         gaps.insert(&self.range);
         whole().flat_map(|(keys, _)| keys.ranges()).for_each(|range| gaps.remove(&range));
+        planted!("gap-skipped", gaps = KeySet::default());
         let answered = self.join(polling.from.clone(), whole().cloned());
         let from = polling.from.clone();
         let pushed = polling.request.pushed.clone();

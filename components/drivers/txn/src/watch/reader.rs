@@ -5,7 +5,7 @@ use std::time::Duration;
 use layer::unless;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::ChangesRequest;
-use types::{Instant, KeyRange, Timestamp};
+use types::{Instant, KeyRange, Timestamp, planted};
 
 use super::batch::{Batch, Change};
 use super::cursor::{Cursor, Point, Position, Scan};
@@ -210,7 +210,7 @@ impl Reader {
         let rest = KeyRange::new(scan.next_key.clone(), self.cursor.range.end.clone());
         let (response, next) = self.pages.page(&request, &rest, scan.next_key_done).await?;
         // W15: earlier keys are out already, so a lock cannot lower the scan's end.
-        if response.resolved_ts < scan.until.0 {
+        if response.resolved_ts < scan.until.0 && !planted!("window-lowered") {
             let has_moved = self.locks.clear(response.locks, scan.until).await;
             if !has_moved {
                 self.back_off(began).await;

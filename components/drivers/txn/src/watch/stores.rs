@@ -11,7 +11,7 @@ use layer::BoxFuture;
 use mvcc::Command;
 use proto::kvrpcpb;
 use proto::txn::{NewsRequest, NewsResponse, PollRequest, PollResponse};
-use types::{Instant, KeyRange, KeySet, StoreId, Timestamp};
+use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 
 use crate::cluster::ClusterSession;
 
@@ -147,6 +147,9 @@ impl Stores {
     pub(super) fn cover(&mut self, id: StoreId, answer: &PollResponse) -> Arc<KeySet> {
         let store = self.stores.get_mut(&id).expect("no store is forgotten during a round");
         store.token = answer.token.clone();
+        if planted!("cover-not-kept") {
+            store.cover = Arc::default();
+        }
         ranges(&answer.cover_changed).for_each(|range| Arc::make_mut(&mut store.cover).remove(&range));
         ranges(&answer.cover_within).for_each(|range| Arc::make_mut(&mut store.cover).insert(&range));
         Arc::clone(&store.cover)

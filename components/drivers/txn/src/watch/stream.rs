@@ -9,7 +9,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use layer::{BoxFuture, Host};
 use mvcc::Mvcc;
-use types::{ClusterId, KeyRange, Timestamp};
+use types::{ClusterId, KeyRange, Timestamp, planted};
 
 use super::batch::Batch;
 use super::cursor::{Cursor, MAX_BOUND_BYTES, Point, Position, Scan};
@@ -82,6 +82,7 @@ impl Client {
             }
             Start::Resume(cursor) => cursor.position,
         };
+        planted!("cursor-without-key", position = Position::At(Point::mark(position.newest())));
         let cursor = Cursor { cluster, range, position };
         let start = cursor.timestamp();
         let renewal = match &options.hold {

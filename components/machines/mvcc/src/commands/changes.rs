@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use layer::{Cursor, ReadError, Step};
 use proto::txn::{ChangesRequest, ChangesResponse};
-use types::{ColumnFamily, KeyRange, Timestamp};
+use types::{ColumnFamily, KeyRange, Timestamp, planted};
 
 use crate::context::{Context, Evaluated};
 use crate::errors::lock_bytes;
@@ -42,6 +42,7 @@ pub(super) fn changes(
         context.await_sync()?;
         // W14: a sweep may remove a delete at the safe point itself, and a cursor inside a commit timestamp still needs such deletes.
         let needed = Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()));
+        planted!("history-off-by-one", needed = Timestamp(request.after_ts));
         let oldest = context.mvcc.safe_points().txn;
         if needed < oldest {
             return Ok(Step::Answer(ChangesResponse { oldest_ts: oldest.0, ..ChangesResponse::default() }));

@@ -6,6 +6,7 @@ pub mod etcd;
 pub(crate) mod recorder;
 pub(crate) mod trace;
 pub mod txn;
+pub mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;

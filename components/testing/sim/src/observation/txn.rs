@@ -13,6 +13,7 @@ use types::{ColumnFamily, KeyRange, RegionId, RequestError, SafePoints, Term, Ti
 
 use super::backup::BackupEvent;
 use super::digest::pair_hash;
+use super::watch::WatchEvent;
 
 /// A step of a transaction. `call` and `txn` are numbers that are unique in the run.
 #[derive(Clone, Debug)]
@@ -107,6 +108,8 @@ pub enum TxnEvent {
     Backup(BackupEvent),
     /// A step of a client of an etcd front.
     Etcd(super::etcd::EtcdEvent),
+    /// A step of a watch.
+    Watch(WatchEvent),
     /// From now on there are faults, or none.
     Faults(bool),
     /// Clients have ended, and resolve-locks and GC passes have had their time.

@@ -54,9 +54,11 @@ fn await_jobs(simulation: &mut Simulation, what: &str) -> Result<(), Wrong> {
     while simulation.clients.transactional.as_ref().is_some_and(|clients| !clients.are_idle()) {
         if simulation.world.now > deadline {
             let bound = LIVENESS_BOUND.as_secs();
-            let failing = transactions::with_state(&simulation.world, |state| state.failing.clone());
+            let failing = transactions::with_state(&simulation.world, |state| {
+                format!("{:?} {}", state.failing, state.watchers.failing.as_deref().unwrap_or_default())
+            });
             return Err(format!(
-                "liveness: not within {bound} simulated seconds: {what}: {:?}",
+                "liveness: not within {bound} simulated seconds: {what}: {}",
                 failing.unwrap_or_default()
             ));
         }

@@ -12,7 +12,7 @@ pub(crate) mod rebalance;
 mod reports;
 pub(crate) mod rest;
 pub(crate) mod settle;
-mod sleep;
+pub(crate) mod sleep;
 
 use std::time::Duration;
 

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use region::Role;
 
-use super::{rest, settle};
+use super::{LIVENESS_BOUND, rest, settle};
 use crate::faults::{self, Fault};
+use crate::node::txn::shared::State;
 use crate::node::{Node, Part, Running};
 use crate::phases;
+use crate::setup::feature::Feature;
 use crate::setup::profile::Profile;
 use crate::simulation::Simulation;
 use crate::world::{Wrong, transactions};
@@ -23,6 +25,12 @@ const LONGEST_DISTRUST: Duration = Duration::from_secs(3600);
 const LONG_SLEEP: Duration = Duration::from_secs(600);
 
 const SHORT_SLEEP: Duration = Duration::from_secs(3);
+
+/// How long a watch of sleeping regions is observed.
+const QUIET: Duration = Duration::from_secs(5);
+
+/// A region may still move, or a lease end by a late thread.
+const QUIET_TRIES: usize = 4;
 
 /// Longer than each sync of a sound disk.
 const LONG_WRITE: Duration = Duration::from_millis(10);
@@ -42,6 +50,9 @@ pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Resu
     simulation.directives.remove_rules(|rule| rule.replicas < 3);
     settle::settle(simulation)?;
     stay_still(simulation, if profile == Profile::Idle { LONG_SLEEP } else { SHORT_SLEEP })?;
+    if simulation.world.shape.feature == Some(Feature::Watches) {
+        check_silence(simulation)?;
+    }
     // The coordinator may write at any moment, also while all regions of the stores sleep.
     if !rest::is_at_rest(&mut simulation.world, false)? {
         return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());
@@ -63,7 +74,33 @@ pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Resu
         settle::settle(simulation)?;
         rebuild_a_store(simulation)?;
     }
+    transactions::with_state(&simulation.world, |state| state.watchers.is_quiet = false);
     settle::settle(simulation)
+}
+
+/// The checker `silence` for watches: under a watch of all keys the regions sleep on. No region is asked for its changes, and yet the
+/// mark rises about each second (W6, W13). The watch goes on afterwards.
+pub(crate) fn check_silence(simulation: &mut Simulation) -> Result<(), Wrong> {
+    let counts = |simulation: &Simulation| {
+        let counts = |state: &mut State| (state.watchers.quiet_marks, state.watchers.region_calls);
+        transactions::with_state(&simulation.world, counts).unwrap_or_default()
+    };
+    simulation.clients.start_quiet_watch(&simulation.world);
+    simulation.until(LIVENESS_BOUND, "a watch of all keys has marks", |simulation| counts(simulation).0 > 2)?;
+    let mut seen = String::new();
+    for _ in 0..QUIET_TRIES {
+        stay_still(simulation, SHORT_SLEEP)
+            .map_err(|wrong| wrong.replacen("sleep:", "silence: under a watch of all keys", 1))?;
+        let before = counts(simulation);
+        simulation.pass(QUIET)?;
+        let marks = counts(simulation).0 - before.0;
+        let calls = counts(simulation).1 - before.1;
+        if marks + 2 >= QUIET.as_secs() && calls == 0 {
+            return Ok(());
+        }
+        seen = format!("{marks} new marks and {calls} calls to regions");
+    }
+    Err(format!("silence: in {QUIET:?} a watch of sleeping regions has {seen}"))
 }
 
 /// A follower's new machine knows no leader, and a sleeping leader shows itself only when asked (Q4).

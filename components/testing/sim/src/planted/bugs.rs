@@ -290,6 +290,71 @@ bugs! {
         "A store that begins to lead a range tells its watches only of later writes.",
         &[("notices", "misses the last write")];
 
+    // Watches.
+    a_lock_that_holds_nothing: "lock-holds-nothing", "W4", Calm in a_watch_meets_a_secondary,
+        "A range is resolved above the secondary lock of a committed transaction.",
+        &[("feed", "skips a version")];
+    a_pessimistic_lock_that_holds: "pessimistic-lock-holds", "W4", Calm in a_watch_passes_locks_without_data,
+        "A lock without data holds the resolved timestamp.",
+        &[("scene", "a watch reaches the present")];
+    a_push_that_lasts_for_ever: "push-lasts-for-ever", "W7", Calm in a_pushed_transaction_commits,
+        "The locks of a pushed transaction hold nothing, although the transaction may commit just above the push.",
+        &[("resolved", "was resolved at")];
+    a_push_to_the_present: "push-at-present", "W7", Calm in many_watches_push,
+        "Each watch pushes with a new timestamp, so many watches starve a commit.",
+        &[("scene", "at most each 200 ms")];
+    a_cursor_without_its_key: "cursor-without-key", "W13", Calm in a_watch_resumes_inside_a_commit,
+        "A watch resumes behind the whole commit timestamp of its cursor.",
+        &[("feed", "skips a version")];
+    history_that_is_off_by_one: "history-off-by-one", "W14; etcd 18089", Calm in a_delete_at_the_safe_point_is_swept,
+        "A watch goes on inside a commit timestamp at the safe point, whose deletes are swept.",
+        &[("feed", "skips a version")];
+    a_window_that_is_lowered: "window-lowered", "W15", Calm in a_window_meets_a_lock,
+        "A window in the order of keys does not wait at a lock.",
+        &[("feed", "skips a version")];
+    a_close_ahead_of_the_oracle: "close-ahead-of-oracle", "W1", Calm in two_phases_follow_a_close,
+        "A store closes its ranges at an estimate of the oracle's time.",
+        &[("resolved", "was resolved at")];
+    a_floor_that_is_ignored: "floor-ignored", "W2", Calm in one_phase_follows_a_close,
+        "A commit in one phase takes a timestamp below the store's floor.",
+        &[("resolved", "was resolved at")];
+    a_pending_commit_that_is_ignored: "pending-ignored", "W3", Calm in a_poll_meets_a_pending_commit,
+        "A store resolves above a commit that has its timestamp, and is not applied yet.",
+        &[("resolved", "was resolved at")];
+    a_followers_lock_that_holds: "follower-lock-holds", "W4", Calm in a_follower_lags_with_a_lock,
+        "The old lock of a follower holds the resolved timestamp of its store.",
+        &[("scene", "must hold nothing")];
+    a_journal_that_is_read_early: "journal-before-pending", "W5", Calm in a_poll_overtakes_the_tap,
+        "A commit passes from the pending set to the journal unseen.",
+        &[("resolved", "leaves out")];
+    a_cover_that_is_not_checked: "cover-unchecked", "W5", Calm in a_former_leader_is_polled,
+        "A store resolves a range whose read lease has ended.",
+        &[("resolved", "was resolved at")];
+    a_cover_that_is_noted_late: "cover-noted-late", "W5", Calm in a_swept_region_joins_the_cover,
+        "A store answers for a new range with safe points from before the range came.",
+        &[("resolved", "leaves out")];
+    a_cover_without_numbers: "cover-unnumbered", "W6", Calm in a_change_of_the_cover_is_lost,
+        "An answer has only the last change of the cover.",
+        &[("resolved", "was resolved at")];
+    a_cover_that_is_not_kept: "cover-not-kept", "W6", Calm in regions_sleep_under_a_watch,
+        "A reader forgets the covers that have not changed, and so asks each sleeping region.",
+        &[("silence", "calls to regions")];
+    a_snapshot_that_keeps_since: "snapshot-keeps-since", "W9", Calm in a_snapshot_passes_the_tap,
+        "A journal counts as complete for the versions that a snapshot has brought.",
+        &[("resolved", "leaves out")];
+    a_drop_that_keeps_since: "drop-keeps-since", "W10", Calm in the_journal_overflows,
+        "A journal counts as complete for the versions that it has dropped.",
+        &[("resolved", "leaves out")];
+    a_queue_that_drops_a_lock: "queue-drops-lock", "W10", Calm in the_queue_overflows,
+        "A full queue drops a lock unnoticed.",
+        &[("resolved", "was resolved at")];
+    changes_that_skip_locked_rows: "changes-skips-locked-rows", "W11", Calm in changes_meet_an_untapped_commit,
+        "`Changes` reads only the rows of the journal, and misses a commit that has not passed the tap.",
+        &[("feed", "skips a version")];
+    a_gap_that_is_skipped: "gap-skipped", "W12", Calm in a_round_finds_no_leader,
+        "A round ends although no answer has a region.",
+        &[("feed", "skips a version")];
+
     // Embedded members with replicas.
     first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
         "A member that has lost its disk before it registered joins again under its old id.",

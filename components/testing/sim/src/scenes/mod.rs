@@ -7,7 +7,7 @@
 //! A scene has two regions, and three stores or five. In scenes of transactions, keys below `m` are led by the first store, and the
 //! others by the second.
 //!
-//! Reading order: `stage` with `faults`, `requests`, `actors`, `hosts`, `lost`; then the scenes, in the order of [`SCENES`].
+//! Reading order: `stage` with `faults`, `requests`, `actors`, `followers`, `hosts`, `lost`; then the scenes, in the order of [`SCENES`].
 
 mod actors;
 mod clients;
@@ -15,11 +15,14 @@ mod collection;
 mod discovery;
 mod expiry;
 mod faults;
+mod feeds;
+mod followers;
 mod hosted;
 mod hosts;
 mod kept_locks;
 mod lost;
 mod oracle;
+mod polls;
 mod reads;
 mod recovery;
 mod repeats;
@@ -151,6 +154,33 @@ pub const SCENES: &[Scene] = &[
     Scene { kind: ClusterKind::Raw, ..scene!(expiry::the_clocks_go_back_after_a_read) },
     Scene { kind: ClusterKind::Raw, ..scene!(expiry::a_swap_fails_on_a_due_key) },
     Scene { kind: ClusterKind::Raw, ..scene!(expiry::the_clocks_of_the_others_come_late) },
+    scene!(feeds::a_watch_meets_a_secondary),
+    scene!(feeds::a_watch_passes_locks_without_data),
+    scene!(feeds::a_watch_waits_for_a_lock),
+    scene!(feeds::a_pushed_transaction_commits),
+    scene!(feeds::many_watches_push),
+    scene!(feeds::a_window_meets_a_lock),
+    scene!(feeds::a_watch_resumes_inside_a_commit),
+    scene!(feeds::a_delete_at_the_safe_point_is_swept),
+    scene!(feeds::a_hold_keeps_a_cursor),
+    scene!(feeds::a_consumer_takes_long, feeds::LIFE_TIME),
+    scene!(feeds::a_recovery_loses_an_event on five),
+    scene!(polls::two_phases_follow_a_close),
+    scene!(polls::one_phase_follows_a_close),
+    scene!(polls::a_poll_meets_a_pending_commit),
+    scene!(polls::a_poll_overtakes_the_tap),
+    scene!(polls::changes_meet_an_untapped_commit),
+    scene!(polls::a_follower_lags_with_a_lock),
+    scene!(polls::a_former_leader_is_polled),
+    scene!(polls::a_deposed_leader_is_polled),
+    scene!(polls::a_change_of_the_cover_is_lost),
+    scene!(polls::a_swept_region_joins_the_cover),
+    scene!(polls::a_snapshot_passes_the_tap),
+    scene!(polls::the_journal_overflows),
+    scene!(polls::the_queue_overflows),
+    scene!(polls::the_locks_overflow),
+    scene!(polls::a_round_finds_no_leader),
+    scene!(polls::regions_sleep_under_a_watch),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),

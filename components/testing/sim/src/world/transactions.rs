@@ -65,6 +65,7 @@ pub(crate) fn excuse_transactions(world: &mut World) {
         transactions.checkers.clear();
         let mut state = transactions.shared.state.lock();
         (state.has_bank, state.is_bank_broken) = (false, true);
+        state.watchers.misses_recoveries = world.static_cluster.is_some();
     }
 }
 

@@ -3,13 +3,13 @@
 //! GC passes remove nothing from the history. A range delete is no transaction, so the history says nothing about its range.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 
 use bytes::Bytes;
 use mvcc::record::{Kind, Lock};
 use types::range::successor;
 use types::{KeyRange, SafePoints, Timestamp};
 
+use super::marks::Marks;
 use crate::observation::txn::TenureId;
 
 /// Counts the events and batches that the history has seen.
@@ -79,8 +79,8 @@ pub(super) struct History {
     pub(super) fates: BTreeMap<Timestamp, Fate>,
     /// The largest ones that the oracle has told.
     pub(super) safe_points: SafePoints,
-    /// The newest timestamp at which the keys from each border up to the next border were read.
-    read_marks: BTreeMap<Bytes, Timestamp>,
+    /// The newest timestamp at which each key was read.
+    read_marks: Marks,
     destroyed: Vec<KeyRange>,
 }
 
@@ -170,8 +170,7 @@ impl History {
 
     /// The newest timestamp at which a key was read.
     pub(super) fn read_mark(&self, key: &[u8]) -> Timestamp {
-        let mut below = self.read_marks.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
-        below.next_back().map_or(Timestamp::ZERO, |(_, mark)| *mark)
+        self.read_marks.at(key)
     }
 
     /// Notes a read of a range, but for some of its keys.
@@ -179,23 +178,11 @@ impl History {
         let mut start = range.start.clone();
         for key in but.iter().filter(|key| range.contains(key)) {
             if start < *key {
-                self.mark(&KeyRange::new(start, key.clone()), at);
+                self.read_marks.raise(&KeyRange::new(start, key.clone()), at);
             }
             start = successor(key);
         }
-        self.mark(&KeyRange::new(start, range.end.clone()), at);
-    }
-
-    fn mark(&mut self, range: &KeyRange, at: Timestamp) {
-        if range.is_empty() {
-            return;
-        }
-        for border in [Some(&range.start), Some(&range.end).filter(|end| !end.is_empty())].into_iter().flatten() {
-            let mark = self.read_mark(border);
-            self.read_marks.insert(border.clone(), mark);
-        }
-        let marks = self.read_marks.range_mut(range.start.clone()..);
-        marks.take_while(|(border, _)| range.is_below_end(border)).for_each(|(_, mark)| *mark = at.max(*mark));
+        self.read_marks.raise(&KeyRange::new(start, range.end.clone()), at);
     }
 }
 

@@ -8,6 +8,8 @@
 //! | `tenures` | each batch meets the rows that its evaluation saw, and every border is a row (T1 to T3, T7) |
 //! | `versions` | each batch keeps transactions atomic, and each answer of a store fits the history (T4, T5, T9 to T20) |
 //! | `isolation` | what clients read and are told is snapshot isolation or serializable, in the order of real time (T22 to T24) |
+//! | `resolved` | no put or delete appears at or below a timestamp at which its key was resolved (W1 to W6) |
+//! | `feed` | a watch gives exactly the versions of the history, in order (W13 to W15) |
 //! | `waits` | without faults a cycle of waits ends soon, and no wait is invented (T16) |
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
 //! | `restore` | a log backup has the history at each of its times, and the cluster keeps the later changes (K13 to K15) |
@@ -18,12 +20,15 @@
 
 mod answers;
 mod etcd;
+mod feed;
 pub mod garbage;
 mod history;
 mod isolation;
 mod kept;
 mod kinds;
+mod marks;
 mod purposes;
+mod resolved;
 mod restore;
 mod tenures;
 #[cfg(test)]
@@ -56,6 +61,8 @@ struct Transactions {
     isolation: isolation::Isolation,
     waits: waits::Waits,
     etcd: etcd::Etcd,
+    resolved: resolved::Resolved,
+    feed: feed::Feed,
 }
 
 impl Transactions {
@@ -63,6 +70,7 @@ impl Transactions {
     fn written(&mut self, batch: &[Mutation]) -> Result<(), Violation> {
         self.history.tick();
         let Some(evaluation) = self.tenures.written(batch)? else { return Ok(()) };
+        self.resolved.written(batch, &self.history)?;
         versions::written(&mut self.history, evaluation.request.as_ref(), batch)
     }
 
@@ -75,6 +83,10 @@ impl Transactions {
             restore::observe(event, &self.history)?;
         }
         self.etcd.observe(event)?;
+        if let TxnEvent::Watch(event) = event {
+            self.feed.observe(event, &self.history)?;
+        }
+        self.resolved.observe(event, &self.history)?;
         self.kept.observe(event, &mut self.history)?;
         self.waits.observe(at, event, &self.history)?;
         self.answers.observe(event, &mut self.history)?;

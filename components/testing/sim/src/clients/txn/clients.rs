@@ -88,11 +88,11 @@ impl TxnClients {
         self.workers.iter().for_each(|(process, program)| process.start(&mut self.dice, &**program));
     }
 
-    /// Starts the race for the kind of an open cluster.
-    pub(super) fn start_race(&mut self) {
+    /// Runs a program once, in a process that neither dies nor stalls.
+    pub(super) fn start_immune<F: Future<Output = ()> + Send + 'static>(&mut self, program: fn(Arc<User>) -> F) {
         let process = Process::new(&self.shared, &mut self.dice);
         process.port.health.lock().is_immune = true;
-        process.start(&mut self.dice, User::race);
+        process.start(&mut self.dice, program);
         self.others.push(process);
     }
 

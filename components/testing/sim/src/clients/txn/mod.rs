@@ -6,7 +6,7 @@
 //! - Every call and every question to the oracle crosses the simulated network, also one for the caller's own store.
 //! - This module makes things happen, and `check::txn` judges them.
 //!
-//! Reading order: this file, `clients`, `jobs`, `bodies`, `attempt` and `foreign` (the programs of clients), and `race` (open clusters).
+//! Reading order: this file, `clients`, `jobs`, `bodies`, `attempt` and `foreign` (the programs of clients), `race` (open clusters), and `watcher` with `observed`.
 
 mod attempt;
 mod bodies;
@@ -15,8 +15,10 @@ mod etcd;
 pub(crate) mod follower;
 mod foreign;
 mod jobs;
+pub(crate) mod observed;
 mod race;
 mod user;
+mod watcher;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,11 +26,13 @@ use std::time::Duration;
 use types::{ClusterKind, Instant};
 
 use self::clients::{Parts, TxnClients};
+use self::user::User;
 use super::Clients;
 use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
 use crate::node::txn::mix::Mix;
 use crate::node::txn::shared::TxnRun;
+use crate::node::txn::watchers::draw_journal_bounds;
 use crate::setup::Settings;
 use crate::setup::feature::Feature;
 use crate::world::happening::Happening;
@@ -47,6 +51,14 @@ impl Clients {
         }
         if settings.feature == Some(Feature::Etcd) {
             self.transactional.iter_mut().for_each(etcd::add_to);
+        }
+        if let (Some(Feature::Watches), Some(clients)) = (settings.feature, &mut self.transactional) {
+            let mut dice = Dice::fork(settings.seed, "watchers", 0);
+            (0..dice.within(1, 4)).for_each(|_| clients.add_worker(watcher::program()));
+            transactions::with_state(world, |state| {
+ state.watchers.journal_bounds = draw_journal_bounds(&mut dice);
+ state.watchers.shuffles_jobs = true;
+});
         }
     }
 
@@ -86,7 +98,7 @@ impl Clients {
         let Some(clients) = &mut self.transactional else { return };
         transactions::with_state(world, |state| state.is_disturbed = true);
         if self.raw_clients.is_some() {
-            clients.start_race();
+            clients.start_immune(User::race);
         } else {
             self.let_transactions_run(world, true);
         }
@@ -101,11 +113,19 @@ impl Clients {
         }
     }
 
+    /// Starts a watch of all keys. It runs until `WatcherState::is_quiet` is false again.
+    pub(crate) fn start_quiet_watch(&mut self, world: &World) {
+        if let Some(clients) = &mut self.transactional {
+            transactions::with_state(world, |state| state.watchers.is_quiet = true);
+            clients.start_immune(watcher::watch_quietly);
+        }
+    }
+
     /// Starts the clients of the kind that has won the race.
     fn follow_race(&mut self, world: &mut World) -> Result<(), Wrong> {
         let Some(transactions) = &mut world.transactions else { return Ok(()) };
         let mut state = transactions.shared.state.lock();
-        if let Some(wrong) = state.other_kind.take() {
+        if let Some(wrong) = state.other_kind.take().or(state.watchers.wrong.take()) {
             return Err(wrong);
         }
         let (kind, is_disturbed) = (state.decided, state.is_disturbed);

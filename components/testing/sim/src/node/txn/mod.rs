@@ -1,9 +1,10 @@
 //! The parts of a process in a transactional cluster.
 //!
-//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server` with `spy` and `kept` (stores),
-//! `oracle`.
+//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server` with `spy`, `local` and `kept` (stores),
+//! `oracle`, `watchers`.
 
 pub(crate) mod kept;
+mod local;
 pub(crate) mod message;
 pub(crate) mod mix;
 pub(crate) mod oracle;
@@ -11,3 +12,4 @@ pub(crate) mod port;
 pub(crate) mod server;
 pub(crate) mod shared;
 mod spy;
+pub(crate) mod watchers;

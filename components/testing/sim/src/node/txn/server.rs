@@ -66,6 +66,7 @@ impl Unattached {
         let metrics = TxnMetrics::new(&Registry::new(), life.cell.store);
         shared.state.lock().metrics.push(metrics.clone());
         let (mvcc, queue) = Mvcc::with_bounds(metrics, shared.mix.lock_bounds);
+        mvcc.set_journal_bounds(shared.state.lock().watchers.journal_bounds);
         let serving = Arc::new(());
         let spy = Spy::new(
             mvcc,
@@ -192,6 +193,7 @@ impl Entrance {
         let number = self.port.shared.recorder.number_request();
         let region = call.header.region_id;
         let version = call.header.epoch.version;
+        shared.state.lock().watchers.region_calls += u64::from(matches!(call.request, mvcc::Request::Changes(_)));
         self.life.note(CALLED, &[number, region.0]);
         self.life.explain(|| format!("{:?}", call.request));
         self.life.observe(|| Event::Txn(TxnEvent::Called { call: number, request: Arc::new(call.request.clone()) }));
@@ -201,6 +203,8 @@ impl Entrance {
                 if result.is_ok() {
                     state.see_kind(ClusterKind::TXN, || "a call of the layer is served".to_owned());
                 }
+                let has_changes = matches!(&result, Ok(Answer::Poll(answer)) if !answer.changes.is_empty());
+                state.watchers.counts.polls += u64::from(has_changes);
                 state.ranges.get(&(region, version)).cloned().unwrap_or_default()
             };
             life.note(SERVED, &[number, result.is_ok().into()]);

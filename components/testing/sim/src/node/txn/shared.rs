@@ -11,6 +11,7 @@ use types::{ClusterKind, KeyRange, RegionId, RequestError};
 use super::kept::{HandoverFault, LockCounts};
 use super::message::{Envelope, TxnReply};
 use super::mix::{Job, Mix};
+use super::watchers::WatcherState;
 use crate::node::clock::NodeClock;
 use crate::observation::recorder::Recorder;
 
@@ -54,6 +55,7 @@ pub(crate) struct State {
     pub(super) locks: LockCounts,
     /// The metrics of each process that has had a layer.
     pub(super) metrics: Vec<TxnMetrics>,
+    pub(crate) watchers: WatcherState,
     /// What a scene does to each handover.
     pub(crate) handover_fault: Option<HandoverFault>,
     /// The range of each region that has had a tenure, by its id and version.

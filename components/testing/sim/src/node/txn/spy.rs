@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Responder, Term, Timestamp};
 
 use super::kept::{HandoverFault, LockLoss, WatchedMemory};
+use super::local::ShuffledStore;
 use super::shared::TxnRun;
 use crate::chance::Dice;
 use crate::check::txn::{Evaluation, TxnEvent};
@@ -75,7 +76,8 @@ impl Layer for Spy {
     }
 
     fn attach(&self, store: Arc<dyn Local>) {
-        self.mvcc.attach(store);
+        let dice = Dice::fork(self.life.number, "workers", self.life.cell.store.0);
+        self.mvcc.attach(ShuffledStore::new(store, Arc::clone(&self.shared), dice));
     }
 
     fn serve_store(&self, call: Call<Request>, room: Room, responder: Responder<Result<Answer, RequestError>>) {

@@ -5,6 +5,7 @@ mod isolation;
 mod kept;
 mod others;
 mod versions;
+mod watches;
 
 use std::sync::Arc;
 
