@@ -36,6 +36,7 @@ pub struct Scenario {
     groups: KeyGroups,
     timeout: Duration,
     service: Service,
+    life_time: Duration,
     replicas: Option<usize>,
     spares: usize,
     lease_prefix: Option<Bytes>,
@@ -52,6 +53,7 @@ impl Scenario {
             groups: KeyGroups::NONE,
             timeout,
             service: Service::Raw,
+            life_time: LIFE_TIME,
             replicas: None,
             spares: 0,
             lease_prefix: None,
@@ -97,9 +99,9 @@ impl Scenario {
     }
 
     /// Gives the stores transactions in place of a layer, like [`Config::transactions`](crate::Config::transactions). That implies
-    /// [`replicas`](Self::replicas). Old versions stay for 30 simulated seconds.
+    /// [`replicas`](Self::replicas). Programs can then [watch](crate::Store::watch) too.
     pub fn transactions(mut self) -> Self {
-        self.service = Service::Transactions(LIFE_TIME);
+        self.service = Service::Transactions(self.life_time);
         self
     }
 
@@ -107,6 +109,13 @@ impl Scenario {
     pub fn expiry(mut self) -> Self {
         self.settings.feature = Some(Feature::Expiry);
         self
+    }
+
+    /// How long old versions stay, like [`Config::life_time`](crate::Config::life_time): 30 simulated seconds by default. With a few
+    /// seconds, ordinary faults make a watch lose its history.
+    pub fn life_time(mut self, life_time: Duration) -> Self {
+        self.life_time = life_time;
+        if let Service::Transactions(_) = self.service { self.transactions() } else { self }
     }
 
     /// Gives the stores a coordinator of their own, like [`Config::replicas`](crate::Config::replicas). Members can then
@@ -146,6 +155,9 @@ impl Scenario {
             }
             (Service::Layer(_) | Service::Transactions(_), _) if self.settings.feature == Some(Feature::Expiry) => {
                 Err("Scenario::expiry is for raw keys: leave it out beside a layer or transactions".to_owned())
+            }
+            _ if self.life_time < Duration::from_secs(1) => {
+                Err(format!("Scenario::life_time is {:?}: give at least 1s", self.life_time))
             }
             (Service::Layer(layer), _) => layer.check(&self.split_keys).map_err(|error| error.to_string()),
             _ => Ok(()),

@@ -24,6 +24,7 @@
 //! Beside what the scenario says, the simulator's own checkers watch the stores. `docs/internals/simulator.md` tells what is
 //! simulated and what is not, and `examples/counter.rs` finds a bug in a small service. `examples/bank.rs` does so with
 //! [transactions](Scenario::transactions), and with members that [join](Cluster::join) and [leave](Cluster::remove).
+//! `examples/cache.rs` tests a cache that a [watch](crate::Store::watch) keeps right.
 //!
 //! What a program must not do, because the same seed would not do the same again: look at a real clock, take random numbers from
 //! elsewhere than [`Node::random`], start threads, iterate over unordered maps, block.

@@ -6,6 +6,9 @@ mod backups;
 #[expect(dead_code, reason = "only the example's tests run here")]
 #[path = "../../examples/bank.rs"]
 mod bank;
+#[expect(dead_code, reason = "only the example's tests run here")]
+#[path = "../../examples/cache.rs"]
+mod cache;
 #[expect(dead_code, reason = "only the example's test runs here")]
 #[path = "../../examples/counter.rs"]
 mod counter;

@@ -56,9 +56,9 @@ impl Clients {
             let mut dice = Dice::fork(settings.seed, "watchers", 0);
             (0..dice.within(1, 4)).for_each(|_| clients.add_worker(watcher::program()));
             transactions::with_state(world, |state| {
- state.watchers.journal_bounds = draw_journal_bounds(&mut dice);
- state.watchers.shuffles_jobs = true;
-});
+                state.watchers.journal_bounds = draw_journal_bounds(&mut dice);
+                state.watchers.shuffles_jobs = true;
+            });
         }
     }
 
