@@ -68,7 +68,7 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queu
                 }
             }
             LayerTask::Close { region, wanted, responder } => {
-                if let Some(slot) = closes.take() {
+                if let Some(slot) = closes.take(MAX_RUNNING) {
                     let cluster = cluster.clone();
                     host.spawn(async move {
                         responder.respond(close(&cluster, &region, wanted).await);
