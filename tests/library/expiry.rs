@@ -15,7 +15,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 fn simulate(scenario: Scenario, program: impl AsyncFnOnce(&Node) -> Result<(), Error> + 'static) {
     let program = |node: Node| async move { program(&node).await };
-    scenario.split_keys(["m"]).run(|cluster| cluster.on(StoreId(2), program)).unwrap();
+    scenario.split_keys(["m"]).run(|cluster| cluster.on(*cluster.stores().last().unwrap(), program)).unwrap();
 }
 
 #[track_caller]
@@ -75,7 +75,7 @@ fn a_scan_passes_more_due_keys_than_one_entry_deletes() {
         let due = (0..2500).fold(kv.batch(), |batch, number| batch.put_for(format!("b{number}"), "", SECOND / 2));
         due.put("a", "").put("c", "").commit().await?;
         node.sleep(SECOND * 6 / 10).await;
-        assert_eq!(kv.scan(KeyRange::all()).reverse().page(10).await?.pairs.len(), 2);
+        assert_eq!(kv.scan(KeyRange::new("a", "d")).reverse().page(10).await?.pairs.len(), 2);
         Ok(())
     });
 }
