@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::{Either, join, select};
+use futures::future::{Either, select};
 use raftyard::backup::{
     self, Backup, BackupError, BackupOptions, Encrypted, Folder, FollowEvent, FollowOptions, Key, MemoryFolder,
     RestoreOptions, Stored,
@@ -235,12 +235,12 @@ fn a_follower_outlasts_its_folder_while_its_hold_lasts_and_then_makes_a_new_base
         let outage = async {
             node.sleep(3 * SECOND).await;
             left.store(0, Ordering::Relaxed);
-            let history = write(&node, 5, 30 * SECOND).await;
+            let history = write(&node, 4, 20 * SECOND).await;
             left.store(usize::MAX, Ordering::Relaxed);
             node.sleep(5 * SECOND).await;
             history
         };
-        let hold = 200 * SECOND;
+        let hold = 90 * SECOND;
         let (history, events) = beside(&node, &failing, FollowOptions { hold, ..options() }, outage).await;
         assert!(events.iter().any(|event| matches!(event, FollowEvent::Trouble(words) if words.contains("is away"))));
         assert_eq!(names(&folder).await.len(), 1);
@@ -285,9 +285,8 @@ fn a_wrong_key_and_each_missing_swapped_or_damaged_file_are_refused_before_any_w
         let mut until = Timestamp::ZERO;
         for _ in 0..3 {
             write(&node, 2, Duration::ZERO).await;
-            let [own, other] = [&files, &others].map(|files| encrypted(files, 1));
-            let follow = |folder| node.store().follow_backup(folder, once());
-            until = join(follow(&own), follow(&other)).await.0.unwrap();
+            node.store().follow_backup(&encrypted(&others, 1), once()).await.unwrap();
+            until = node.store().follow_backup(&encrypted(&files, 1), once()).await.unwrap();
         }
         write(&node, 3, Duration::ZERO).await;
         let before = pairs(&node).await;

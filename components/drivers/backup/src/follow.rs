@@ -2,11 +2,12 @@
 //!
 //! All that a follower knows is in its folder. So after an error it begins again as after a crash.
 
+use std::pin::pin;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, try_join};
+use futures::future::{BoxFuture, Either, join, select, try_join};
 use txn::LongRead;
 use txn::watch::Start;
 use types::seed::Seed;
@@ -16,7 +17,7 @@ use crate::chain::{Chain, Followed, Stop, write_manifest};
 use crate::cluster::{ClusterAccess, retry};
 use crate::create::{Run, write_base};
 use crate::error::{BackupError, Result};
-use crate::folder::{Folder, child, failed, names};
+use crate::folder::{Folder, child, failed, names, path};
 use crate::following::{FollowEvent, FollowOptions};
 use crate::frame::Need;
 use crate::generation::{self, Generation};
@@ -112,7 +113,7 @@ impl<'a> Follower<'a> {
             let renewal = earliest_renewal.max(options.renewal(chain.base.expect("the base is whole")));
             let goal = if options.once { called } else { renewal };
             let first = chain.last.number;
-            let (followed, ()) = join(chain.follow(&|mark| mark >= goal), self.remove_old()).await;
+            let (followed, ()) = join(self.follow_alone(&mut chain, goal), self.remove_old()).await;
             self.has_written.fetch_or(chain.last.number > first, Ordering::Relaxed);
             if self.unless_broken(followed)?.is_none() {
                 continue;
@@ -127,6 +128,24 @@ impl<'a> Follower<'a> {
                 return Ok(chain.last.resolved);
             }
             resumed = Some(chain);
+        }
+    }
+
+    /// Two followers of one generation meet at the next segment. This finds a follower that has begun a later generation.
+    async fn follow_alone(&self, chain: &mut Chain<'a>, goal: Timestamp) -> std::result::Result<(), Stop> {
+        let own = generation::numbers_in(std::slice::from_ref(&chain.name)).pop_last().unwrap_or(0);
+        let other = async {
+            loop {
+                self.cluster.regions.sleep(self.followed.options.period).await;
+                // The next segment shows a failure of the folder.
+                if let Ok(Some(name)) = generation::whole_behind(self.folder, own).await {
+                    return BackupError::OtherFollower(path(self.folder, &name));
+                }
+            }
+        };
+        match select(pin!(chain.follow(&|mark| mark >= goal)), pin!(other)).await {
+            Either::Left((followed, _)) => followed,
+            Either::Right((other, _)) => Err(other.into()),
         }
     }
 

@@ -93,6 +93,19 @@ pub(crate) fn numbers_in(names: &[String]) -> BTreeSet<u32> {
     names.iter().filter_map(number).collect()
 }
 
+/// A later generation with a whole base.
+pub(crate) async fn whole_behind(folder: &dyn Folder, number: u32) -> Result<Option<String>> {
+    let mut later = numbers_in(&names(folder).await?).split_off(&number.saturating_add(1));
+    while let Some(number) = later.pop_last() {
+        let name = name_of(number);
+        let size = child(folder, &name)?.size(manifest::FILE).await;
+        if size.is_ok() {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
 pub(crate) async fn segment_numbers(folder: &dyn Folder) -> Result<BTreeSet<u64>> {
     Ok(names(folder).await?.iter().filter_map(|file| segment::number_of(file)).collect())
 }
