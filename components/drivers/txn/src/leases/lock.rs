@@ -110,14 +110,19 @@ impl Lock {
     }
 
     async fn await_turn(&self) -> Result<(), Error> {
-        let turn = unless(self.keeper.ended(), self.queue.await_turn(self.token())).await;
-        let Some(turn) = turn else { return Err(self.keeper.ended().await) };
-        turn?;
-        // After an outage the lease may be unconfirmed. A lock must not begin as a lost one.
-        while self.loss().is_some() {
-            self.queue.patiently(self.keeper.confirm()).await?;
+        let turn = async {
+            self.queue.await_turn(self.token()).await?;
+            // After an outage the lease may be unconfirmed. A lock must not begin as a lost one.
+            while self.loss().is_some() {
+                self.queue.patiently(self.keeper.confirm()).await?;
+            }
+            Ok(())
+        };
+        let result = unless(self.keeper.ended(), turn).await;
+        match result {
+            Some(result) => result,
+            None => Err(self.keeper.ended().await),
         }
-        Ok(())
     }
 
     /// The fencing token.
