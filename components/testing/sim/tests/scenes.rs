@@ -235,6 +235,16 @@ scenes! {
     a_late_handover_loses_a_lock: 1;
     // A client does not prewrite the keys that it has only locked (T31).
     transactions_without_writes_lose_locks: 1;
+    // A reaper counts the time without a coordinator (X11).
+    the_coordinator_is_away_for_a_lease: 1;
+    // A reaper counts the time without a quorum (X11).
+    a_region_is_away_for_a_lease: 1;
+    // A reaper takes timestamps, or a jump of its own clock, for time (X11).
+    clocks_jump_under_a_lease: 1;
+    // A reaper revokes although a renewal has come first (X10).
+    a_renewal_races_the_reaper: 1;
+    // A key joins a dying lease, or a lock has two owners (X9, F2, F3).
+    leases_and_locks_are_contended: 1;
 
     // A hosted coordinator gives timestamps without a lease or a quorum (C5).
     // A put keeps the end of the old value (X2).

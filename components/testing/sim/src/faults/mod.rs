@@ -27,12 +27,14 @@ use self::drains::Drains;
 use self::hosted::HostingFault;
 use crate::chance::Dice;
 use crate::node::{Endpoint, Loss};
+use crate::observation::key_leases::LeaseEvent;
+use crate::observation::txn::TxnEvent;
 use crate::process::hosted_tasks;
 use crate::setup::feature::Feature;
 use crate::setup::profile::{FaultKind, HOSTING, Profile};
 use crate::world::happening::Happening;
 use crate::world::wire::Weather;
-use crate::world::{World, Wrong};
+use crate::world::{World, Wrong, transactions};
 
 /// Engine calls in which a process can die.
 pub(crate) const KILL_POINTS: [FaultPoint; 11] = [
@@ -484,7 +486,12 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
             world.nodes[node].time.drift(world.now, speed);
             plan_end(world, lasts, move |world| world.nodes[node].time.repair(world.now));
         }
-        Fault::Jump { node, by } => world.nodes[node].time.jump(world.now, by),
+        Fault::Jump { node, by } => {
+            world.nodes[node].time.jump(world.now, by);
+            if transactions::with_state(world, |state| state.has_reapers) == Some(true) {
+                transactions::tell_checkers(world, TxnEvent::Lease(LeaseEvent::Jumped(by)));
+            }
+        }
         // Keys expire early if two stores have wrong clocks, and `expiry` has chosen its one.
         Fault::WallJump { .. }
             if world.shape.feature == Some(Feature::Expiry) && world.coordinator_node() != world.home() => {}

@@ -3,6 +3,7 @@
 pub mod backup;
 pub mod digest;
 pub mod etcd;
+pub mod key_leases;
 pub(crate) mod recorder;
 pub(crate) mod trace;
 pub mod txn;

@@ -13,6 +13,7 @@ use types::{ColumnFamily, KeyRange, RegionId, RequestError, SafePoints, Term, Ti
 
 use super::backup::BackupEvent;
 use super::digest::pair_hash;
+use super::key_leases::LeaseEvent;
 use super::watch::WatchEvent;
 
 /// A step of a transaction. `call` and `txn` are numbers that are unique in the run.
@@ -112,6 +113,8 @@ pub enum TxnEvent {
     Watch(WatchEvent),
     /// From now on there are faults, or none.
     Faults(bool),
+    /// A step of a client of key leases.
+    Lease(LeaseEvent),
     /// Clients have ended, and resolve-locks and GC passes have had their time.
     Collected,
 }

@@ -7,6 +7,7 @@ mod disaster;
 mod expiry;
 pub(crate) mod founding;
 mod jobs;
+mod key_leases;
 pub(crate) mod probe;
 pub(crate) mod rebalance;
 mod reports;
@@ -74,6 +75,7 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
         expiry::await_expiry(simulation)?;
     }
     copies::compare_copies(simulation)?;
+    key_leases::await_expiry(simulation)?;
     rebalance::play_scene(simulation)?;
     jobs::serve_transactions(simulation)?;
     sleep::check_sleep(simulation, settings.profile)?;

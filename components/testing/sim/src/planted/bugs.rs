@@ -380,6 +380,32 @@ bugs! {
         "A progress request is answered with its own timestamp, although later events were sent.",
         &[("etcd", "goes back")];
 
+    // Key leases and locks.
+    a_revoke_without_a_validation: "revoke-unvalidated", "X9", Calm in leases_and_locks_are_contended,
+        "A revoke does not validate the list of keys, so a key joins a dying lease.",
+        &[("key-leases", "outlives its lease")];
+    a_revoke_that_ignores_values: "revoke-ignores-value", "X9", Calm in leases_and_locks_are_contended,
+        "A revoke deletes a key that a plain put has taken from the lease.",
+        &[("key-leases", "has no ended lease")];
+    a_blind_renewal: "renewal-blind", "X9", Calm in leases_and_locks_are_contended,
+        "A renewal succeeds although its lease has ended.",
+        &[("key-leases", "was acknowledged")];
+    a_reaper_that_ignores_a_renewal: "reaper-ignores-renewal", "X10", Calm in a_renewal_races_the_reaper,
+        "A reaper revokes a lease whose renewal its watch has not shown yet.",
+        &[("key-leases", "ends early")];
+    an_outage_that_counts: "outage-counts", "X11", Calm in the_coordinator_is_away_for_a_lease,
+        "A reaper counts the time in which no renewal was possible.",
+        &[("scene", "LeaseEnded")];
+    a_guard_without_a_validation: "guard-unvalidated", "F2", Calm in leases_and_locks_are_contended,
+        "Under snapshot isolation a guarded write commits after the end of its lease.",
+        &[("key-leases", "and the holder is"), ("key-leases", "after the lease's end"), ("key-leases", "outlives its lease")];
+    joins_without_an_order: "join-unordered", "F3", Calm in leases_and_locks_are_contended,
+        "Two joins of a queue do not conflict, so the smaller token may commit later.",
+        &[("key-leases", "joins its queue after"), ("key-leases", "two owners")];
+    a_waiter_that_trusts_its_wake: "waiter-trusts-wake", "F3", Calm in leases_and_locks_are_contended,
+        "A waiter takes the lock when the waiter before it gives up.",
+        &[("key-leases", "two owners")];
+
     // The recovery after a lost quorum.
     a_tail_that_is_dropped: "tail-dropped", "U8", Calm in a_survivor_misses_the_commits,
         "A successor gets the applied data of its winner, and not the writes in the tail.",

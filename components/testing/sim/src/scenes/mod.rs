@@ -20,6 +20,7 @@ mod followers;
 mod hosted;
 mod hosts;
 mod kept_locks;
+mod key_leases;
 mod lost;
 mod oracle;
 mod polls;
@@ -181,6 +182,11 @@ pub const SCENES: &[Scene] = &[
     scene!(polls::the_locks_overflow),
     scene!(polls::a_round_finds_no_leader),
     scene!(polls::regions_sleep_under_a_watch),
+    scene!(key_leases::the_coordinator_is_away_for_a_lease),
+    scene!(key_leases::a_region_is_away_for_a_lease),
+    scene!(key_leases::clocks_jump_under_a_lease),
+    scene!(key_leases::a_renewal_races_the_reaper),
+    scene!(key_leases::leases_and_locks_are_contended),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),

@@ -37,6 +37,8 @@ macro_rules! features {
 features! {
     /// Raw keys expire, under one wrong clock. Some stores get the setting late.
     Expiry: "expiry" with Raw;
+    /// Clients use key leases and locks, and each store runs a reaper.
+    Leases: "leases" with Txn;
     /// Watchers follow the changes of ranges.
     Watches: "watches" with Txn;
     /// A follower keeps a log backup.

@@ -14,6 +14,7 @@
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
 //! | `restore` | a log backup has the history at each of its times, and the cluster keeps the later changes (K13 to K15) |
 //! | `etcd` | calls and watches of etcd's API fit a model with rising revisions, of which no two writes share one (E1 to E7) |
+//! | `key-leases` | no key lease ends early, no key outlives its lease, and a lock has one owner (X9 to X11, F1 to F3) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
 //! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers` and `kept`, `isolation` with `purposes`.
@@ -25,6 +26,7 @@ pub mod garbage;
 mod history;
 mod isolation;
 mod kept;
+mod key_leases;
 mod kinds;
 mod marks;
 mod purposes;
@@ -54,6 +56,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
 #[derive(Default)]
 struct Transactions {
     history: history::History,
+    key_leases: key_leases::KeyLeases,
     kinds: kinds::Kinds,
     tenures: tenures::Tenures,
     answers: answers::Answers,
@@ -87,6 +90,7 @@ impl Transactions {
             self.feed.observe(event, &self.history)?;
         }
         self.resolved.observe(event, &self.history)?;
+        self.key_leases.observe(at, event, &self.history)?;
         self.kept.observe(event, &mut self.history)?;
         self.waits.observe(at, event, &self.history)?;
         self.answers.observe(event, &mut self.history)?;
@@ -100,6 +104,7 @@ impl Checker for Transactions {
     }
 
     fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
+        self.key_leases.show_time(observation.at, &self.history);
         match &observation.event {
             Event::Txn(TxnEvent::Collected) => garbage::check(ledger),
             Event::Txn(event) => self.happened(observation.at, event),
@@ -122,6 +127,7 @@ impl Checker for Transactions {
 
     fn finish(&mut self, _: &Ledger) -> Result<(), Violation> {
         self.etcd.finish(&self.history)?;
+        self.key_leases.finish(&self.history)?;
         self.isolation.finish(&self.history)
     }
 }

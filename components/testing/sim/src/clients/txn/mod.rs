@@ -15,6 +15,7 @@ mod etcd;
 pub(crate) mod follower;
 mod foreign;
 mod jobs;
+mod key_leases;
 pub(crate) mod observed;
 mod race;
 mod user;
@@ -60,6 +61,15 @@ impl Clients {
                 state.watchers.shuffles_jobs = true;
             });
         }
+        if settings.feature == Some(Feature::Leases) {
+            self.add_key_leases(world);
+        }
+    }
+
+    /// Adds the clients of key leases. Each store that starts from now on runs a reaper.
+    pub(crate) fn add_key_leases(&mut self, world: &World) {
+        self.transactional.iter_mut().for_each(key_leases::add_to);
+        transactions::with_state(world, |state| state.has_reapers = true);
     }
 
     pub(crate) fn add_mix(&mut self, world: &mut World, mix: Mix, mut dice: Dice) {

@@ -8,15 +8,15 @@ use layer::{Call, Host, Wire};
 use mvcc::{Answer, Mvcc, TaskQueue};
 use node::agent::{Kinds, Purpose, Verdict};
 use node::serve::request::{RegionRequest, RegionResponse, execute};
-use observe::{Registry, TxnMetrics};
+use observe::{LeaseMetrics, Registry, TxnMetrics};
 use store::{LayerHandle, StoreHandle, WeakStoreHandle};
-use txn::{Refusal, Tasks};
+use txn::{Reaper, Refusal, Tasks};
 use types::{ClusterKind, ColumnFamily, Instant, RequestError, RequestHeader, Responder};
 
 use super::message::{LayerCall, TxnReply, WayBack};
 use super::oracle::NO_COORDINATOR;
 use super::port::Port;
-use super::shared::TxnRun;
+use super::shared::{TxnRun, key_leases};
 use super::spy::Spy;
 use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
@@ -44,6 +44,7 @@ pub(crate) struct Server {
     entrance: Arc<Entrance>,
     /// What the tasks need. Taken when the store knows its kind.
     waiting: Option<(Mvcc, TaskQueue)>,
+    reaper: Option<Reaper>,
     /// The planned run for a timer, by the process's own clock.
     pub(crate) wakes_at: Option<Instant>,
     /// The layer sees by this that the process stops.
@@ -93,7 +94,7 @@ impl Unattached {
         let layer = kinds.is_some().then(|| store.attach_layer(spy));
         let entrance =
             Entrance { life: life.clone(), store: store.downgrade(), port, layer, kinds, tasks: OnceLock::new() };
-        Server { runner, entrance: Arc::new(entrance), waiting, wakes_at: None, _serving: serving }
+        Server { runner, entrance: Arc::new(entrance), waiting, reaper: None, wakes_at: None, _serving: serving }
     }
 }
 
@@ -102,6 +103,9 @@ impl Server {
     pub(crate) fn run(&mut self) -> Option<Instant> {
         if self.waiting.is_some() {
             self.follow_kind();
+        }
+        if self.reaper.is_some() && !self.entrance.port.shared.state.lock().has_reapers {
+            self.reaper = None;
         }
         self.runner.run()
     }
@@ -118,6 +122,9 @@ impl Server {
             let config = port.shared.mix.gc.clone();
             let logger = observe::discard_logger();
             tasks.get_or_init(|| txn::start(&client, life.cell.store, mvcc, queue, config, &logger));
+            let has_reapers = port.shared.state.lock().has_reapers;
+            let metrics = || LeaseMetrics::new(&Registry::new(), life.cell.store);
+            self.reaper = has_reapers.then(|| key_leases(&client).start_reaper(metrics(), &logger));
         }
     }
 

@@ -13,7 +13,9 @@ use super::message::{Envelope, TxnReply};
 use super::mix::{Job, Mix};
 use super::watchers::WatcherState;
 use crate::node::clock::NodeClock;
+use crate::observation::key_leases::RECORDS;
 use crate::observation::recorder::Recorder;
+use crate::setup::shape::CLUSTER;
 
 /// One thread runs everything, so the locks are never contended.
 pub(crate) struct TxnRun {
@@ -35,6 +37,8 @@ pub(crate) struct State {
     pub(crate) is_disturbed: bool,
     /// Whether clients draw jobs.
     pub(crate) is_working: bool,
+    /// Whether each store runs a reaper of key leases.
+    pub(crate) has_reapers: bool,
     /// Jobs that are repeated until they succeed.
     pub(crate) required: VecDeque<Job>,
     /// The required jobs that have not succeeded yet, each with its last error.
@@ -82,4 +86,9 @@ impl State {
             self.other_kind.get_or_insert_with(|| format!("kinds: {} in a cluster of the kind {first}", sign()));
         }
     }
+}
+
+/// The key leases of the run, for one process.
+pub(crate) fn key_leases(client: &txn::Client) -> txn::Leases {
+    txn::Leases::new(client, CLUSTER, RECORDS.into())
 }

@@ -1,0 +1,48 @@
+//! What the checker of key leases sees, and the keys of its clients.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use types::Instant;
+
+/// The prefix of the records.
+pub(crate) const RECORDS: &str = "lease/records/";
+/// Keys with the values `leased ID`, `timed` or `plain`. No client deletes them.
+pub(crate) const DATA: &str = "lease/data/";
+/// The key of each lock, with the token of its last writer.
+pub(crate) const FENCED: &str = "lease/fenced/";
+
+/// A step of a client of key leases. Moments are those of the simulation's own clock.
+#[derive(Clone, Debug)]
+pub enum LeaseEvent {
+    /// A client may rely on a key for a time: on `l/id` after a grant or a renewal, or on a key of `put_for`.
+    Promised {
+        /// The key.
+        key: Bytes,
+        /// When the call began.
+        called: Instant,
+        /// Zero if a keeper says that the lease lives now.
+        ttl: Duration,
+    },
+    /// A client begins to revoke a lease.
+    Revokes(u64),
+    /// A client has got a lock.
+    Holds {
+        /// The lock.
+        name: &'static str,
+        /// The token.
+        token: u64,
+    },
+    /// The monotonic clock of a store has jumped ahead.
+    Jumped(Duration),
+}
+
+/// The key of a record. It is built without the product's code.
+pub(crate) fn record(kind: &str, rest: &[u8]) -> Bytes {
+    [RECORDS.as_bytes(), kind.as_bytes(), rest].concat().into()
+}
+
+/// The key that exists while a lease lives.
+pub(crate) fn living(id: u64) -> Bytes {
+    record("l/", &id.to_be_bytes())
+}

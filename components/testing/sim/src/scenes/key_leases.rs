@@ -1,0 +1,87 @@
+//! Scenes of key leases: outages, elections and wrong clocks end no lease, and a renewal wins against a reaper (X10, X11).
+
+use std::time::Duration;
+
+use txn::Lease;
+
+use super::stage::{MOMENT, Played, StagedCluster, require};
+use crate::check::txn::TxnEvent;
+use crate::faults::{self, Fault};
+use crate::node::txn::shared::key_leases;
+use crate::observation::key_leases::{LeaseEvent, living};
+
+const SECOND: Duration = Duration::from_secs(1);
+const TTL: Duration = Duration::from_secs(6);
+
+impl StagedCluster<'_> {
+    /// Opens the cluster with a reaper at each store, and grants a lease. The first store leads the records.
+    fn open_with_lease(&mut self) -> Played<Lease> {
+        self.simulation.clients.add_key_leases(&self.simulation.world);
+        self.open()?;
+        let leases = key_leases(&self.client);
+        self.run("a grant", Box::pin(async move { leases.grant(TTL).await }))
+    }
+
+    fn strike(&mut self, fault: Fault) -> Played {
+        faults::carry_out(&mut self.simulation.world, fault)
+    }
+
+    /// The lease lives, and ends by itself after one more renewal.
+    fn outlast(&mut self, lease: &Lease) -> Played {
+        let called = self.simulation.world.now;
+        let renewed = lease.clone();
+        self.run("a renewal", Box::pin(async move { renewed.keep_alive().await }))?;
+        self.tell(TxnEvent::Lease(LeaseEvent::Promised { key: living(lease.id().0), called, ttl: TTL }));
+        self.pass(TTL + SECOND / 2)?;
+        let asked = lease.clone();
+        let left = self.run("a question", Box::pin(async move { asked.time_to_live().await }))?;
+        require(left.is_none(), "a lease must end soon after its time", left)
+    }
+}
+
+/// The coordinator stands still for longer than the time to live.
+pub(super) fn the_coordinator_is_away_for_a_lease(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_lease()?;
+    stage.pass(SECOND / 2)?;
+    stage.strike(Fault::Pause { node: stage.simulation.world.home(), lasts: 2 * TTL })?;
+    stage.pass(2 * TTL + TTL / 2)?;
+    stage.outlast(&lease)
+}
+
+/// The region of the records has no quorum for longer than the time to live, and then gets another leader. The reaper of the third
+/// store runs all the time.
+pub(super) fn a_region_is_away_for_a_lease(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_lease()?;
+    stage.pass(SECOND / 2)?;
+    (0..2).try_for_each(|node| stage.strike(Fault::Pause { node, lasts: 2 * TTL }))?;
+    stage.pass(2 * TTL + SECOND)?;
+    stage.lead("a", 2)?;
+    stage.outlast(&lease)
+}
+
+/// The timestamps jump ahead by 50 minutes, and the clock of a reaper by 24 s. Then another reaper starts.
+pub(super) fn clocks_jump_under_a_lease(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_lease()?;
+    stage.pass(MOMENT)?;
+    stage.strike(Fault::WallJump { by_ms: 3_000_000 })?;
+    stage.strike(Fault::Jump { node: 0, by: 4 * TTL })?;
+    stage.restart(1)?;
+    stage.pass(TTL / 2)?;
+    stage.lead("a", 0)?;
+    stage.outlast(&lease)
+}
+
+/// A renewal is written just before the end, and applied only after it. So the reapers have not seen the renewal when they act.
+pub(super) fn a_renewal_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_lease()?;
+    stage.pass(TTL - 2 * MOMENT)?;
+    stage.stall_apply();
+    stage.outlast(&lease)
+}
+
+/// Only the clients of key leases run, for some times to live. Without other work and without faults they meet each other often.
+pub(super) fn leases_and_locks_are_contended(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_with_lease()?;
+    stage.simulation.clients.let_transactions_run(&stage.simulation.world, true);
+    stage.pass(4 * SECOND)
+}
