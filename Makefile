@@ -87,6 +87,7 @@ picture: setup ## make the README's picture of the status page anew, from twelve
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
 chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh seeds; CHAOS_SEED and CHAOS_NETWORK choose what exactly
+	$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example leader
 	CHAOS_MINUTES=$(if $(CHAOS_NETWORK),$(MINUTES),$$(( $(MINUTES) - $(MINUTES) / 3 ))) $(SYSTEM_TESTS) chaos:: $(ARGS)
 	@# Then stores come and go, and the other tests with a seed or a large load run once; a network is a wish for the test above.
 	$(if $(CHAOS_NETWORK),,$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example member --example bank; \

@@ -17,6 +17,10 @@ mod expiry;
 #[path = "../../examples/jobs.rs"]
 mod jobs;
 mod layers;
+#[expect(dead_code, reason = "`leases` tests the example without its network")]
+#[path = "../../examples/leader.rs"]
+mod leader;
+mod leases;
 mod log_backups;
 mod notices;
 mod public_api;

@@ -100,8 +100,16 @@ impl Member {
 
     /// Ends the process now, although a client may hold the member.
     pub fn kill(&self) {
+        self.signal(libc::SIGKILL);
+    }
+
+    pub fn process_id(&self) -> u32 {
+        self.child.id()
+    }
+
+    pub fn signal(&self, signal: libc::c_int) {
         // SAFETY: a plain system call. The child was not waited for, so its id is still its own.
-        unsafe { libc::kill(self.child.id() as libc::pid_t, libc::SIGKILL) };
+        unsafe { libc::kill(self.child.id() as libc::pid_t, signal) };
     }
 
     pub async fn ask(&self, request: &str) -> Result<String, String> {

@@ -19,6 +19,7 @@
 mod backups;
 mod clocks;
 mod disturber;
+mod leaders;
 mod namespaces;
 mod network;
 mod plan;

@@ -59,23 +59,31 @@ pub struct Proxies {
     processes: ProcessIds,
 }
 
+impl Proxies {
+    /// Puts a proxy in front of an address, and gives the proxy's address. `process` has the id of the party's process.
+    pub fn front(&self, party: Party, target: &str, process: Arc<AtomicU32>) -> String {
+        let outside = free_address();
+        let listener = std::net::TcpListener::bind(&outside).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let proxy = Proxy {
+            party,
+            target: target.to_owned(),
+            condition: self.condition.clone(),
+            processes: Arc::clone(&self.processes),
+        };
+        tokio::spawn(proxy.serve(TcpListener::from_std(listener).unwrap()));
+        self.processes.lock().unwrap().insert(party, process);
+        outside
+    }
+}
+
 impl Network for Proxies {
     fn abilities(&self) -> Abilities {
         Abilities { slow: true, reset: true }
     }
 
     fn place(&mut self, party: Party, process: Process) -> Process {
-        let outside = free_address();
-        let listener = std::net::TcpListener::bind(&outside).unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let proxy = Proxy {
-            party,
-            target: process.address.clone(),
-            condition: self.condition.clone(),
-            processes: Arc::clone(&self.processes),
-        };
-        tokio::spawn(proxy.serve(TcpListener::from_std(listener).unwrap()));
-        self.processes.lock().unwrap().insert(party, process.id());
+        let outside = self.front(party, &process.address, process.id());
         process.advertised(&outside)
     }
 
