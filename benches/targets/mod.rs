@@ -11,6 +11,7 @@ mod hot_paths;
 mod idle;
 mod instructions;
 mod latency;
+mod leases;
 mod links;
 mod placement;
 mod protocol;
@@ -81,6 +82,7 @@ pub const ALL: &[Target] = &[
         what: "timestamps of a hosted coordinator against the single one",
         measure: timestamps::measure,
     },
+    Target { id: "LEASES", what: "how late a key lease ends", measure: leases::measure },
     Target { id: "SWEEPS", what: "updates with GC against updates without", measure: transactions::sweeps },
     Target { id: "WALKS", what: "regions that a resolve-locks pass wakes", measure: walks::measure },
     Target { id: "WATCH", what: "from a commit to its event, and what watches cost", measure: watches::measure },
