@@ -21,7 +21,6 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
         let record = txn.get(OWNER).await?;
         let owner = record.as_ref().and_then(records::decode_numbers);
         if let Some(([_, origin], _)) = owner.filter(|([owner, _], _)| *owner == cluster) {
-            announce(context, &txn).await?;
             return Ok(Some(origin));
         }
         let leases = context.leases.list(None, LEASES_AT_A_TIME).await?;
@@ -45,13 +44,18 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     context.client().transact_with(Context::options(), body).await
 }
 
-async fn announce(context: &Context, txn: &Transaction) -> Result<(), txn::Error> {
-    let key = [MEMBERS, &context.config.store.0.to_be_bytes()].concat();
+/// Puts the front's URL into the list of members (E10).
+pub async fn announce(context: &Context) -> Result<(), txn::Error> {
+    let key = &[MEMBERS, &context.config.store.0.to_be_bytes()].concat();
     let url = &context.config.url;
-    if txn.get(&key).await?.is_none_or(|stored| stored != url) {
-        txn.put(key, url);
-    }
-    Ok(())
+    let body = |txn: Transaction| async move {
+        let stored = txn.get(key).await?;
+        if stored.is_none_or(|stored| stored != url) {
+            txn.put(key, url);
+        }
+        Ok(())
+    };
+    context.client().transact_with(Context::options(), body).await
 }
 
 /// Each store that has run a front, with its last URL.

@@ -32,6 +32,8 @@ use crate::{adoption, check, leases, range, revision, write};
 pub const VERSION: &str = "3.5.13";
 /// The pause after a failed step of the adoption.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The pause after a failed write to the list of members.
+const ANNOUNCEMENT_PAUSE: Duration = Duration::from_secs(5);
 /// Watches that stand still for so long are a problem of health.
 const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
 
@@ -84,9 +86,15 @@ impl Front {
             let start = Arc::clone(&start);
             async move {
                 let origin = adopt(&context, &start).await;
+                // One try only: on full disks this write fails, and clients must still be able to delete.
+                let mut announced = adoption::announce(&context).await;
                 start.reaper.get_or_init(|| context.leases.start_reaper(lease_metrics, &logger));
                 info!(logger, "store serves etcd's clients"; "url" => &context.config.url);
                 let _ = ready.send(origin);
+                while announced.is_err() {
+                    context.host().sleep(ANNOUNCEMENT_PAUSE).await;
+                    announced = adoption::announce(&context).await;
+                }
             }
         };
         host.spawn(async move {
