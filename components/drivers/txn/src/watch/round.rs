@@ -20,7 +20,7 @@ pub(super) struct Round {
     pub(super) is_cut: bool,
     /// Whether any bound has, so that more changes are ready.
     pub(super) has_more: bool,
-    /// The oldest locks that have lowered `until`.
+    /// Some locks that hold the answers back. Those of the lowest answer come first.
     pub(super) locks: Vec<LockInfo>,
     changes: BTreeMap<Point, Change>,
     bytes: usize,
@@ -45,6 +45,10 @@ impl Round {
 
     /// Takes an answer that is complete up to a point, for its own keys. Answers may overlap.
     pub(super) fn add(&mut self, until: Point, changes: impl IntoIterator<Item = Change>, locks: Vec<LockInfo>) {
+        // The answers know which locks are pushed. By their own timestamps, pushed locks would crowd out the lock that holds the round.
+        let place = if until < self.until { 0 } else { self.locks.len() };
+        self.locks.splice(place..place, locks);
+        self.locks.truncate(MAX_HOLDERS);
         self.lower(until);
         for change in changes {
             let point = Point::of(&change);
@@ -59,11 +63,6 @@ impl Round {
                 self.has_more = true;
                 self.lower(last_but_one);
             }
-        }
-        if !locks.is_empty() {
-            self.locks.extend(locks);
-            self.locks.sort_by_key(|lock| lock.lock_version.max(lock.min_commit_ts));
-            self.locks.truncate(MAX_HOLDERS);
         }
     }
 
@@ -118,5 +117,27 @@ impl Ready {
         let batch: Vec<Change> = self.changes.drain(..if whole > 0 { whole } else { count }).collect();
         let last = Point::of(batch.last().expect("a batch that is cut has a change"));
         (batch, if whole > 0 { Point { keys: Keys::All, ..last } } else { last })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// W7: many old transactions are pushed to 900, and the lock of a dead client holds another store at 500.
+    #[test]
+    fn pushed_locks_do_not_hide_the_lock_that_holds_a_round() {
+        let lock =
+            |start_ts: u64| LockInfo { lock_version: start_ts, min_commit_ts: start_ts + 1, ..LockInfo::default() };
+        let pushed: Vec<LockInfo> = (1..=MAX_HOLDERS as u64).map(lock).collect();
+        let answers = [(899, pushed), (500, vec![lock(500)])];
+        for order in [[0, 1], [1, 0]] {
+            let mut round = Round::new(Point::mark(Timestamp(400)), Timestamp(1000), 0);
+            for at in order {
+                let (resolved, locks) = answers[at].clone();
+                round.add(Point::mark(Timestamp(resolved)), Vec::<Change>::new(), locks);
+            }
+            assert_eq!((round.locks.len(), round.locks[0].lock_version), (MAX_HOLDERS, 500));
+        }
     }
 }
