@@ -458,6 +458,15 @@ fn marks_come_each_second_and_on_demand() {
 }
 
 #[test]
+fn a_wish_for_the_largest_timestamp_hurries_no_round() {
+    let mut world = World::new(&[]);
+    let mut watch = world.watch(Start::Now, options());
+    watch.handle().want(Timestamp::MAX);
+    let marks: Vec<Timestamp> = (0..3).map(|_| world.batch(&mut watch).resolved.unwrap()).collect();
+    assert!(marks[2].since(marks[0]) >= SECOND / 2, "{marks:?}");
+}
+
+#[test]
 fn news_without_a_change_keeps_no_mark_back() {
     let mut world = World::new(&[]);
     PolledStores::new(&world, &[("", 1)]);

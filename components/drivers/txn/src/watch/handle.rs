@@ -44,6 +44,10 @@ impl WatchHandle {
 
     /// Asks for a mark at or above a timestamp, as soon as possible. Take the timestamp from the cluster, such as that of a commit.
     pub fn want(&self, at: Timestamp) {
+        // No mark reaches such a timestamp, so the reader would never rest again.
+        if !at.is_finite() {
+            return;
+        }
         let mut shared = self.0.lock();
         shared.wanted = shared.wanted.max(at);
         let reader = shared.reader.take();
