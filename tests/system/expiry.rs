@@ -93,6 +93,28 @@ fn a_cluster_with_data_turns_ttl_on_and_serves_clients_and_copies() {
     });
 }
 
+#[test]
+fn an_open_cluster_waits_for_a_new_store_without_the_setting() {
+    run(async {
+        let mut cluster =
+            Cluster::start(ClusterShape { split_keys: Vec::new(), ..ClusterShape::default() }.hosted()).await;
+        for store in 0..cluster.stores.len() {
+            restart_with_setting(&mut cluster, store).await;
+        }
+        until("no store is missing", async || match cluster.ctl(&["health"])? {
+            said if said.contains("TTL is not on") => Err(said),
+            _ => Ok(()),
+        })
+        .await;
+        cluster.add_store().await;
+        until("health names the new store", async || match cluster.ctl(&["health"]) {
+            Ok(said) | Err(said) if said.contains("TTL is not on until") => Ok(()),
+            Ok(said) | Err(said) => Err(said),
+        })
+        .await;
+    });
+}
+
 async fn calls_of_the_rust_client(client: &RawClient) {
     let ttl = async |key: &str| client.get_key_ttl_secs(key.to_owned()).await.unwrap();
     client.put_with_ttl("a/long".to_owned(), "1".to_owned(), DAY).await.unwrap();

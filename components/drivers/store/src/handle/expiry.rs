@@ -25,6 +25,12 @@ impl StoreHandle {
         self.parts.expiry.switch.attach(census);
     }
 
+    /// Whether the store still reads its census. An open cluster does, also while it takes a TTL: further stores may join.
+    pub fn needs_census(&self) -> bool {
+        let switch = &self.parts.expiry.switch;
+        switch.is_ready() && !switch.is_on()
+    }
+
     /// Checks that the store takes keys with a time to live.
     ///
     /// # Errors
