@@ -65,6 +65,7 @@ async fn work(user: Arc<User>, place: u64) {
             let _ = match kind {
                 0 => client.lock().await,
                 1 => client.list().await,
+                2 if client.user.one_in(2) => client.burst().await,
                 _ => client.change().await,
             };
             client.user.rest(client.user.mix().rest.max(MOMENT)).await;
@@ -156,6 +157,20 @@ impl Client {
         };
         let failure = operations([Request::RequestRange(read)]);
         self.txn(TxnRequest { compare: vec![unchanged], success, failure }).await.map(drop)
+    }
+
+    /// Puts some keys at once, while reads follow each other. A read that overtakes two commits would give both one timestamp (E1).
+    async fn burst(&self) -> Result<(), Error> {
+        let put = |number: u64| {
+            let success = operations([self.put(format!("burst/{}/{number}", self.place).into(), 0)]);
+            self.txn(TxnRequest { success, ..Default::default() })
+        };
+        let read = |_| async move {
+            self.user.rest(MOMENT / 4).await;
+            self.range(prefix("none")).await
+        };
+        let (puts, _) = join(join_all((0..4).map(put)), join_all((0..4u8).map(read))).await;
+        puts.into_iter().try_for_each(|put| put.map(drop))
     }
 
     /// Lists all keys in pages, as kube-apiserver does.
