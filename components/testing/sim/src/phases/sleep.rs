@@ -49,10 +49,11 @@ pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Resu
     // Every region must be able to lose a store.
     simulation.directives.remove_rules(|rule| rule.replicas < 3);
     settle::settle(simulation)?;
-    stay_still(simulation, if profile == Profile::Idle { LONG_SLEEP } else { SHORT_SLEEP })?;
+    // Before the stillness that the next checks need: the coordinator may begin a move while the watch is observed.
     if simulation.world.shape.feature == Some(Feature::Watches) {
         check_silence(simulation)?;
     }
+    stay_still(simulation, if profile == Profile::Idle { LONG_SLEEP } else { SHORT_SLEEP })?;
     // The coordinator may write at any moment, also while all regions of the stores sleep.
     if !rest::is_at_rest(&mut simulation.world, false)? {
         return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());

@@ -329,13 +329,13 @@ bugs! {
         &[("resolved", "leaves out")];
     a_cover_that_is_not_checked: "cover-unchecked", "W5", Calm in a_former_leader_is_polled,
         "A store resolves a range whose read lease has ended.",
-        &[("resolved", "was resolved at")];
+        &[("resolved", "leaves out")];
     a_cover_that_is_noted_late: "cover-noted-late", "W5", Calm in a_swept_region_joins_the_cover,
         "A store answers for a new range with safe points from before the range came.",
         &[("resolved", "leaves out")];
     a_cover_without_numbers: "cover-unnumbered", "W6", Calm in a_change_of_the_cover_is_lost,
         "An answer has only the last change of the cover.",
-        &[("resolved", "was resolved at")];
+        &[("resolved", "leaves out")];
     a_cover_that_is_not_kept: "cover-not-kept", "W6", Calm in regions_sleep_under_a_watch,
         "A reader forgets the covers that have not changed, and so asks each sleeping region.",
         &[("silence", "calls to regions")];
