@@ -215,7 +215,14 @@ impl ClusterAccess {
         let column_family = ColumnFamily::Default as u32;
         let export = Export { column_family, start, end, at: Some(Moment::default()), with_ends: true };
         let (region, page) = match retry(|| self.regions.export(range.start.clone(), export.clone())).await {
-            Err(Failure::Refused(_)) | Ok((_, Page { is_lost: true, .. })) => return Ok(None),
+            Ok((_, Page { is_lost: true, .. })) => return Ok(None),
+            // A plain scan after any other refusal would lose the ends.
+            Err(refusal @ Failure::Refused(_)) => {
+                return match retry(|| self.regions.check_ttl(range.start.clone())).await {
+                    Err(Failure::Refused(_)) => Ok(None),
+                    _ => Err(refusal.into()),
+                };
+            }
             outcome => outcome?,
         };
         if !is_whole(&page, &export) {

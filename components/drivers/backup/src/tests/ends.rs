@@ -65,6 +65,15 @@ fn an_export_keeps_ends() {
 }
 
 #[test]
+fn a_refused_page_is_not_read_again_without_its_ends() {
+    let model = some_ending(&mut Rng::new(1), 1);
+    let mut refusal = Some(crate::Failure::Refused("the engine has failed".to_owned()));
+    model.state().hook = Some(Box::new(move |_| refusal.take()));
+    let scanned = block_on(model.cluster().scan(ColumnFamily::Default, &types::KeyRange::all(), None));
+    assert!(matches!(scanned, Err(crate::BackupError::Refused(_))));
+}
+
+#[test]
 fn only_a_backup_with_ends_needs_format_2_and_ttl() {
     let source = Model::with(numbered(20, "value"), &["a10"]);
     let needs = |folder: &dyn Folder| block_on(Manifest::read(folder)).unwrap().unwrap().encode().contains("needs");

@@ -52,6 +52,7 @@ impl RawRequest for RawBatchPutRequest {
         // client-go fills in both fields, and client-java sends one of `ttls` for all pairs. Old clients send only `ttl`.
         let command = match self.ttls[..] {
             [] => with_ttls(write, repeat_n(self.ttl, count)),
+            _ if self.ttls.iter().all(|ttl| *ttl == 0) => with_ttls(write, repeat_n(0, count)),
             [ttl] => with_ttls(write, repeat_n(ttl, count)),
             _ if self.ttls.len() == count => with_ttls(write, self.ttls.iter().copied()),
             _ => {
