@@ -82,6 +82,23 @@ fn a_watch_without_a_leader_ends_with_an_error() {
     Scenario::new(1).run(play).unwrap();
 }
 
+#[test]
+fn a_store_refuses_a_watch_before_polls_take_all_its_calls() {
+    let program = |node: Node| async move {
+        let raw = node.store().raw();
+        let mut watches: Vec<_> = (0..3072).map(|_| raw.watch(..)).collect();
+        futures::future::try_join_all(watches.iter_mut().map(|watch| watch.try_next())).await?;
+        let refused = raw.watch(..).try_next().await;
+        assert!(matches!(refused, Err(Error::TimedOut { .. })), "{refused:?}");
+        Ok::<_, Error>(())
+    };
+    let play = |cluster: &mut raftyard::testing::Cluster<'_, '_>| {
+        cluster.serve()?;
+        cluster.on(StoreId(1), program)
+    };
+    Scenario::new(1).stores(1).timeout(Duration::from_secs(1)).run(play).unwrap();
+}
+
 /// Keeps a copy of all keys, until the watch ends.
 async fn follow(store: &Store, copy: &RefCell<Pairs>) -> Result<(), Error> {
     let mut watch = store.raw().watch(..);

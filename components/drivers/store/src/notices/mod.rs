@@ -33,7 +33,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// A subscription ends so long after its last poll. Its reader may be busy with a rescan meanwhile.
 const LIFE_TIME: Duration = Duration::from_secs(300);
 /// With so many subscriptions, a new one takes the place of one that was not polled for [`UNUSED`], or is refused.
-const MAX_SUBSCRIPTIONS: usize = 4096;
+/// Polls wait long. An embedded member answers 4,096 calls of another member at a time, and reads and writes need some.
+const MAX_SUBSCRIPTIONS: usize = 3072;
+/// After so long without a poll, a subscription gets no looks until its next poll. Its reader is gone, as a rule.
 const UNUSED: Duration = Duration::from_secs(5);
 /// The unread keys of one subscription, and of all together.
 const MAX_BYTES: usize = 1 << 20;
@@ -113,7 +115,7 @@ impl Notices {
         if table.subscriptions.len() == MAX_SUBSCRIPTIONS {
             drop(table);
             return responder
-                .respond(Err(RequestError::ServerIsBusy { reason: "the store has 4,096 watches already" }));
+                .respond(Err(RequestError::ServerIsBusy { reason: "the store has 3,072 watches already" }));
         }
         table.last_id += 1;
         let id = table.last_id;
@@ -152,7 +154,8 @@ impl Notices {
             tap
         });
         let due = |(id, one): (&u64, &Subscription)| {
-            (one.next_look <= now).then(|| (*id, one.range.clone(), one.leaders.clone()))
+            let is_due = one.next_look <= now && now.since(one.polled) < UNUSED;
+            is_due.then(|| (*id, one.range.clone(), one.leaders.clone()))
         };
         let looks: Vec<_> = self.table.lock().subscriptions.iter().filter_map(due).collect();
         for (id, range, last) in looks {
