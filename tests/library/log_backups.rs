@@ -154,6 +154,8 @@ struct Failing {
     files: Box<dyn Folder>,
     left: Arc<AtomicUsize>,
     is_late: bool,
+    /// Only the files with this beginning count, and fail.
+    only: &'static str,
 }
 
 impl Folder for Failing {
@@ -175,8 +177,8 @@ impl Folder for Failing {
 
     fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()> {
         Box::pin(async move {
-            let is_served =
-                self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+            let is_served = !file.starts_with(self.only)
+                || self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
             if is_served || self.is_late {
                 self.files.put(file, content).await?;
             }
@@ -208,7 +210,8 @@ fn a_run_that_ends_at_any_file_loses_nothing() {
                     node.store().follow_backup(&folder, once()).await.unwrap();
                     history = write(&node, 2, SECOND).await;
                 }
-                let failing = Failing { files: Box::new(folder.clone()), left: Arc::new(files.into()), is_late };
+                let failing =
+                    Failing { files: Box::new(folder.clone()), left: Arc::new(files.into()), is_late, only: "" };
                 let renew = if run == 2 { SECOND } else { 3600 * SECOND };
                 let outcome = node.store().follow_backup(&failing, FollowOptions { renew, ..once() }).await;
                 node.store().follow_backup(&folder, once()).await.unwrap();
@@ -231,7 +234,7 @@ fn a_follower_outlasts_its_folder_while_its_hold_lasts_and_then_makes_a_new_base
     at_store(|node| async move {
         let folder = MemoryFolder::default();
         let left = Arc::new(AtomicUsize::new(usize::MAX));
-        let failing = Failing { files: Box::new(folder.clone()), left: Arc::clone(&left), is_late: false };
+        let failing = Failing { files: Box::new(folder.clone()), left: Arc::clone(&left), is_late: false, only: "" };
         let outage = async {
             node.sleep(3 * SECOND).await;
             left.store(0, Ordering::Relaxed);
@@ -254,6 +257,37 @@ fn a_follower_outlasts_its_folder_while_its_hold_lasts_and_then_makes_a_new_base
             node.store().restore(&folder, at(until.minus(hold))).await,
             Err(BackupError::NotCovered { .. })
         ));
+    });
+}
+
+#[test]
+fn a_follower_goes_on_with_a_base_that_is_whole_in_spite_of_an_error() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        let left = Arc::new(AtomicUsize::new(1));
+        let failing = Failing { files: Box::new(folder.clone()), left, is_late: true, only: "manifest" };
+        let work = node.sleep(40 * SECOND);
+        let ((), events) = beside(&node, &failing, FollowOptions { renew: 5 * SECOND, ..options() }, work).await;
+        assert!(!format!("{events:?}").contains("another follower"), "{events:?}");
+        assert!(names(&folder).await.len() >= 3);
+    });
+}
+
+#[test]
+fn a_follower_that_was_away_catches_up_before_it_begins_a_new_base() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        for _ in 0..2 {
+            node.store().follow_backup(&folder, once()).await.unwrap();
+            node.sleep(10 * SECOND).await;
+        }
+        let commit = write(&node, 1, SECOND).await[0].0;
+        let work = node.sleep(5 * SECOND);
+        let ((), events) = beside(&node, &folder, FollowOptions { renew: 5 * SECOND, ..options() }, work).await;
+        let began = events.iter().position(|event| matches!(event, FollowEvent::Began(_))).unwrap();
+        let is_saved =
+            events[..began].iter().any(|event| matches!(event, FollowEvent::Saved { until, .. } if *until >= commit));
+        assert!(is_saved, "{events:?}");
     });
 }
 
@@ -346,5 +380,34 @@ fn a_missing_segment_is_no_shorter_history_and_spoils_no_earlier_time() {
         assert_eq!(pairs(&node).await, ends[1].1);
         node.store().follow_backup(&folder, once()).await.unwrap();
         assert_eq!(names(&folder).await.len(), 2);
+    });
+}
+
+#[test]
+fn a_damaged_last_segment_spoils_no_earlier_time_and_stops_no_follower() {
+    at_store(|node| async move {
+        let encrypted = |files: &MemoryFolder| Encrypted::new(Box::new(files.clone()), Key::new([1; 32]));
+        let files = MemoryFolder::default();
+        let mut ends = Vec::new();
+        for _ in 0..3 {
+            write(&node, 1, Duration::ZERO).await;
+            let until = node.store().follow_backup(&encrypted(&files), once()).await.unwrap();
+            ends.push((until, pairs(&node).await));
+        }
+        let whole = files.files();
+        let last = whole.keys().rfind(|file| file.contains("segment-")).unwrap();
+        // Damage at the start of a file looks like a wrong key.
+        for place in [0, whole[last].len() - 1] {
+            let mut content = whole[last].to_vec();
+            content[place] ^= 1;
+            let mut spoiled = whole.clone();
+            spoiled.insert(last.clone(), Bytes::from(content));
+            let folder = encrypted(&MemoryFolder::from(spoiled));
+            assert!(Backup::open(&folder).await.is_err());
+            node.store().restore(&folder, at(ends[1].0)).await.unwrap();
+            assert_eq!(pairs(&node).await, ends[1].1);
+            node.store().follow_backup(&folder, once()).await.unwrap();
+            assert_eq!(names(&folder).await.len(), 2);
+        }
     });
 }

@@ -83,6 +83,11 @@ async fn run_and_repeat(
     }
 }
 
+/// The number of a chain's generation.
+fn number_of(chain: &Chain<'_>) -> u32 {
+    generation::numbers_in(std::slice::from_ref(&chain.name)).pop_last().unwrap_or(0)
+}
+
 struct Follower<'a> {
     cluster: &'a ClusterAccess,
     followed: Followed<'a>,
@@ -111,7 +116,8 @@ impl<'a> Follower<'a> {
                 None => self.begin(hold).await?,
             };
             let renewal = earliest_renewal.max(options.renewal(chain.base.expect("the base is whole")));
-            let goal = if options.once { called } else { renewal };
+            // First up to the present: a new generation takes the hold and the next run, so the old one could not catch up later.
+            let goal = if options.once { called } else { called.max(renewal) };
             let first = chain.last.number;
             let (followed, ()) = join(self.follow_alone(&mut chain, goal), self.remove_old()).await;
             self.has_written.fetch_or(chain.last.number > first, Ordering::Relaxed);
@@ -133,7 +139,7 @@ impl<'a> Follower<'a> {
 
     /// Two followers of one generation meet at the next segment. This finds a follower that has begun a later generation.
     async fn follow_alone(&self, chain: &mut Chain<'a>, goal: Timestamp) -> std::result::Result<(), Stop> {
-        let own = generation::numbers_in(std::slice::from_ref(&chain.name)).pop_last().unwrap_or(0);
+        let own = number_of(chain);
         let other = async {
             loop {
                 self.cluster.regions.sleep(self.followed.options.period).await;
@@ -222,6 +228,12 @@ impl<'a> Follower<'a> {
                 Ok(Some(next))
             }
             (Err(error), Ok(())) if !options.once => {
+                // The base may be whole in spite of the error. The old generation would take it for that of another follower.
+                let own = number_of(old);
+                let whole = generation::whole_behind(self.folder, own).await?;
+                if whole.is_some() {
+                    return Err(error);
+                }
                 options.tell(FollowEvent::Trouble(format!("a new base has failed, and {} goes on: {error}", old.name)));
                 Ok(None)
             }

@@ -45,9 +45,19 @@ impl Generation {
 
     async fn read(folder: &dyn Folder, name: String) -> Result<Self> {
         let mut generation = Self { name, base: None, damage: None, last: None };
-        match generation.fill(folder).await {
-            Err(damage @ BackupError::Damaged { .. }) => Ok(Self { damage: Some(damage), ..generation }),
+        let filled = generation.fill(folder).await;
+        match filled {
+            Err(damage) if generation.is_damage(&damage) => Ok(Self { damage: Some(damage), ..generation }),
             outcome => outcome.map(|()| generation),
+        }
+    }
+
+    /// A key that has opened another file of the generation is not wrong, so the start of this file is damaged.
+    fn is_damage(&self, error: &BackupError) -> bool {
+        match error {
+            BackupError::Damaged { .. } => true,
+            BackupError::Key { .. } => self.base.is_some() || self.last.is_some(),
+            _ => false,
         }
     }
 
@@ -56,10 +66,19 @@ impl Generation {
         let numbers = segment_numbers(folder).await?;
         let base = Manifest::read(folder).await;
         self.base = base.as_ref().ok().and_then(|base| Some(base.as_ref()?.header.clone()));
-        let gap = (0..).find(|number| !numbers.contains(number)).expect("the set is finite");
-        if let Some(last) = gap.checked_sub(1) {
-            self.last = Some(Segment::read(folder, last).await?);
+        let gap = (0_u64..).find(|number| !numbers.contains(number)).expect("the set is finite");
+        let mut intact: Result<()> = Ok(());
+        for number in (0..gap).rev() {
+            let segment = Segment::read(folder, number).await;
+            match segment {
+                Err(damage) if self.is_damage(&damage) => intact = Err(damage),
+                last => {
+                    self.last = Some(last?);
+                    break;
+                }
+            }
         }
+        intact?;
         match base? {
             None if self.last.as_ref().is_some_and(|last| last.has_base) => Err(missing(folder, manifest::FILE)),
             Some(base) if base.has_segments() && (gap == 0 || gap < numbers.len() as u64) => {
