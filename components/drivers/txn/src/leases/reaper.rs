@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
@@ -70,10 +70,13 @@ impl Leases {
 
     /// Revokes a lease or writes its checkpoint, unless it was renewed. Returns whether this call has revoked it.
     async fn reap(self, due: Due) -> Result<bool, Error> {
+        let was_in_time = AtomicBool::new(false);
         // The moment is taken after the read. A read that has waited through an outage must not end the lease (X11).
+        // One read in time is enough: a slow revoke must reach the run that ends the lease alone.
         let is_counted = |found: Option<&Countdown>| {
             let is_same = |found: &Countdown| found.renewal == due.renewal || planted!("reaper-ignores-renewal");
-            found.is_some_and(is_same) && self.client.host().now() <= due.valid_until
+            was_in_time.fetch_or(self.client.host().now() <= due.valid_until, Ordering::Relaxed);
+            found.is_some_and(is_same) && was_in_time.load(Ordering::Relaxed)
         };
         if due.left.is_zero() {
             return Ok(self.revoke_if(due.id, &is_counted).await?.is_some());

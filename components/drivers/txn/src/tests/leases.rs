@@ -126,6 +126,40 @@ fn a_stream_of_puts_does_not_starve_a_revoke() {
 }
 
 #[test]
+fn a_stream_of_puts_does_not_starve_a_slow_expiry() {
+    let (mut world, leases) = world();
+    let _reaper = reaper(&world);
+    let lease = world.run(leases.grant(SECOND)).unwrap();
+    // Each run of the revoke takes so long that four conflicts do not fit into the two seconds after a mark.
+    let shared = Arc::clone(&world.shared);
+    let mut first_try = None;
+    world.rule(move |request| {
+        if !matches!(request, Request::Scan(_)) {
+            return Fate::Serve;
+        }
+        let now = shared.now();
+        let began = *first_try.get_or_insert(now);
+        if now.since(began) < SECOND * 3 / 4 {
+            return Fate::Refuse;
+        }
+        first_try = None;
+        Fate::Serve
+    });
+    let written = lease.clone();
+    let client = leases.client().clone();
+    leases.client().host().spawn(async move {
+        let lease = &written;
+        let mut result = Ok(());
+        while result.is_ok() {
+            client.host().sleep(MOMENT).await;
+            result = client.transact(|txn| async move { txn.put_leased("a", "1", lease).await }).await;
+        }
+    });
+    world.pass(12 * SECOND);
+    assert_eq!(world.run(lease.keep_alive()), Err(Error::LeaseEnded { lease: lease.id() }));
+}
+
+#[test]
 fn a_reaper_finishes_the_revoke_of_many_keys() {
     let (mut world, leases) = world();
     let lease = world.run(leases.grant_as(LeaseId(7), 60 * SECOND)).unwrap();
