@@ -22,6 +22,8 @@ pub struct Counts {
     ends: BTreeSet<(Duration, LeaseId)>,
     /// The leases by their next revoke or checkpoint, without those that the reaper works on.
     queue: BTreeSet<(Duration, LeaseId)>,
+    /// The leases that the reaper works on. Each step of a long revoke writes the record, and must not start a further revoke.
+    working: BTreeSet<LeaseId>,
 }
 
 #[derive(Clone, Copy)]
@@ -45,8 +47,8 @@ pub struct Due {
 
 impl Counts {
     pub fn new(now: Instant) -> Self {
-        let (leases, ends, queue) = Default::default();
-        Self { mark: (Timestamp::ZERO, now), served: Duration::ZERO, leases, ends, queue }
+        let (leases, ends, queue, working) = Default::default();
+        Self { mark: (Timestamp::ZERO, now), served: Duration::ZERO, leases, ends, queue, working }
     }
 
     pub fn len(&self) -> usize {
@@ -84,10 +86,13 @@ impl Counts {
         // A checkpoint comes a little late. An older count of the same renewal stays, or these delays would add up.
         let same = before.filter(|before| before.renewal == countdown.renewal);
         let end = same.map_or(Duration::MAX, |same| same.end).min(clock + countdown.left);
-        let due = end.min(clock + countdown.checkpoint_period());
+        // The delay of the other reapers begins again with each step of a long revoke.
+        let due = if countdown.has_ended() { clock } else { end.min(clock + countdown.checkpoint_period()) };
         self.leases.insert(id, Count { renewal: countdown.renewal, end, due });
         self.ends.insert((end, id));
-        self.queue.insert((due, id));
+        if !self.working.contains(&id) {
+            self.queue.insert((due, id));
+        }
     }
 
     /// The time until a lease has been due for `delay`; `None` without a lease, and in an outage.
@@ -95,20 +100,22 @@ impl Counts {
         Some((self.queue.first()?.0 + delay).saturating_sub(self.clock(now)?))
     }
 
-    /// Takes a lease that has been due for `delay`. It is due again after a new record, or after [`repeat`](Self::repeat).
+    /// Takes a lease that has been due for `delay`. It can be due again only after [`repeat`](Self::repeat).
     pub fn take_due(&mut self, now: Instant, delay: Duration) -> Option<Due> {
         self.next_in(now, delay).filter(Duration::is_zero)?;
         let (_, id) = self.queue.pop_first()?;
+        self.working.insert(id);
         let Count { renewal, end, .. } = self.leases[&id];
         Some(Due { id, renewal, left: end.saturating_sub(self.clock(now)?), valid_until: self.mark.1 + MAX_GAP })
     }
 
     /// The work on a lease is over. If it has succeeded, the watch soon gives the new record.
     pub fn repeat(&mut self, id: LeaseId, now: Instant) {
-        let due = self.clock(now).unwrap_or(self.served) + REPEAT;
-        if let Some(count) = self.leases.get_mut(&id).filter(|count| !self.queue.contains(&(count.due, id))) {
-            count.due = due;
-            self.queue.insert((due, id));
+        self.working.remove(&id);
+        let earliest = self.clock(now).unwrap_or(self.served) + REPEAT;
+        if let Some(count) = self.leases.get_mut(&id) {
+            count.due = count.due.max(earliest);
+            self.queue.insert((count.due, id));
         }
     }
 
@@ -120,5 +127,40 @@ impl Counts {
     /// The lease with the earliest end.
     pub fn first(&self) -> Option<LeaseId> {
         self.ends.first().map(|(_, id)| *id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: LeaseId = LeaseId(7);
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_steps_of_a_long_revoke_start_no_further_revoke() {
+        let ended = Countdown { left: Duration::ZERO, ..Countdown::full(SECOND, Timestamp(1)) };
+        let mut counts = Counts::new(Instant::ORIGIN);
+        counts.see(ID, Some(ended), Instant::ORIGIN);
+        let now = Instant::ORIGIN + SECOND;
+        counts.see(ID, Some(ended), now);
+        assert_eq!(counts.take_due(now, SECOND), None, "a reaper with a delay waits while the steps go on");
+
+        assert!(counts.take_due(now, Duration::ZERO).is_some());
+        counts.see(ID, Some(ended), now);
+        assert_eq!(counts.take_due(now, Duration::ZERO), None);
+        counts.repeat(ID, now);
+        assert_eq!(counts.next_in(now, Duration::ZERO), Some(REPEAT));
+    }
+
+    #[test]
+    fn a_renewal_that_comes_during_a_revoke_keeps_its_time() {
+        let mut counts = Counts::new(Instant::ORIGIN);
+        counts.see(ID, Some(Countdown::full(SECOND, Timestamp(1))), Instant::ORIGIN);
+        let now = Instant::ORIGIN + SECOND;
+        assert!(counts.take_due(now, Duration::ZERO).is_some());
+        counts.see(ID, Some(Countdown::full(SECOND, Timestamp(2))), now);
+        counts.repeat(ID, now);
+        assert_eq!(counts.next_in(now, Duration::ZERO), Some(SECOND));
     }
 }
