@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::join_all;
 use layer::Executor;
 use mvcc::Request;
 use observe::{LeaseMetrics, Registry};
@@ -282,6 +283,16 @@ fn keys_with_similar_ends_share_a_lease_and_none_ends_early() {
     let newest = world.run(leases.list(None, 9)).unwrap()[1];
     world.run(leases.revoke(newest)).unwrap();
     assert_eq!(put_for(&mut world, &["f"], true), 2);
+}
+
+#[test]
+fn keys_that_are_put_side_by_side_share_a_lease() {
+    let (mut world, leases) = world();
+    let txn = begin(&mut world, &leases);
+    let results = world.run(join_all(["a", "b", "c"].map(|key| txn.put_for(key, "1", 3 * SECOND))));
+    assert!(results.iter().all(Result::is_ok));
+    world.run(txn.commit()).unwrap();
+    assert_eq!(world.run(leases.list(None, 9)).unwrap().len(), 1);
 }
 
 #[test]

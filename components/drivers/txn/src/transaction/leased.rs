@@ -161,7 +161,8 @@ impl Transaction {
         let longest = (ttl + (ttl / 100).max(MIN_LEASE_TTL)).min(MAX_LEASE_TTL);
         let now = cluster.host().now();
         let ends = (now + ttl, now + longest);
-        let own = self.0.with_open(|open| SharedLease::join(open.shared_leases.iter_mut(), ends))?;
+        let join_own = || self.0.with_open(|open| SharedLease::join(open.shared_leases.iter_mut(), ends));
+        let own = join_own()?;
         if let Some(id) = own {
             return Ok(id);
         }
@@ -174,6 +175,11 @@ impl Transaction {
             records.forget_shared(id);
         }
         let id = LeaseId(cluster.timestamp().await?.get());
+        // After the last wait: a call that runs beside this one may have granted a lease meanwhile.
+        let own = join_own()?;
+        if let Some(id) = own {
+            return Ok(id);
+        }
         self.grant(id, longest).await?;
         self.0.with_open(|open| open.shared_leases.push(SharedLease::new(id, ends.1)))?;
         Ok(id)
