@@ -21,7 +21,8 @@ const MAX_LEASES: usize = 1_000_000;
 
 impl Transaction {
     /// Sets the value of a key, and gives the key to a lease: when the lease ends, the key is deleted. The key leaves its earlier
-    /// lease. A later `put` of another value frees the key too, but a `put` of the same value does not: see [`unlease`](Self::unlease).
+    /// lease. The lease spares a key that has another value at that moment. It deletes a key that has this value, also if plain writes
+    /// have deleted or changed the key in between: see [`unlease`](Self::unlease).
     ///
     /// # Errors
     /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction.
@@ -75,7 +76,8 @@ impl Transaction {
     /// Lets the transaction commit only while a lease lives, or while a lock is held. Give the lease, the lock or its token.
     ///
     /// If the lease ends between this call and the commit, the commit fails with a conflict, and the next run gets `LeaseEnded`.
-    /// That holds for each [`Isolation`](crate::Isolation).
+    /// That holds for each [`Isolation`](crate::Isolation). A transaction without writes and locks only learns that the lease has lived
+    /// at its snapshot.
     ///
     /// # Errors
     /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction.
