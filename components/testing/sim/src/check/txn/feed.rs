@@ -2,13 +2,13 @@
 //!
 //! - A watch that resumes goes on behind the batch of its cursor. A snapshot has exactly the pairs at its timestamp.
 //! - Marks never go back, and no change comes before a mark that lies below the change.
-//! - The only error is `HistoryGone`, and only for a watch that needs versions below the txn safe point (W14).
+//! - On sound disks the only error is `HistoryGone`, and only for a watch that needs versions below the txn safe point (W14).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use txn::watch::WatchError;
-use types::{KeyRange, Timestamp};
+use types::{KeyRange, RequestError, Timestamp};
 
 use super::history::{History, Write, shown, told};
 use crate::check::Violation;
@@ -153,6 +153,12 @@ impl Position {
         let safe_point = history.safe_points.txn;
         match error {
             WatchError::HistoryGone { oldest } if needed < *oldest && *oldest <= safe_point => Ok(()),
+            // A failed read of a disk is final for each request. The program resumes from its cursor.
+            WatchError::Failed(txn::Error::Request(RequestError::Invalid { reason }))
+                if reason.contains("injected fault") =>
+            {
+                Ok(())
+            }
             // A range delete removes the records that stop a late request.
             WatchError::LateVersion { key, .. } if !history.covers(key) => Ok(()),
             _ => Err(format!("ends with {error:?}; it reads at {needed}, and the txn safe point is {safe_point}")),

@@ -136,6 +136,16 @@ fn a_late_version_is_excused_only_after_a_range_delete() {
 }
 
 #[test]
+fn only_a_fault_of_a_disk_excuses_a_refusal() {
+    let end = |reason: &str| {
+        let refusal = types::RequestError::Invalid { reason: format!("the data cannot be read: {reason}") };
+        watched().end_watch(WatchError::Failed(txn::Error::Request(refusal)))
+    };
+    end("injected fault").fine();
+    end("a record does not decode").violates("feed", "ends with");
+}
+
+#[test]
 fn no_version_appears_below_a_mark() {
     let marked = || {
         let mut script = watched();
