@@ -97,6 +97,50 @@ fn requests_and_watches_have_bounds() {
 }
 
 #[test]
+fn many_watches_take_a_large_revision_one_after_the_other() {
+    const WATCHES: usize = 300;
+    const KEYS: usize = 384;
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let gateway = Endpoint::new(&fronts.addresses[0], Wire::Json);
+        let put = |key: usize| json!({ "request_put": { "key": base64(format!("{key:0400}")) } });
+        let puts: Vec<Value> = (0..KEYS).map(put).collect();
+        for part in puts.chunks(128) {
+            assert_eq!(gateway.call("kv/txn", json!({ "success": part })).await["succeeded"], true);
+        }
+        let creates = vec![json!({ "create_request": everything() }); WATCHES];
+        let mut stream = gateway.stream("watch", &creates).await;
+        for _ in 0..WATCHES {
+            assert_eq!(stream.next().await.unwrap()["created"], true);
+        }
+        gateway.call("kv/deleterange", everything()).await;
+        for watch in 0..3 {
+            let answer = stream.next().await.unwrap();
+            assert_eq!((number(&answer["watch_id"]), answer["events"].as_array().unwrap().len()), (watch, KEYS));
+        }
+        // All answers have over 60 MB, and the buffers of a connection hold much less.
+        let events = fronts.cluster.metric(0, "raftyard_etcd_events_total").await;
+        assert!(events < (WATCHES * KEYS) as f64, "{events}");
+    });
+}
+
+#[test]
+fn the_callers_of_a_mutex_wait_for_each_other() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let endpoint = Endpoint::new(&fronts.addresses[0], Wire::Grpc);
+        let lock = |caller: usize| {
+            let put = json!({ "key": base64(format!("lock/{caller}")) });
+            let callers = json!({ "key": base64("lock/"), "range_end": base64("lock0") });
+            json!({ "success": [{ "request_put": put }, { "request_range": callers }] })
+        };
+        let answers = futures::future::join_all((0..16).map(|caller| endpoint.call("kv/txn", lock(caller)))).await;
+        assert!(answers.iter().all(|answer| answer["succeeded"] == true), "{answers:?}");
+        assert_eq!(fronts.cluster.metric(0, "raftyard_etcd_conflicts_total").await as u64, 0);
+    });
+}
+
+#[test]
 fn a_read_only_certificate_reads_and_watches() {
     run(async {
         let data = TempDir::new().unwrap();

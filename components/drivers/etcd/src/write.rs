@@ -35,7 +35,8 @@ pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -
     let host = context.host();
     let _turn = match first_write {
         Some(key) => {
-            Some(host.before(host.now() + TIMEOUT, context.writers.wait(key.clone())).await.ok_or(Error::Timeout)?)
+            let name = first_range(request).unwrap_or(key).clone();
+            Some(host.before(host.now() + TIMEOUT, context.writers.wait(name)).await.ok_or(Error::Timeout)?)
         }
         None => None,
     };
@@ -50,6 +51,15 @@ pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -
             result => return Ok(result?),
         }
     }
+}
+
+/// The start of the first range that a Txn reads if its compares hold. Each caller of etcd's mutex puts its own key into one range,
+/// and reads that range. Side by side, all of them would fail at each other's locks (E5).
+fn first_range(request: &TxnRequest) -> Option<&Bytes> {
+    request.success.iter().find_map(|operation| match &operation.request {
+        Some(Request::RequestRange(range)) if !range.range_end.is_empty() => Some(&range.key),
+        _ => None,
+    })
 }
 
 async fn run(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -> Result<TxnResponse, Stop> {

@@ -16,6 +16,8 @@ use crate::context::Context;
 
 /// A stream takes no further revision when its answers have so many bytes.
 const READY_BYTES: usize = 256 << 10;
+/// The most events of one revision that the watchers of ranges take together. Beyond that they take it one after the other (E6).
+const MAX_SHARED_EVENTS: usize = 64 << 10;
 
 pub struct Watcher {
     pub request: WatchCreateRequest,
@@ -115,17 +117,27 @@ impl Watchers {
     /// Moves the position over events that the ring has dropped. The joined watchers stay where they were.
     pub fn jump(&mut self, position: i64) {
         let joined: Vec<i64> = self.all.keys().filter(|id| !self.behind.contains(id)).copied().collect();
+        self.leave_behind(joined, position);
+        self.position = position;
+    }
+
+    /// Keeps joined watchers where they are. Call it before the stream moves on to `position`.
+    fn leave_behind(&mut self, joined: Vec<i64>, position: i64) {
         for id in joined {
             let watcher = self.all.get_mut(&id).expect("the id is from this map");
             watcher.done = watcher.done.max(self.position);
             let is_behind = watcher.done < position;
             self.set_behind(id, is_behind);
         }
-        self.position = position;
     }
 
     /// Gives the joined watchers revisions that follow the position.
     pub fn advance(&mut self, piece: &Piece) {
+        let most_events = piece.commits.iter().map(|commit| commit.events.len()).max().unwrap_or(0);
+        if self.of_ranges.len() > 1 && self.of_ranges.len() * most_events > MAX_SHARED_EVENTS {
+            let of_ranges: Vec<i64> = self.of_ranges.difference(&self.behind).copied().collect();
+            self.leave_behind(of_ranges, piece.mark);
+        }
         let (by_key, of_ranges, behind) = (&self.by_key, &self.of_ranges, &self.behind);
         let joined = |event: &Event| {
             by_key

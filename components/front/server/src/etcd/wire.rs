@@ -123,8 +123,10 @@ impl Wire {
             Status::resource_exhausted(format!("grpc: received message larger than max ({bytes} vs. {max_bytes})"))
         };
         if self == Self::Json {
-            // The parser reads from the start each time, so it runs only when an object may have ended.
-            let may_end = buffer.trim_ascii_end().ends_with(b"}") || buffer.len() < 1024;
+            // Base64 needs a third more than the bytes.
+            let is_full = buffer.len() > 2 * max_bytes;
+            // The parser reads from the start each time, so it runs only when an object may have ended, and before a refusal.
+            let may_end = buffer.trim_ascii_end().ends_with(b"}") || buffer.len() < 1024 || is_full;
             let mut values = Deserializer::from_slice(buffer).into_iter::<IgnoredAny>();
             return match may_end.then(|| values.next()).flatten() {
                 Some(Ok(_)) => {
@@ -132,8 +134,7 @@ impl Wire {
                     Ok(Some(buffer.split_to(length).freeze()))
                 }
                 Some(Err(error)) if !error.is_eof() => Err(Status::invalid_argument(error.to_string())),
-                // Base64 needs a third more than the bytes.
-                _ if buffer.len() > 2 * max_bytes => Err(too_large(buffer.len())),
+                _ if is_full => Err(too_large(buffer.len())),
                 _ => Ok(None),
             };
         }
@@ -261,6 +262,12 @@ mod tests {
                 found.iter().map(|message| if wire == Wire::Grpc { &message[..] } else { message.trim_ascii() });
             assert!(found.eq(sent.iter().map(bare)) && end.is_none(), "round {round}");
         }
+    }
+
+    #[tokio::test]
+    async fn many_small_messages_are_not_one_large_message() {
+        let (found, end) = read(Wire::Json, r#"{"ID":"1234"}"#.repeat(1000).as_bytes(), 9001).await;
+        assert_eq!((found.len(), end), (1000, None));
     }
 
     #[tokio::test]
