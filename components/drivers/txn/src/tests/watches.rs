@@ -502,7 +502,7 @@ fn pages_end_inside_many_locks_and_many_keys() {
     let mut world = World::new(&[]);
     let mut watch = world.watch(Start::Now, options().slow(true));
     let txn = world.begin(Protocol::TwoPhase);
-    (0..9000_u32).for_each(|key| txn.put(key.to_be_bytes().to_vec(), ""));
+    (0..9000_u32).for_each(|key| txn.put(key.to_be_bytes(), ""));
     world.run(txn.commit()).unwrap();
     world.shared.forget_new_tasks();
     let keys = world.changes(&mut watch).into_iter().map(|change| change.key);
