@@ -9,6 +9,8 @@ use crate::lease_records::{Countdown, LeaseId};
 
 /// A watch has a rising mark each second. A longer gap than this one is an outage.
 const MAX_GAP: Duration = Duration::from_secs(2);
+/// After so many outages in a row, the clock has stood still for more than ten seconds.
+const MAX_LATE_MARKS: usize = 5;
 /// The pause before a lease is due again, when its record has not changed.
 const REPEAT: Duration = Duration::from_millis(250);
 
@@ -18,6 +20,8 @@ pub struct Counts {
     mark: (Timestamp, Instant),
     /// The clock at that mark.
     served: Duration,
+    /// How many rising marks in a row have come after an outage.
+    late_marks: usize,
     leases: BTreeMap<LeaseId, Count>,
     ends: BTreeSet<(Duration, LeaseId)>,
     /// The leases by their next revoke or checkpoint, without those that the reaper works on.
@@ -48,7 +52,7 @@ pub struct Due {
 impl Counts {
     pub fn new(now: Instant) -> Self {
         let (leases, ends, queue, working) = Default::default();
-        Self { mark: (Timestamp::ZERO, now), served: Duration::ZERO, leases, ends, queue, working }
+        Self { mark: (Timestamp::ZERO, now), served: Duration::ZERO, late_marks: 0, leases, ends, queue, working }
     }
 
     pub fn len(&self) -> usize {
@@ -60,6 +64,11 @@ impl Counts {
         self.mark.1
     }
 
+    /// Whether marks come, but so seldom that the clock stands still.
+    pub fn has_only_late_marks(&self) -> bool {
+        self.late_marks >= MAX_LATE_MARKS
+    }
+
     /// The clock; `None` in an outage.
     fn clock(&self, now: Instant) -> Option<Duration> {
         let gap = now.since(self.mark.1);
@@ -69,7 +78,9 @@ impl Counts {
     /// The watch has given a mark. Only a rising one shows that the region and the coordinator serve.
     pub fn mark(&mut self, resolved: Timestamp, now: Instant) {
         if resolved > self.mark.0 {
-            self.served = self.clock(now).unwrap_or(self.served);
+            let clock = self.clock(now);
+            self.late_marks = if clock.is_some() { 0 } else { self.late_marks + 1 };
+            self.served = clock.unwrap_or(self.served);
             self.mark = (resolved, now);
         }
     }
@@ -151,6 +162,18 @@ mod tests {
         assert_eq!(counts.take_due(now, Duration::ZERO), None);
         counts.repeat(ID, now);
         assert_eq!(counts.next_in(now, Duration::ZERO), Some(REPEAT));
+    }
+
+    #[test]
+    fn a_clock_that_stands_still_between_late_marks_is_noticed() {
+        let mut counts = Counts::new(Instant::ORIGIN);
+        for mark in 1..=5 {
+            assert!(!counts.has_only_late_marks());
+            counts.mark(Timestamp(mark), Instant::ORIGIN + Duration::from_secs(3 * mark));
+        }
+        assert!(counts.has_only_late_marks());
+        counts.mark(Timestamp(6), Instant::ORIGIN + 16 * SECOND);
+        assert!(!counts.has_only_late_marks());
     }
 
     #[test]

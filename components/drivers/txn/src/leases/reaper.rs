@@ -189,6 +189,9 @@ impl Task {
         self.report.trouble(if silence > MAX_LAG {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records does not answer");
             Some(format!("the watch of the leases has stood still for {} s: {cause}", silence.as_secs()))
+        } else if first.is_some() && self.counts.has_only_late_marks() {
+            let cause = self.watch_error.as_deref().unwrap_or("the region of the records or the coordinator is slow");
+            Some(format!("the watch of the leases advances so seldom that their time stands still: {cause}"))
         } else {
             first.filter(|_| overdue > MAX_LAG).map(|id| {
                 let many = || "more leases expire than the cluster can revoke; let keys share a lease".to_owned();

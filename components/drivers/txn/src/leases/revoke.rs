@@ -20,9 +20,18 @@ const MAX_CONFLICTS: usize = 4;
 /// Says whether a revoke may go on, when its transaction has read the record.
 pub(super) type Condition<'a> = &'a (dyn Fn(Option<&Countdown>) -> bool + Send + Sync);
 
+/// One committed transaction of a revoke.
+struct Step {
+    commit_ts: Timestamp,
+    /// False if an earlier transaction has ended the lease, and has left keys.
+    was_living: bool,
+    /// Whether no key remains.
+    is_done: bool,
+}
+
 impl Leases {
-    /// Ends a lease, and deletes its keys. Returns the timestamp of the last delete; `None` if there was no such lease. A grant of this
-    /// id whose outcome was unknown cannot take effect afterwards.
+    /// Ends a lease, and deletes its keys. Returns the timestamp of the last delete; `None` if there was no such lease, or if it had
+    /// ended before. A grant of this id whose outcome was unknown cannot take effect afterwards.
     ///
     /// # Errors
     /// Those of a transaction. The call may simply be repeated.
@@ -49,18 +58,19 @@ impl Leases {
         condition: Condition<'a>,
     ) -> BoxFuture<'a, Result<Option<Timestamp>, Error>> {
         Box::pin(async move {
-            let Some((mut commit_ts, mut is_done)) = self.step(id, condition).await? else { return Ok(None) };
-            while !is_done {
+            let Some(mut last) = self.step(id, condition).await? else { return Ok(None) };
+            let was_living = last.was_living;
+            while !last.is_done {
                 // Another process may finish the revoke, and the id may then be granted again.
                 let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await?;
-                (commit_ts, is_done) = next.unwrap_or((commit_ts, true));
+                last = next.unwrap_or(Step { is_done: true, ..last });
             }
-            Ok(Some(commit_ts))
+            Ok(was_living.then_some(last.commit_ts))
         })
     }
 
-    /// One transaction. Gives its commit timestamp, and whether no key remains; `None` if it has found no lease to end.
-    async fn step(&self, id: LeaseId, condition: Condition<'_>) -> Result<Option<(Timestamp, bool)>, Error> {
+    /// One transaction. Gives `None` if it has found no lease to end.
+    async fn step(&self, id: LeaseId, condition: Condition<'_>) -> Result<Option<Step>, Error> {
         let runs = &AtomicUsize::new(0);
         let last = &Mutex::new(None);
         let body = |txn: Transaction| async move {
@@ -73,11 +83,11 @@ impl Leases {
             let is_living = found.is_some_and(|countdown| !countdown.has_ended());
             let limit = if has_lost_often && is_living { 0 } else { MAX_KEYS_AT_ONCE };
             let is_done = self.delete(&txn, id, found, limit).await?;
-            Ok::<_, Error>(found.map(|_| is_done))
+            Ok::<_, Error>(found.map(|_| (is_living, is_done)))
         };
-        let is_done = self.client.transact_with(options(), body).await?;
+        let outcome = self.client.transact_with(options(), body).await?;
         let commit_ts = last.lock().as_ref().and_then(Transaction::commit_ts);
-        Ok(commit_ts.zip(is_done))
+        Ok(commit_ts.zip(outcome).map(|(commit_ts, (was_living, is_done))| Step { commit_ts, was_living, is_done }))
     }
 
     /// Ends the lease, and deletes up to `limit` keys. Returns whether no key remains.

@@ -103,6 +103,29 @@ fn a_put_that_a_revoke_overtakes_fails_under_each_isolation() {
 }
 
 #[test]
+fn a_dropped_guard_ends_its_transaction() {
+    let (mut world, leases) = world();
+    let lease = world.run(leases.grant(60 * SECOND)).unwrap();
+    let txn = begin(&mut world, &leases);
+    assert_eq!(txn.guard(&lease).now_or_never(), None);
+    txn.put("a", "1");
+    assert!(world.run(txn.commit()).unwrap_err().to_string().contains("a guard was not awaited"));
+    assert_eq!(data(&mut world), "");
+}
+
+#[test]
+fn a_revoke_of_an_ended_lease_deletes_the_remaining_keys_and_returns_false() {
+    let (mut world, leases) = world();
+    let lease = world.run(leases.grant(60 * SECOND)).unwrap();
+    (0..40).for_each(|number| put(&mut world, &format!("{number:02}"), "1", &lease));
+    let txn = begin(&mut world, &leases);
+    assert_eq!(world.run(leases.revoke_in(&txn, lease.id())), Ok(false));
+    world.run(txn.commit()).unwrap();
+    assert_eq!(world.run(lease.revoke()), Ok(false));
+    assert_eq!(world.data(), "");
+}
+
+#[test]
 fn a_stream_of_puts_does_not_starve_a_revoke() {
     let (mut world, leases) = world();
     let lease = world.run(leases.grant(60 * SECOND)).unwrap();

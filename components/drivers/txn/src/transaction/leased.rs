@@ -80,9 +80,17 @@ impl Transaction {
     /// at its snapshot.
     ///
     /// # Errors
-    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction.
+    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction, and so does a
+    /// dropped future.
     pub fn guard(&self, lease: impl Into<LeaseId>) -> TxnOperation<'_, ()> {
-        self.or_fail(self.require(lease.into()))
+        let check = self.or_fail(self.require(lease.into()));
+        let unfinished = UnfinishedGuard(Some(self));
+        let guard = async move {
+            let result = check.await;
+            unfinished.finish();
+            result
+        };
+        Pending(guard.boxed())
     }
 
     /// A caller that ignores the error must not commit the other writes.
@@ -185,6 +193,23 @@ impl Transaction {
         self.grant(id, longest).await?;
         self.0.with_open(|open| open.shared_leases.push(SharedLease::new(id, ends.1)))?;
         Ok(id)
+    }
+}
+
+/// Ends a transaction when its guard is dropped before the answer. Otherwise the writes would commit without the lease (F2).
+struct UnfinishedGuard<'a>(Option<&'a Transaction>);
+
+impl UnfinishedGuard<'_> {
+    fn finish(mut self) {
+        self.0.take();
+    }
+}
+
+impl Drop for UnfinishedGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(txn) = self.0 {
+            txn.0.fail(Error::aborted("a guard was not awaited to its end: begin a new transaction"));
+        }
     }
 }
 
