@@ -98,12 +98,15 @@ impl Passes {
         if !self.expiry.has_ends() {
             self.env.metrics.expiry_lag.set(0.0);
         } else if let Some(time) = self.expiry.time() {
-            self.find_due(time.now_ms);
+            self.find_due(time.now_ms, true);
             self.start_waiting();
+        } else {
+            // Without a time no key expires. The own clock is good enough to report that.
+            self.find_due(self.env.clock.wall_ms(), false);
         }
     }
 
-    fn find_due(&self, now_ms: u64) {
+    fn find_due(&self, now_ms: u64, may_begin: bool) {
         let now = self.env.clock.now();
         let mut state = self.state.lock();
         for view in self.regions.table().next(&mut state.cursor, REGIONS_PER_TICK) {
@@ -112,7 +115,7 @@ impl Passes {
             let is_led = view.role == Role::Leader && !view.descriptor.is_system();
             let is_due = is_led && counters.ends.earliest_ms() <= now_ms;
             state.lag = state.lag.max(counters.ends.note_due(is_due, now));
-            let has_begun = is_due && state.waiting.len() < REGIONS_PER_TICK && counters.ends.begin_pass(now);
+            let has_begun = may_begin && is_due && state.waiting.len() < REGIONS_PER_TICK && counters.ends.begin_pass(now);
             if has_begun {
                 state.waiting.push_back(Pass {
                     region,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use engine::{Disk, LogEngine};
 use engine_rocks::{Keys, LogEngineConfig, RocksLogEngine, RocksStateEngine, StateEngineConfig};
-use slog::Logger;
+use slog::{Logger, warn};
 use snapshot::{DataDisk, Directory};
 use store::{Engines, StoreError};
 use types::ClusterKind;
@@ -20,18 +20,20 @@ pub fn open(
     state: &StateEngineConfig,
     logger: &Logger,
 ) -> Result<Engines, StoreError> {
-    open_for(ClusterKind::Raw, data_dir, log, state, logger)
+    open_for(ClusterKind::Raw, false, data_dir, log, state, logger)
 }
 
 /// Opens the engines in the folders `log`, `state` and `snapshots` of a data directory, and makes them where there are none.
 /// Where the disk has no free space for that, the reserve is given up first.
 ///
 /// The state engine gets the filters for rows unless the store is raw. `kind_if_new` counts while the directory holds no store.
+/// `wants_expiry` raises the format for good (X7), so it does not count in a store with a layer, which has no raw keys.
 ///
 /// # Errors
 /// `Locked` when another process has them open; the engines' own otherwise.
 pub fn open_for(
     kind_if_new: ClusterKind,
+    wants_expiry: bool,
     data_dir: &Path,
     log: &LogEngineConfig,
     state: &StateEngineConfig,
@@ -43,11 +45,34 @@ pub fn open_for(
     RocksStateEngine::check(&data_dir.join("state"))?;
     let log = RocksLogEngine::open(&data_dir.join("log"), &log.for_disk(disk_bytes), logger.clone())?;
     engine::fail_point!("engines-log-opened");
-    let keys = match log.ident()?.map_or(kind_if_new, |ident| ident.kind) {
+    let kind = log.ident()?.map_or(kind_if_new, |ident| ident.kind);
+    let has_layer = matches!(kind, ClusterKind::Layer(_));
+    if wants_expiry && has_layer {
+        warn!(logger, "TTL is for raw keys, and this cluster has none: remove storage.enable-ttl");
+    }
+    let state = state.with_expiry(wants_expiry && !has_layer);
+    let keys = match kind {
         ClusterKind::Raw => Keys::Raw,
         ClusterKind::Open | ClusterKind::Layer(_) => Keys::Rows,
     };
     let state = RocksStateEngine::open_for(keys, &data_dir.join("state"), &state.for_disk(disk_bytes), logger.clone())?;
     let files = Directory::open(&data_dir.join("snapshots"))?;
     Ok(Engines { log: Arc::new(log), state: Arc::new(state), files: Arc::new(files), disk: Arc::new(disk) })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_store_with_a_layer_does_not_get_ready_for_ttl() {
+        for (kind, keeps_ends) in [(ClusterKind::Open, true), (ClusterKind::TXN, false)] {
+            let data = tempfile::tempdir().unwrap();
+            let log = LogEngineConfig::default();
+            let state = StateEngineConfig::default();
+            let engines = open_for(kind, true, data.path(), &log, &state, &observe::discard_logger()).unwrap();
+            assert_eq!(engines.state.keeps_ends(), keeps_ends, "{kind}");
+        }
+    }
 }

@@ -126,10 +126,9 @@ impl Store {
                 "Config::expiry is for raw keys: leave it out, and let transactions use leases".to_owned(),
             ));
         }
-        config.state_engine = config.state_engine.with_expiry(config.has_expiry);
-        let Config { member, log_engine, state_engine, mut store_config, logger, metrics, .. } = config;
+        let Config { member, log_engine, state_engine, mut store_config, logger, metrics, has_expiry, .. } = config;
         let engines =
-            engines::open_for(member.kind()?, &member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;
+            engines::open_for(member.kind()?, has_expiry, &member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;
 
         store_config.split.merge_quiet_after = config.merge_after.unwrap_or_default();
         store_config.region.seed = Seed(entropy_seed());

@@ -378,6 +378,8 @@ fn expiry_that_is_behind_and_its_clocks_are_warnings() {
     };
     assert_eq!(kinds(&with(json!({ "state": "on", "lag_seconds": 599, "clock_offset_ms": -2000 }))), []);
     assert_eq!(kinds(&with(json!({ "state": "on", "lag_seconds": 600 }))), [Kind::ExpiryBehind]);
+    let without_time = texts(&with(json!({ "state": "on", "lag_seconds": 600 })));
+    assert!(without_time[0].contains("hears the clock of no other store"), "{without_time:?}");
     assert_eq!(kinds(&with(json!({ "state": "left-out" }))), [Kind::TtlMissing]);
     let behind = texts(&with(json!({ "state": "on", "clock_offset_ms": -61_000 })));
     assert!(behind[0].starts_with("The clock of store 3 is 61 s behind the time"), "{behind:?}");
