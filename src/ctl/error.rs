@@ -177,6 +177,15 @@ impl CtlError {
         })
     }
 
+    /// Whether the cluster is down or starts, so that a later try may succeed.
+    pub(super) fn is_outage(&self) -> bool {
+        match self {
+            Self::Ask(AskError::Tls { .. }) => false,
+            Self::Ask(AskError::Refused { status: 503, .. }) => true,
+            _ => self.status() == STATUS_UNREACHABLE,
+        }
+    }
+
     /// The status that the program ends with.
     fn status(&self) -> u8 {
         match self {

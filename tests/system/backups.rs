@@ -17,6 +17,7 @@ use types::seed::Rng;
 use crate::support::ledger::Ledger;
 use crate::support::placement::Placement;
 use crate::support::settings::{pause, seed, short_or_long};
+use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, program, run};
 
 /// A prefix in each region of the default shape.
@@ -205,5 +206,33 @@ fn the_sum_of_a_bank_holds_after_a_restore() {
             );
             assert!(others == rows);
         }
+    });
+}
+
+#[test]
+fn a_follower_waits_for_its_cluster_and_for_the_first_write() {
+    run(async {
+        let shape = ClusterShape { stores: 1, split_keys: Vec::new(), ..ClusterShape::default() };
+        let mut cluster = Cluster::start(shape.hosted()).await;
+        let directory = tempfile::tempdir().unwrap();
+        let folder = directory.path().join("backup");
+        let folder = folder.to_str().unwrap();
+        assert!(cluster.ctl(&["backup", "follow", folder, "--once"]).unwrap_err().contains("no kind yet"));
+
+        let endpoints = cluster.endpoints();
+        cluster.stores[0].kill();
+        let words = ["backup", "follow", folder, "--every", "300ms", "--allow-range-deletes"];
+        let mut follower = cluster.start_ctl(&endpoints, &words);
+        follower.wait_for("waiting: ");
+        cluster.restart(0).await;
+        follower.wait_for("waiting: the cluster has no kind yet");
+
+        let client = client::layer::transactions(cluster.pd().await);
+        let put = |txn: Transaction| async move {
+            txn.put("first", "1");
+            Ok::<_, txn::Error>(())
+        };
+        until("a commit", async || client.transact(put).await.map_err(|error| error.to_string())).await;
+        follower.wait_for("saved up to");
     });
 }

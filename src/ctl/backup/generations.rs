@@ -2,9 +2,11 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use backup::{BackupError, FollowEvent, FollowOptions, Generation, OnEvent};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 use types::range::HexKey;
 use types::{ClusterId, ClusterKind, Timestamp};
 
@@ -13,17 +15,21 @@ use super::{Bulk, Connected, new_run, open, progress, time};
 use crate::ctl::error::CtlError;
 use crate::ctl::output::{left, printable, table};
 
+const NO_KIND: &str =
+    "the cluster has no kind yet, and a follower would make it transactional: write the first key first";
+/// The pause between two questions to a cluster that is down, or has no kind.
+const START_PAUSE: Duration = Duration::from_secs(1);
+
 impl Bulk<'_> {
     pub(super) async fn follow(&self, args: &FollowArgs) -> Result<(), CtlError> {
         let folder = open(&args.copy.folder)?;
         let mut base = self.backup_options(&args.copy)?;
         // A bar would stay on the screen between two bases.
         base.progress = Some(progress::waits());
-        let Connected { cluster, output, was_open } = self.connect(ClusterKind::TXN).await?;
+        let Connected { cluster, output, was_open } =
+            if args.once { self.connect(ClusterKind::TXN).await? } else { self.await_cluster().await? };
         if was_open {
-            let problem =
-                "the cluster has no kind yet, and a follower would make it transactional: write the first key first";
-            return Err(CtlError::Usage(problem.to_owned()));
+            return Err(CtlError::Usage(NO_KIND.to_owned()));
         }
         let FollowArgs { once, every: period, renew, keep, hold, .. } = *args;
         let options =
@@ -32,6 +38,28 @@ impl Bulk<'_> {
         let until = backup::follow(&cluster, id, &*folder, &options, new_run()).await?;
         let answer = json!({ "folder": folder.name(), "timestamp": until.get(), "time": time::show(until) });
         output.show(&answer, || format!("{} can be restored up to {}", folder.name(), time::show(until)))
+    }
+
+    /// Waits until the cluster answers, and has a kind. A service may start before its cluster.
+    async fn await_cluster(&self) -> Result<Connected, CtlError> {
+        let mut told = String::new();
+        loop {
+            let reason = match self.connect(ClusterKind::TXN).await {
+                Ok(connected) if !connected.was_open => return Ok(connected),
+                Ok(_) => NO_KIND.to_owned(),
+                Err(error) if error.is_outage() => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            if reason != told {
+                tell(&format!("waiting: {reason}"));
+                told = reason;
+            }
+            sleep(START_PAUSE).await;
+            // This question needs no new client.
+            while told == NO_KIND && matches!(self.admin.kind().await, Ok(ClusterKind::Open)) {
+                sleep(START_PAUSE).await;
+            }
+        }
     }
 
     pub(super) async fn list(&self, folder: &FolderArgs) -> Result<(), CtlError> {
