@@ -47,9 +47,13 @@ fn requests_and_watches_have_bounds() {
 
         let create = |request| json!({ "create_request": request });
         let in_fragments = create(with(with(everything(), "fragment", true), "prev_kv", true));
-        let mut stream = grpc.stream("watch", &[in_fragments, create(put(1, 0)), create(put(1, 0))]).await;
-        let created: Vec<Value> = stream.by_ref().take(3).collect().await;
-        assert!(created[2]["cancel_reason"].as_str().unwrap().contains("etcd.max-watchers"), "{created:?}");
+        // The long key counts as two watches.
+        let creates = [in_fragments, create(put(1024, 0)), create(put(1, 0)), create(put(1, 0))];
+        let mut stream = grpc.stream("watch", &creates).await;
+        let created: Vec<Value> = stream.by_ref().take(4).collect().await;
+        for refused in [&created[1], &created[3]] {
+            assert!(refused["cancel_reason"].as_str().unwrap().contains("etcd.max-watchers"), "{created:?}");
+        }
         // One revision that is larger than the ring, and than a fragment.
         for key in 0..8 {
             grpc.put(&format!("large/{key}"), &"v".repeat(400 << 10)).await;

@@ -1,11 +1,11 @@
 //! The checks of a request that need no data. They come in etcd's order, so that a request with two faults gets etcd's error.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use crate::error::Error;
 use crate::records::MAX_KEY_BYTES;
@@ -74,7 +74,9 @@ pub fn first_write(request: &TxnRequest) -> Option<&Bytes> {
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a Bytes>,
-    deletes: Vec<&'a DeleteRangeRequest>,
+    deleted_keys: BTreeSet<&'a Bytes>,
+    /// The ends by the starts. No two ranges overlap, so a put needs one look: nested Txns can have 100,000 of both.
+    deleted_ranges: BTreeMap<&'a [u8], &'a [u8]>,
 }
 
 impl<'a> Writes<'a> {
@@ -85,7 +87,11 @@ impl<'a> Writes<'a> {
         let mut writes = Self::default();
         for request in requests() {
             if let Request::RequestDeleteRange(delete) = request {
-                writes.deletes.push(delete);
+                if delete.range_end.is_empty() {
+                    writes.deleted_keys.insert(&delete.key);
+                } else {
+                    writes.delete_range(&delete.key, &delete.range_end);
+                }
             }
         }
         for request in requests() {
@@ -93,7 +99,12 @@ impl<'a> Writes<'a> {
                 let success = Self::of(&nested.success)?;
                 let failure = Self::of(&nested.failure)?;
                 success.puts.union(&failure.puts).try_for_each(|key| writes.add(key))?;
-                writes.deletes.extend(success.deletes.into_iter().chain(failure.deletes));
+                for branch in [success, failure] {
+                    writes.deleted_keys.extend(branch.deleted_keys);
+                    for (start, end) in branch.deleted_ranges {
+                        writes.delete_range(start, end);
+                    }
+                }
             }
         }
         for request in requests() {
@@ -104,12 +115,62 @@ impl<'a> Writes<'a> {
         Ok(writes)
     }
 
+    fn delete_range(&mut self, mut start: &'a [u8], mut end: &'a [u8]) {
+        if start >= end {
+            return;
+        }
+        while let Some((old_start, old_end)) = self.last_range_up_to(end).filter(|(_, old_end)| *old_end >= start) {
+            self.deleted_ranges.remove(&old_start);
+            start = start.min(old_start);
+            end = end.max(old_end);
+        }
+        self.deleted_ranges.insert(start, end);
+    }
+
+    /// The last deleted range that begins at or before a key.
+    fn last_range_up_to(&self, key: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+        self.deleted_ranges.range::<&'a [u8], _>(..=key).next_back().map(|(start, end)| (*start, *end))
+    }
+
     fn add(&mut self, key: &'a Bytes) -> Result<(), Error> {
-        let is_deleted = self.deletes.iter().any(|delete| match &delete.range_end {
-            end if end.is_empty() => delete.key == key,
-            end => (&delete.key..end).contains(&key),
-        });
+        let plain: &'a [u8] = key;
+        let is_deleted =
+            self.deleted_keys.contains(&key) || self.last_range_up_to(plain).is_some_and(|(_, end)| plain < end);
         let is_new = self.puts.insert(key);
         if is_new && !is_deleted { Ok(()) } else { Err(Error::DuplicateKey) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::etcdserverpb::DeleteRangeRequest;
+    use types::seed::Rng;
+
+    use super::*;
+
+    #[test]
+    fn a_put_is_refused_exactly_if_a_delete_has_its_key() {
+        let key = |number: u64| Bytes::from(vec![number as u8]);
+        let operation = |request: Request| RequestOp { request: Some(request) };
+        let mut rng = Rng::new(1);
+        for _ in 0..2000 {
+            let put = rng.below(16);
+            let mut is_deleted = false;
+            let mut deletes = Vec::new();
+            for _ in 0..5 {
+                let start = rng.below(16);
+                let end = if rng.one_in(4) { None } else { Some(rng.below(16)) };
+                is_deleted |= (start..end.unwrap_or(start + 1)).contains(&put);
+                let range_end = end.map(key).unwrap_or_default();
+                let delete = DeleteRangeRequest { key: key(start), range_end, prev_kv: false };
+                deletes.push(operation(Request::RequestDeleteRange(delete)));
+            }
+            let nested = TxnRequest { failure: deletes.split_off(2), ..TxnRequest::default() };
+            let mut success = deletes;
+            success.push(operation(Request::RequestTxn(nested)));
+            success.push(operation(Request::RequestPut(PutRequest { key: key(put), ..PutRequest::default() })));
+            let request = TxnRequest { success, ..TxnRequest::default() };
+            assert_eq!(txn(&request, 128).err(), is_deleted.then_some(Error::DuplicateKey), "{request:?}");
+        }
     }
 }

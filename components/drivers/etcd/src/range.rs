@@ -46,11 +46,13 @@ async fn read(
     request: &RangeRequest,
     room: &mut Room<'_>,
 ) -> Result<RangeResponse, Stop> {
-    let mut answer = Answer::new(request, room);
     if request.range_end.is_empty() {
-        answer.add(view.get(&request.key).await?.into_iter().collect())?;
+        let pair = view.get(&request.key, room).await?;
+        let mut answer = Answer::new(request, room);
+        answer.add(pair.into_iter().collect())?;
         return Ok(answer.finish());
     }
+    let mut answer = Answer::new(request, room);
     let keys = records::client_range(&request.key, &request.range_end);
     let is_backward = request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Descend;
     let mut pages = view.pages(&keys, is_backward);

@@ -92,11 +92,15 @@ impl View {
         self.own.insert(key, pair);
     }
 
-    pub async fn get(&mut self, key: &Bytes) -> Result<Option<KeyValue>, txn::Error> {
+    /// A Txn keeps each pair until its end, so the room counts the pair. A Range has only one, and its answer counts that.
+    pub async fn get(&mut self, key: &Bytes, room: &mut Room<'_>) -> Result<Option<KeyValue>, Stop> {
         if let Some(known) = self.own.get(key).or_else(|| self.read.get(key)) {
             return Ok(known.clone());
         }
         let (key, pair) = self.fetch(key.clone()).await?;
+        if self.txn.is_some() {
+            room.take(pair.as_ref().map_or(0, records::weight))?;
+        }
         self.read.insert(key, pair.clone());
         Ok(pair)
     }

@@ -127,7 +127,7 @@ impl Run<'_, '_> {
     /// A compare of a range must hold for each of its keys.
     async fn compare(&mut self, compare: &Compare) -> Result<bool, Stop> {
         if compare.range_end.is_empty() {
-            return Ok(holds(compare, self.view.get(&compare.key).await?.as_ref()));
+            return Ok(holds(compare, self.view.get(&compare.key, self.room).await?.as_ref()));
         }
         let mut pages = self.view.pages(&records::client_range(&compare.key, &compare.range_end), false);
         let mut is_empty = true;
@@ -169,7 +169,7 @@ impl Run<'_, '_> {
     }
 
     async fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Stop> {
-        let old = self.view.get(&request.key).await?;
+        let old = self.view.get(&request.key, self.room).await?;
         let new = KeyValue { key: request.key.clone(), create_revision: OWN, ..KeyValue::default() };
         let mut pair = match &old {
             None if request.ignore_value || request.ignore_lease => return Err(Error::KeyNotFound.into()),
@@ -197,7 +197,7 @@ impl Run<'_, '_> {
     async fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Stop> {
         let mut found = Vec::new();
         if request.range_end.is_empty() {
-            found.extend(self.view.get(&request.key).await?);
+            found.extend(self.view.get(&request.key, self.room).await?);
         } else {
             let mut pages = self.view.pages(&records::client_range(&request.key, &request.range_end), false);
             while let Some(pairs) = self.view.next(&mut pages, usize::MAX, false).await? {

@@ -63,8 +63,14 @@ pub struct Subscription {
     id: u64,
 }
 
-/// One of the watches that a front may have.
-pub struct Permit(Arc<Hub>);
+/// A watch counts once more for each so many bytes of its keys. So the bound of the watches bounds their memory too.
+const KEY_BYTES_PER_WATCH: usize = 1024;
+
+/// A part of the watches that a front may have.
+pub struct Permit {
+    hub: Arc<Hub>,
+    count: usize,
+}
 
 impl Hub {
     pub fn new(context: Arc<Context>) -> Arc<Self> {
@@ -92,10 +98,11 @@ impl Hub {
     }
 
     /// `None` at the bound.
-    pub fn permit(self: &Arc<Self>) -> Option<Permit> {
-        let before = self.watchers.fetch_add(1, Ordering::Relaxed);
+    pub fn permit(self: &Arc<Self>, key_bytes: usize) -> Option<Permit> {
+        let count = 1 + key_bytes / KEY_BYTES_PER_WATCH;
+        let before = self.watchers.fetch_add(count, Ordering::Relaxed);
         self.context.metrics.watchers.inc();
-        Some(Permit(Arc::clone(self))).filter(|_| before < self.context.config.max_watchers)
+        Some(Permit { hub: Arc::clone(self), count }).filter(|_| before + count <= self.context.config.max_watchers)
     }
 
     /// The revisions between which the ring has all events; `None` until the reader is open.
@@ -230,7 +237,7 @@ impl Drop for Subscription {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.0.watchers.fetch_sub(1, Ordering::Relaxed);
-        self.0.context.metrics.watchers.dec();
+        self.hub.watchers.fetch_sub(self.count, Ordering::Relaxed);
+        self.hub.context.metrics.watchers.dec();
     }
 }

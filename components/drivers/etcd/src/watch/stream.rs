@@ -170,11 +170,11 @@ impl WatchStream {
         if request.watch_id != 0 && self.watchers.all.contains_key(&request.watch_id) {
             return Err(refused(&"mvcc: duplicate watch ID provided on the WatchStream"));
         }
-        let permit = self.hub.permit().ok_or_else(|| {
+        let permit = self.hub.permit(request.key.len() + request.range_end.len()).ok_or_else(|| {
             let most = self.hub.context.config.max_watchers;
             (
                 EtcdFailure::Bound,
-                format!("raftyard: this server has {most} watches: use another one, or raise etcd.max-watchers"),
+                format!("raftyard: this server has room for {most} watches: use another one, or raise etcd.max-watchers"),
             )
         })?;
         let mut id = request.watch_id;
