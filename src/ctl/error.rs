@@ -180,7 +180,7 @@ impl CtlError {
     /// Whether the cluster is down or starts, so that a later try may succeed.
     pub(super) fn is_outage(&self) -> bool {
         match self {
-            Self::Ask(AskError::Tls { .. }) => false,
+            Self::Ask(AskError::Tls { .. }) | Self::Client(ClientError::Pd(PdError::NoPd(_))) => false,
             Self::Ask(AskError::Refused { status: 503, .. }) => true,
             _ => self.status() == STATUS_UNREACHABLE,
         }

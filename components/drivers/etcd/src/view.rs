@@ -93,7 +93,7 @@ impl View {
     }
 
     /// A Txn keeps each pair until its end, so the room counts the pair. A Range has only one, and its answer counts that.
-    pub async fn get(&mut self, key: &Bytes, room: &mut Room<'_>) -> Result<Option<KeyValue>, Stop> {
+    pub(crate) async fn get(&mut self, key: &Bytes, room: &mut Room<'_>) -> Result<Option<KeyValue>, Stop> {
         if let Some(known) = self.own.get(key).or_else(|| self.read.get(key)) {
             return Ok(known.clone());
         }

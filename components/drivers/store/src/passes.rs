@@ -115,7 +115,8 @@ impl Passes {
             let is_led = view.role == Role::Leader && !view.descriptor.is_system();
             let is_due = is_led && counters.ends.earliest_ms() <= now_ms;
             state.lag = state.lag.max(counters.ends.note_due(is_due, now));
-            let has_begun = may_begin && is_due && state.waiting.len() < REGIONS_PER_TICK && counters.ends.begin_pass(now);
+            let has_begun =
+                may_begin && is_due && state.waiting.len() < REGIONS_PER_TICK && counters.ends.begin_pass(now);
             if has_begun {
                 state.waiting.push_back(Pass {
                     region,

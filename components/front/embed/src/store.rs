@@ -127,8 +127,14 @@ impl Store {
             ));
         }
         let Config { member, log_engine, state_engine, mut store_config, logger, metrics, has_expiry, .. } = config;
-        let engines =
-            engines::open_for(member.kind()?, has_expiry, &member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;
+        let engines = engines::open_for(
+            member.kind()?,
+            has_expiry,
+            &member.data_dir,
+            &log_engine,
+            &state_engine,
+            &config.engine_logger,
+        )?;
 
         store_config.split.merge_quiet_after = config.merge_after.unwrap_or_default();
         store_config.region.seed = Seed(entropy_seed());

@@ -174,7 +174,9 @@ impl WatchStream {
             let most = self.hub.context.config.max_watchers;
             (
                 EtcdFailure::Bound,
-                format!("raftyard: this server has room for {most} watches: use another one, or raise etcd.max-watchers"),
+                format!(
+                    "raftyard: this server has room for {most} watches: use another one, or raise etcd.max-watchers"
+                ),
             )
         })?;
         let mut id = request.watch_id;

@@ -96,7 +96,14 @@ pub(super) fn claim_engines(
     // First: the engines keep as many tables open as the limit allows.
     engine_rocks::raise_open_files_limit();
     let wants_expiry = role == NodeRole::Store && config.storage.enable_ttl;
-    let engines = embed::engines::open_for(kind_if_new, wants_expiry, data_dir, &config.log_engine, &config.state_engine, logger)?;
+    let engines = embed::engines::open_for(
+        kind_if_new,
+        wants_expiry,
+        data_dir,
+        &config.log_engine,
+        &config.state_engine,
+        logger,
+    )?;
     claim(data_dir, role, store::bootstrapped(&engines)?.is_some())?;
     fail_point!("role-claimed");
     Ok(engines)

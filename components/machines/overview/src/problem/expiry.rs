@@ -36,7 +36,9 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
             let minutes = count(expiry.lag_seconds / 60, "minute");
             let advice = match expiry.clock_offset_ms {
                 Some(_) => "Reads do not show them, but they take space. Look at its disk, or add a store.",
-                None => "It hears the clock of no other store, so reads still find them. Start or reconnect the others.",
+                None => {
+                    "It hears the clock of no other store, so reads still find them. Start or reconnect the others."
+                }
             };
             let text = format!("Store {store} has had expired keys to delete for {minutes}. {advice}");
             add(Kind::ExpiryBehind, text);
