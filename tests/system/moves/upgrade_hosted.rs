@@ -41,6 +41,8 @@ pub async fn raw(seed: u64, released: &Path) {
 
     cluster.stores[0].stop().await;
     released.clone_into(&mut cluster.stores[0].program);
+    // Before the start: that version refuses the setting, and would not look at the data.
+    cluster.stores[0].set(expiry::SETTING, "false");
     cluster.stores[0].start();
     let ended = cluster.stores[0].end().await;
     assert!(!ended.status.success() && ended.log.contains("use a newer build"), "{}", ended.log);
