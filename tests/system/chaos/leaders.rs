@@ -1,10 +1,10 @@
 //! Three processes of `examples/leader.rs` compete for the leadership, while the leader is paused, cut off or killed. The tokens only
-//! rise, a deposed leader's write is refused, and no acknowledged line is lost. `make chaos` plays many rounds.
+//! rise, a deposed leader's write is refused, and no acknowledged line is lost. `make chaos` plays rounds for its share of the time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use tempfile::TempDir;
@@ -15,8 +15,8 @@ use super::network::Network;
 use super::plan::Party;
 use super::proxies::Proxies;
 use crate::embedding::{Member, example};
-use crate::support::run;
-use crate::support::settings::{seed, short_or_long};
+use crate::support::run_within;
+use crate::support::settings::seed;
 use crate::support::wait::until;
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,9 @@ impl Site {
 }
 
 /// Lets a member join the election. The campaign goes on in its process when the test stops waiting for the answer.
-fn campaign(member: &Arc<Member>) {
+async fn campaign(member: &Arc<Member>) {
+    // First: with its lost lock the member would refuse the next write too, and would get a second campaign.
+    drop(member.ask("resign").await);
     let member = Arc::clone(member);
     tokio::spawn(async move {
         loop {
@@ -66,7 +68,7 @@ async fn next_leader(members: &[Arc<Member>], old: Option<usize>, line: &str) ->
             match members[place].ask(&format!("write {line}")).await.as_deref() {
                 Ok("written") => return Ok(place),
                 // On a slow machine a leader can lose its lease without a fault.
-                Ok(_) => campaign(&members[place]),
+                Ok(_) => campaign(&members[place]).await,
                 Err(_) => {}
             }
         }
@@ -77,7 +79,9 @@ async fn next_leader(members: &[Arc<Member>], old: Option<usize>, line: &str) ->
 
 #[test]
 fn tokens_only_rise_and_a_deposed_leader_cannot_write() {
-    run(async {
+    let Some(length) = super::share_of_time("proxies") else { return };
+    println!("CHAOS_SEED={}", seed());
+    run_within(length + super::ROUND_BOUND, async {
         let mut proxies = Proxies::default();
         let inside = [(); 3].map(|()| free_address());
         let ids = <[Arc<AtomicU32>; 3]>::default();
@@ -85,12 +89,13 @@ fn tokens_only_rise_and_a_deposed_leader_cannot_write() {
             [0, 1, 2].map(|place| proxies.front(Party::Store(place), &inside[place], Arc::clone(&ids[place])));
         let site = Site { dir: TempDir::new().unwrap(), inside, outside, ids };
         let mut members = join_all([0, 1, 2].map(|place| site.start(place, "new"))).await;
-        members.iter().for_each(campaign);
+        join_all(members.iter().map(campaign)).await;
 
         let mut rng = Rng::new(seed());
         let mut written = Vec::new();
-        let rounds = short_or_long(3, 24);
-        for round in 0..rounds {
+        let begin = Instant::now();
+        let mut round = 0;
+        while round < 3 || begin.elapsed() < length {
             let fault = [Fault::Pause, Fault::Cut, Fault::Kill][if round < 3 { round } else { rng.below(3) as usize }];
             let place = next_leader(&members, None, &format!("before-{round}")).await;
             let old = Arc::clone(&members[place]);
@@ -121,8 +126,9 @@ fn tokens_only_rise_and_a_deposed_leader_cannot_write() {
                 let answer = until("the old leader answers", async || members[place].ask("write stale").await).await;
                 assert_eq!(answer, "refused", "after {fault:?}");
             }
-            campaign(&members[place]);
+            campaign(&members[place]).await;
             println!("round {round}: {fault:?} of member {}; member {} took over", place + 1, successor + 1);
+            round += 1;
         }
 
         let journal = until("the journal is read", async || members[0].ask("journal").await).await;
@@ -134,7 +140,7 @@ fn tokens_only_rise_and_a_deposed_leader_cannot_write() {
         let texts: BTreeSet<&str> = lines.iter().map(|(_, text)| *text).collect();
         assert!(written.iter().all(|text| texts.contains(&text[..])) && !texts.contains("stale"), "{journal}");
         let tokens: BTreeSet<u64> = lines.iter().map(|(token, _)| *token).collect();
-        assert!(tokens.len() > rounds, "{journal}");
+        assert!(tokens.len() > round, "{journal}");
         println!("{} lines of {} leaders, with rising tokens", lines.len(), tokens.len());
     });
 }

@@ -103,25 +103,31 @@ fn on_own_thread(test: impl FnOnce() + Send + 'static) {
     assert!(inside.join().is_ok(), "the thread of the test has panicked");
 }
 
+/// For how long a test in this network may begin rounds. `None` if another network is wanted.
+fn share_of_time(network: &str) -> Option<Duration> {
+    // Raw requests and transactions run in each network. The log backup and the election run only behind proxies.
+    let tests = match env::var("CHAOS_NETWORK").ok().as_deref() {
+        None => 6,
+        Some(only) if only != network => return None,
+        Some("proxies") => 4,
+        Some(_) => 2,
+    };
+    Some(Duration::from_secs(minutes() * 60 / tests))
+}
+
 /// One round, or as many as begin before the time that was asked for is over, each in a fresh network.
 fn rounds(
     name: &str,
     network: impl Fn() -> Result<Box<dyn Network>, String>,
     round: impl AsyncFn(u64, Box<dyn Network>),
 ) {
-    let only = env::var("CHAOS_NETWORK").ok();
-    if only.as_deref().is_some_and(|only| only != name) {
-        return;
-    }
+    let Some(length) = share_of_time(name) else { return };
     let first = seed();
-    // Raw requests and transactions share the time, in each network.
-    let share = if only.is_some() { 2 } else { 4 };
-    let length = Duration::from_secs(minutes() * 60 / share);
     let begin = Instant::now();
     for seed in first.. {
         let network = match network() {
             Ok(network) => network,
-            Err(reason) if only.is_some() => panic!("{reason}"),
+            Err(reason) if env::var_os("CHAOS_NETWORK").is_some() => panic!("{reason}"),
             Err(reason) => return println!("skipped: {reason}"),
         };
         println!("CHAOS_SEED={seed} CHAOS_NETWORK={name}");
