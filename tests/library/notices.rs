@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use raftyard::testing::{Node, Profile, Scenario};
 use raftyard::{Bytes, ColumnFamily, Config, Error, KeyRange, LocalNetwork, Notice, Store, StoreId};
+use testkit::wait::until;
 
 const MEMBERS: [StoreId; 3] = [StoreId(1), StoreId(2), StoreId(3)];
 const MINUTE: Duration = Duration::from_secs(60);
@@ -162,7 +163,7 @@ fn a_thread_hears_of_an_expiry_and_of_the_end_of_its_store() {
     let stores = MEMBERS.map(|id| Store::open(config(id).expiry().timeout(MINUTE).first_start(true)).unwrap());
     let mut notices = stores[0].raw().watch(..).wait();
     assert_eq!(notices.next().unwrap().unwrap(), Notice::Rescan(KeyRange::all()));
-    stores[1].raw().put_for("session", "open", Duration::from_secs(1)).wait().unwrap();
+    until("TTL is on", || stores[1].raw().put_for("session", "open", Duration::from_secs(1)).wait());
     // On a busy machine the leader may change, and the key then goes within a rescan.
     let is_gone = |notice: Notice| match notice {
         Notice::Rescan(_) => stores[0].raw().get("session").wait().unwrap().is_none(),

@@ -84,7 +84,8 @@ fn a_watch_outlasts_each_server_and_goes_on_from_its_file() {
         fs::write(&file, format!("\u{feff}{}\r\n", cursor.trim())).unwrap();
         let later = [json!({ "key": "jobs/1", "deleted": true }), json!({ "key_hex": "6A6F62732FFF", "value": "" })];
         assert_eq!(changes(&cluster.ctl(&resume).unwrap()), later);
-        assert_eq!(cluster.ctl(&resume).unwrap(), "");
+        // On a slow machine the command says that it waits.
+        assert!(changes(&cluster.ctl(&resume).unwrap()).is_empty());
 
         assert!(
             refusal(&cluster, &["watch", "--cursor-file", name], 2).contains("is for the keys from jobs/ to jobs0")

@@ -6,6 +6,7 @@ pub mod program;
 
 use program::Program;
 
+use crate::expiry;
 use crate::support;
 use crate::support::foreign;
 use crate::support::{Cluster, ClusterShape};
@@ -21,7 +22,8 @@ fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
         foreign::check(program.command(&cluster.endpoints(), "raw"), &mut cluster).await;
     });
     support::run(async {
-        let mut cluster = Cluster::start(ClusterShape::default().setting("STORAGE__ENABLE_TTL", true)).await;
+        let mut cluster = Cluster::start(ClusterShape::default().setting(expiry::SETTING, true)).await;
+        expiry::await_on(&cluster).await;
         foreign::check(program.command(&cluster.endpoints(), "ttl"), &mut cluster).await;
     });
     support::run(async {
