@@ -291,6 +291,24 @@ fn a_follower_that_was_away_catches_up_before_it_begins_a_new_base() {
     });
 }
 
+/// K14
+#[test]
+fn the_hold_stays_behind_changes_whose_manifest_was_not_written() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        node.store().follow_backup(&folder, once()).await.unwrap();
+        let history = write(&node, 3, SECOND).await;
+        let failing =
+            Failing { files: Box::new(folder.clone()), left: Arc::default(), is_late: false, only: "segment" };
+        node.store().follow_backup(&failing, once()).await.unwrap_err();
+        // Without the hold, the safe point would pass the changes in this time.
+        node.sleep(180 * SECOND).await;
+        node.store().follow_backup(&folder, once()).await.unwrap();
+        assert_eq!(names(&folder).await.len(), 1);
+        check(&node, &folder, &history).await;
+    });
+}
+
 #[test]
 fn a_follower_refuses_a_folder_that_is_not_its_own() {
     at_store(|node| async move {

@@ -152,8 +152,8 @@ fn a_data_directory_of_a_newer_format_is_refused() {
         let client = cluster.tikv_client().await;
         client.put("key".to_owned(), "value".to_owned()).await.unwrap();
         cluster.stores[0].kill();
-        // Version 3 of either engine's FORMAT file, with its checksum.
-        for (engine, newer) in [("log", *b"\x03\x01\x1d\xf3\x71\xaa"), ("state", *b"\x03\x02\x84\xfa\x20\x10")] {
+        // Version 4 of either engine's FORMAT file, with its checksum.
+        for (engine, newer) in [("log", *b"\x04\x01\x52\xb2\xe7\x6d"), ("state", *b"\x04\x02\xcb\xbb\xb6\xd7")] {
             let path = cluster.stores[0].data_dir.join(engine).join("FORMAT");
             let current = fs::read(&path).unwrap();
             fs::write(&path, newer).unwrap();
@@ -161,7 +161,7 @@ fn a_data_directory_of_a_newer_format_is_refused() {
             let ended = cluster.stores[0].end().await;
             let told = last_words(&ended);
             assert!(ended.status.code().is_some_and(|code| code != 0), "it ended with {}", ended.status);
-            assert!(told.contains("version 3") && told.contains("newer build"), "{told}");
+            assert!(told.contains("version 4") && told.contains("newer build"), "{told}");
             fs::write(&path, current).unwrap();
         }
         cluster.restart(0).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use txn::Client;
 use txn::watch::{Batch, Hold, Order, Start, Watch, WatchError, WatchOptions};
-use types::{ClusterId, Instant, Timestamp, planted};
+use types::{ClusterId, Instant, Timestamp};
 
 use crate::chunk::ChunkWriter;
 use crate::cluster::Failure;
@@ -114,9 +114,6 @@ impl Chain<'_> {
         while !is_enough(self.last.resolved) {
             let segment = self.write_chunks(due, is_enough).await?;
             due = self.followed.now() + options.period;
-            if planted!("hold-before-manifest") {
-                self.hold(segment.resolved).await?;
-            }
             write_manifest(&*self.folder, &segment, options).await?;
             let changes = segment.chunks.iter().map(|chunk| chunk.pairs).sum();
             self.last = segment;

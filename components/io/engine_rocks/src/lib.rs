@@ -2,7 +2,7 @@
 //!
 //! - [`RocksLogEngine`] has one column family and a write-ahead log, with one fsync for each synced batch. It is the
 //!   truth.
-//! - [`RocksStateEngine`] has four column families and no write-ahead log. A flush writes all families at the same
+//! - [`RocksStateEngine`] has four or five column families and no write-ahead log. A flush writes all families at the same
 //!   moment. A crash may undo recent writes. From format 2 on, large values lie in blob files (D20).
 //!
 //! Invariants:

@@ -126,6 +126,8 @@ mod tests {
             "coordinator.initial-regions",
             "coordinator.initial-stores",
             "coordinator.replicas",
+            "etcd.max-txn-ops",
+            "etcd.max-watchers",
             "log-engine.background-jobs",
             "raftstore.apply-pollers",
             "raftstore.batch-split-limit",
@@ -151,6 +153,7 @@ mod tests {
             "state-engine.background-jobs",
             "state-engine.format-version",
             "state-engine.subcompactions",
+            "txn.max-watches",
         ];
         assert_eq!(counts, expected);
     }

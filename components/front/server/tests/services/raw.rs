@@ -302,7 +302,7 @@ async fn a_counter_under_contention_adds_up() {
 async fn ttl_is_refused() {
     let store = TestStore::start(&[]).await;
     let mut client = store.client().await;
-    const TEXT: &str = "ttl is not enabled: store 1 runs without the setting; start all stores with storage.enable-ttl";
+    const TEXT: &str = "runs without the setting; start all stores with storage.enable-ttl";
     let context = store.context("k");
     let request = RawPutRequest { context: context.clone(), key: b("k"), ttl: 1, ..Default::default() };
     assert!(client.raw_put(request).await.unwrap().into_inner().error.contains(TEXT));

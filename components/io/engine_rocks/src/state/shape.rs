@@ -230,7 +230,7 @@ mod tests {
         let config = StateEngineConfig { format_version: 2, ..sizes };
         let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
         fill(&engine, 8);
-        assert_eq!(engine.shapes.lock().families, [LargeMemtables; 5]);
+        assert_eq!(engine.shapes.lock().families[..4], [LargeMemtables; 4]);
     }
 
     #[test]

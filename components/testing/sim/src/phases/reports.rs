@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use engine::Family;
 use placement::RegionInfo;
 use store::RegionView;
 
@@ -47,8 +48,9 @@ fn wrong_report(world: &World) -> Option<String> {
 
 fn difference(world: &World, leader: &RegionView, known: &RegionInfo) -> Option<String> {
     let account = world.stores_watch.ledger().store(leader.peer.store_id)?;
+    let pairs = account.state.pairs(&leader.descriptor.range).filter(|((family, _), _)| *family != Family::Expiry);
     // An empty region reports one key, because zero means "unknown".
-    let keys = account.state.pairs(&leader.descriptor.range).count().max(1) as u64;
+    let keys = pairs.count().max(1) as u64;
     if known.report.descriptor != leader.descriptor {
         Some(format!("{:?} in place of {:?}", known.descriptor(), leader.descriptor))
     } else if known.leader() != Some(leader.peer) {

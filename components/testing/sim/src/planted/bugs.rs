@@ -389,7 +389,7 @@ bugs! {
         &[("key-leases", "has no ended lease")];
     a_blind_renewal: "renewal-blind", "X9", Calm in leases_and_locks_are_contended,
         "A renewal succeeds although its lease has ended.",
-        &[("key-leases", "was acknowledged")];
+        &[("key-leases", "was acknowledged"), ("key-leases", "ends early")];
     a_reaper_that_ignores_a_renewal: "reaper-ignores-renewal", "X10", Calm in a_renewal_races_the_reaper,
         "A reaper revokes a lease whose renewal its watch has not shown yet.",
         &[("key-leases", "ends early")];
@@ -419,9 +419,6 @@ bugs! {
     a_promise_that_is_not_awaited: "no-wait-for-promise", "U3", Calm in a_failed_store_has_a_lease,
         "A successor starts while the lease of a failed store still rests on a survivor.",
         &[("owners", "holds a lease")];
-    a_hold_that_moves_before_its_manifest: "hold-before-manifest", "K14", Calm with Txn using Backups,
-        "A follower lets the history go before the segment with these changes is durable.",
-        &[("restore", "has passed the backup's end")];
     a_restore_that_takes_whole_segments: "restore-ignores-time", "K15", Calm with Txn using Backups,
         "A restore takes the changes of its last segment that lie behind its time.",
         &[("restore", "and the history has")];

@@ -53,7 +53,7 @@ mod tests {
         assert_eq!(seen["coprocessor"], expected);
         assert_eq!(
             seen["storage"],
-            json!({ "engine": "raft-kv", "api-version": 1, "api": "auto", "in-memory-locks": true })
+            json!({ "engine": "raft-kv", "api-version": 1, "api": "auto", "enable-ttl": false, "in-memory-locks": true })
         );
         assert_eq!(seen["server"]["addr"], "127.0.0.1:20160");
         (config.raftstore.region_max_size, config.raftstore.region_max_keys) = (0, 0);
