@@ -20,8 +20,8 @@ use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
 use crate::observation::backup::BackupEvent;
 
-/// The barrier of a base outlives its dead follower by less than this.
-pub(crate) const BARRIER_TIME: Duration = Duration::from_secs(70);
+/// The barrier of a base outlives its dead follower by less than this, also while the timestamps run at half speed (T17).
+pub(crate) const BARRIER_TIME: Duration = Duration::from_secs(130);
 /// The times that one look at the folder restores.
 const RESTORES: usize = 3;
 
