@@ -449,6 +449,7 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
         Fault::RestApply { node, lasts } => rest_apply(world, node, lasts),
         Fault::Crowd { node, lasts } => world.nodes[node].is_crowded_until = world.now + lasts,
         Fault::SlowDisk { node, slowness, lasts } => {
+            tell_of_clock(world, LeaseEvent::RunsAhead(lasts));
             world.nodes[node].cell.set_pace(|pace| pace.slowness = slowness);
             // What rewrites files in the background falls behind.
             world.nodes[node].disk.set_crowded(true);
@@ -458,6 +459,7 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
             });
         }
         Fault::SlowSyncs { node, by, lasts } => {
+            tell_of_clock(world, LeaseEvent::RunsAhead(lasts));
             for node in node.map_or(0..world.shape.machines, |node| node..node + 1) {
                 world.nodes[node].cell.set_pace(|pace| pace.delay = by);
                 plan_end(world, lasts, move |world| {
@@ -488,9 +490,7 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
         }
         Fault::Jump { node, by } => {
             world.nodes[node].time.jump(world.now, by);
-            if transactions::with_state(world, |state| state.has_reapers) == Some(true) {
-                transactions::tell_checkers(world, TxnEvent::Lease(LeaseEvent::Jumped(by)));
-            }
+            tell_of_clock(world, LeaseEvent::Jumped(by));
         }
         // Keys expire early if two stores have wrong clocks, and `expiry` has chosen its one.
         Fault::WallJump { .. }
@@ -659,4 +659,11 @@ pub(crate) fn plan_slow_disk(world: &mut World) {
 fn inflict(world: &mut World, fault: Fault) -> Result<(), Wrong> {
     world.recorder.tell(0, "fault", format!("{fault:?}"));
     carry_out(world, fault)
+}
+
+/// The reapers of key leases count by their stores' clocks.
+fn tell_of_clock(world: &World, event: LeaseEvent) {
+    if transactions::with_state(world, |state| state.has_reapers) == Some(true) {
+        transactions::tell_checkers(world, TxnEvent::Lease(event));
+    }
 }

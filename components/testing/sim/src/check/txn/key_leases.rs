@@ -31,6 +31,8 @@ pub(super) struct KeyLeases {
     /// When a client first began to revoke the lease of an `l/id`.
     revokes: BTreeMap<Bytes, Instant>,
     jumps: Vec<(Instant, Duration)>,
+    /// From when until when a store's clock may have run ahead.
+    leads: Vec<(Instant, Instant)>,
 }
 
 impl KeyLeases {
@@ -47,6 +49,7 @@ impl KeyLeases {
             LeaseEvent::Promised { key, called, ttl } => self.promises.push((key.clone(), *called, *ttl)),
             LeaseEvent::Revokes(id) => _ = self.revokes.entry(living(*id)).or_insert(at),
             LeaseEvent::Jumped(by) => self.jumps.extend((*by <= LONGEST_COUNTED_JUMP).then_some((at, *by))),
+            LeaseEvent::RunsAhead(lasts) => self.leads.push((at, at + *lasts)),
             LeaseEvent::Holds { name, token } => {
                 if let Some(first) = first_place(history, name.as_bytes(), Timestamp::MAX).filter(|first| first < token)
                 {
@@ -83,8 +86,9 @@ impl KeyLeases {
             return Err(format!("{key:?} has ended at {ended}, and a renewal from {called} was acknowledged"));
         }
         let jumped = self.jumps.iter().filter(|(at, _)| (began..=ended).contains(at)).map(|(_, by)| *by).sum();
+        let has_true_clocks = self.leads.iter().all(|(from, until)| *until < began || ended < *from);
         // The clock of a store goes at most a tenth too fast.
-        let is_early = ended + jumped < called + ttl * 10 / 11;
+        let is_early = has_true_clocks && ended + jumped < called + ttl * 10 / 11;
         if is_early && self.revokes.get(key).is_none_or(|revoked| *revoked > ended) {
             return Err(format!("{key:?} ends early, at {ended}: it was promised for {ttl:?} from {called}"));
         }
