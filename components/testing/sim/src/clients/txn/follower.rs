@@ -81,6 +81,8 @@ impl Follower {
         }
         self.look(&user).await;
         self.has_hold.store(false, Ordering::Relaxed);
+        // Before the removal: a late copy of a request would set the hold again.
+        user.client.host().sleep(longest).await;
         let generations = backup::list(&self.files).await.unwrap_or_default();
         for hold in generations.iter().rev().find_map(Generation::holds).into_iter().flatten() {
             while user.client.remove_hold(&hold).await.is_err() {}
