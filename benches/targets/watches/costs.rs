@@ -98,6 +98,10 @@ pub fn sleep(options: &Options, report: &mut Report) -> Result<(), String> {
     let directory = directory(options)?;
     let runtime = clients::runtime()?;
     let service = Service::transactional(directory.path(), regions as usize, &[], &runtime)?;
+    // Before the count: the schedulers even out the leaders of a new cluster, and that wakes regions.
+    let mut pause = std::process::Command::new(this_build());
+    let paused = pause.args(["ctl", "--pd", &service.endpoints().join(","), "scheduler", "pause", "all"]).output();
+    paused.ok().filter(|output| output.status.success()).ok_or("the schedulers were not paused")?;
     let messages = await_sleep(&service, &runtime)?;
     let percent = || {
         let used = || CpuTime::with_others(service.stores().iter().map(Process::for_what));

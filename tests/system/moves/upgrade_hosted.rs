@@ -41,8 +41,10 @@ pub async fn raw(seed: u64, released: &Path) {
 
     cluster.stores[0].stop().await;
     released.clone_into(&mut cluster.stores[0].program);
-    // Before the start: that version refuses the setting, and would not look at the data.
-    cluster.stores[0].set(expiry::SETTING, "false");
+    // Before the start: that version refuses these settings, and would not look at the data.
+    for setting in [expiry::SETTING, "STATE_ENGINE__FORMAT_VERSION", "STATE_ENGINE__MIN_BLOB_BYTES"] {
+        cluster.stores[0].unset(setting);
+    }
     cluster.stores[0].start();
     let ended = cluster.stores[0].end().await;
     assert!(!ended.status.success() && ended.log.contains("use a newer build"), "{}", ended.log);

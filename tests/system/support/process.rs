@@ -163,6 +163,11 @@ impl Process {
         self.environment.push((format!("RAFTYARD__{name}"), value.to_owned()));
     }
 
+    /// Takes a setting away from the next start on.
+    pub fn unset(&mut self, name: &str) {
+        self.environment.retain(|(variable, _)| variable.strip_prefix("RAFTYARD__") != Some(name));
+    }
+
     /// Gives it a variable of the environment.
     pub fn variable(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
