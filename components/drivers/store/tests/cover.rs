@@ -146,7 +146,7 @@ fn a_store_that_is_cut_off_loses_its_cover_with_its_supports() {
     assert!(covered.keys.is_empty());
 }
 
-/// Checks that each put is written and unanswered, and notes what it hears.
+/// Checks that each put is written and unanswered, and notes the calls of the tap.
 struct Listener {
     local: Arc<dyn Local>,
     answer: Mutex<Answer<WriteResult>>,

@@ -25,7 +25,7 @@ const KEYS: &str = "etcd/k/";
 
 #[derive(Default)]
 pub(super) struct Etcd {
-    /// The largest revision in an answer so far, and what it was at the beginning of each open call.
+    /// The largest revision in an answer so far, and its value at the beginning of each open call.
     newest: i64,
     open: BTreeMap<u64, i64>,
     answered: Vec<Arc<(TxnRequest, TxnResponse)>>,
