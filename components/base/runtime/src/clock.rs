@@ -100,6 +100,11 @@ impl Clock for ManualClock {
     fn now(&self) -> Instant {
         Instant(self.nanos.load(Ordering::SeqCst))
     }
+
+    /// The machine has run for a day before the process, so a test fails if the code takes one clock for the other.
+    fn uptime(&self) -> Instant {
+        self.now() + Duration::from_secs(86_400)
+    }
 }
 
 /// The operating system's time of day.

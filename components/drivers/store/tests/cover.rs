@@ -146,6 +146,14 @@ fn a_store_that_is_cut_off_loses_its_cover_with_its_supports() {
     assert!(covered.keys.is_empty());
 }
 
+#[test]
+fn a_store_that_hangs_loses_its_cover_by_the_clock_of_leases() {
+    let mut covered = Covered::new();
+    // No store takes a step, so no notice ends the read lease.
+    covered.cluster.clock.advance(config().tick * 200);
+    assert_eq!(covered.advance().left, [KeyRange::all()]);
+}
+
 /// Checks that each put is written and unanswered, and notes the calls of the tap.
 struct Listener {
     local: Arc<dyn Local>,

@@ -91,7 +91,7 @@ impl Cover for LeaseCover {
             changes.left.push(KeyRange::all());
             return changes;
         };
-        let now = layers.env.clock.now();
+        let now = layers.env.clock.uptime();
         let mut changed = self.notices.take();
         changed.append(&mut self.unseen);
         let newest: Vec<_> = changed.iter().filter_map(|region| layers.regions.table().leased(*region)).collect();
