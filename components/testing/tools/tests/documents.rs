@@ -117,7 +117,7 @@ fn the_manual_is_short() {
     let pages: usize = repository().into_iter().filter(is_page).map(|page| read(&page).len()).sum();
     assert!(pages > 0, "the manual has no pages in docs");
     let bytes = pages + read("README.md").len();
-    assert!(bytes <= MAX_MANUAL_BYTES, "the manual has {bytes} bytes: move rare cases to docs/internals");
+    assert!(bytes <= MAX_MANUAL_BYTES, "the manual has {bytes} bytes: move rare cases to docs/reference");
 }
 
 #[test]

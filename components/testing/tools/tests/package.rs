@@ -54,6 +54,7 @@ fn check_documents(package: &Path) {
         "embedded-layers.md",
         "leases.md",
         "testing-your-program.md",
+        "reference/README.md",
         "internals/README.md",
         "internals/format.md",
     ];
