@@ -1,5 +1,5 @@
-# What can be done here: `make help`. Every target installs what it lacks where it may, and says what to install where it
-# may not. All targets call Cargo through `scripts/cargo`, and so share one RocksDB.
+# What can be done here: `make help`. Every target installs what it lacks where it may, and says what to install where
+# it may not. All targets call Cargo through `scripts/cargo`, and so share one RocksDB.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c

@@ -1,9 +1,10 @@
 //! A bank on embedded stores, with a bug, and the test that finds it.
 //!
-//! Each customer has two accounts. One of them may be overdrawn, as long as the other one covers it. So a payment reads both
-//! accounts of the payer, and changes only one of them. The careless bank runs payments under snapshot isolation. Two payments at the
-//! same time, one from each account, then both see the cover, and together take too much: a *write skew*. The careful bank uses the
-//! default, serializable transactions. The test at the end finds the difference in `raftyard::testing`.
+//! Each customer has two accounts. One of them may be overdrawn, as long as the other one covers it. So a payment reads
+//! both accounts of the payer, and changes only one of them. The careless bank runs payments under snapshot isolation.
+//! Two payments at the same time, one from each account, then both see the cover, and together take too much: a *write
+//! skew*. The careful bank uses the default, serializable transactions. The test at the end finds the difference in
+//! `raftyard::testing`.
 //!
 //! Each process is one member of the bank's cluster:
 //!
@@ -12,8 +13,9 @@
 //! bank 4 join data 4=10.0.0.4:7400 1=10.0.0.1:7400                  # later members name themselves and any member
 //! ```
 //!
-//! Later starts say `open`. With `careless` in front, the member has the bug. Each line of input is a request, behind a number with
-//! which its answer comes: `1 open`, `2 pay RECEIPT savings 7 12 50`, `3 audit`, `4 regions`, `5 remove ID`, `6 set NAME VALUE`.
+//! Later starts say `open`. With `careless` in front, the member has the bug. Each line of input is a request, behind a
+//! number with which its answer comes: `1 open`, `2 pay RECEIPT savings 7 12 50`, `3 audit`, `4 regions`,
+//! `5 remove ID`, `6 set NAME VALUE`.
 
 use std::error::Error;
 use std::process::ExitCode;

@@ -1,8 +1,8 @@
 //! A cache of a prefix that stays right through crashes, and the simulator that tests it.
 //!
-//! The cache begins with a snapshot of `stock/`, and then follows the changes. At each mark it stores its pairs *together with* the
-//! cursor. So it always shows a state that the cluster had, and after a crash it goes on where it was. When it was away for so long
-//! that the history is gone, it begins again.
+//! The cache begins with a snapshot of `stock/`, and then follows the changes. At each mark it stores its pairs
+//! *together with* the cursor. So it always shows a state that the cluster had, and after a crash it goes on where it
+//! was. When it was away for so long that the history is gone, it begins again.
 //!
 //! The careless cache keeps its pairs, and watches from "now" after a crash. It misses the changes in between.
 //! `cargo run --example cache` finds a seed in which that shows, and then tries the careful cache.

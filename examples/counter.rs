@@ -1,8 +1,8 @@
 //! A counter service on an embedded store, with a bug, and the simulator that finds it.
 //!
-//! A visit is counted by reading the counter and swapping it for one more. The careless service takes an answer that did
-//! not come for a swap that did not happen, and tries again. Nearly always it is right. When a leader dies after it has
-//! replicated the swap and before it has answered, or the service itself dies there, the visit is counted twice.
+//! A visit is counted by reading the counter and swapping it for one more. The careless service takes an answer that
+//! did not come for a swap that did not happen, and tries again. Nearly always it is right. When a leader dies after it
+//! has replicated the swap and before it has answered, or the service itself dies there, the visit is counted twice.
 //!
 //! `cargo run --example counter` finds a seed in which it happens, and shows that the careful service, which writes
 //! beside the count which visit was the last, passes.

@@ -4,9 +4,10 @@
 //! leader 1 new data 0.0.0.0:7400 10.0.0.1:7400 10.0.0.2:7400 10.0.0.3:7400
 //! ```
 //!
-//! The words are the member's id, `new` or `open`, its directory, the address at which it listens, and the addresses of all members.
-//! Then each line of input is a request, behind a number with which its answer comes: `1 campaign`, `2 write TEXT`, `3 resign`,
-//! `4 leader`, `5 journal`. Stop the leader with Ctrl-Z until another process leads. After `fg`, its `write` is refused.
+//! The words are the member's id, `new` or `open`, its directory, the address at which it listens, and the addresses of
+//! all members. Then each line of input is a request, behind a number with which its answer comes: `1 campaign`,
+//! `2 write TEXT`, `3 resign`, `4 leader`, `5 journal`. Stop the leader with Ctrl-Z until another process leads. After
+//! `fg`, its `write` is refused.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -4,10 +4,12 @@
 //! member 1 new data 1=10.0.0.1:7400 2=10.0.0.2:7400 3=10.0.0.3:7400
 //! ```
 //!
-//! The second word says how the member starts: `new` with a new cluster, `join` in the place of a lost member, `open` at all later
-//! starts. With `tls=DIR` in front, connections are encrypted by `ca.pem`, `cert.pem` and `key.pem` in that directory.
+//! The second word says how the member starts: `new` with a new cluster, `join` in the place of a lost member, `open`
+//! at all later starts. With `tls=DIR` in front, connections are encrypted by `ca.pem`, `cert.pem` and `key.pem` in
+//! that directory.
 //!
-//! Then each line of input is a request, behind a number with which its answer comes: `7 put KEY VALUE`, `8 get KEY`, `9 replace 3 4`.
+//! Then each line of input is a request, behind a number with which its answer comes: `7 put KEY VALUE`, `8 get KEY`,
+//! `9 replace 3 4`.
 
 use std::error::Error;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Named queues as a layer on an embedded store.
 //!
-//! A producer *pushes* a message. A consumer *pops* the oldest one, and may wait for it. The message is then hidden for a while, and
-//! comes again unless the consumer *acknowledges* it. So each message is delivered at least once.
+//! A producer *pushes* a message. A consumer *pops* the oldest one, and may wait for it. The message is then hidden for
+//! a while, and comes again unless the consumer *acknowledges* it. So each message is delivered at least once.
 //!
 //! A queue is one row: its name and a zero byte.
 //!
@@ -10,8 +10,8 @@
 //! | `lock` | row | the number of the last message |
 //! | `default` | row, number | the message |
 //!
-//! Hidden messages and waiting consumers are only in the tenure's memory. A pop therefore writes nothing, and after an election the
-//! hidden messages come again at once.
+//! Hidden messages and waiting consumers are only in the tenure's memory. A pop therefore writes nothing, and after an
+//! election the hidden messages come again at once.
 //!
 //! `cargo run --example queue` runs three members. The test at the end runs the layer under faults.
 

@@ -38,8 +38,8 @@ enum Command {
     Man(manual::ManArgs),
 }
 
-/// Does what the command line asks for. Each error is one line on standard error. Scripts rely on that, so only a terminal gets
-/// a second line.
+/// Does what the command line asks for. Each error is one line on standard error. Scripts rely on that, so only a
+/// terminal gets a second line.
 pub fn run() -> ExitCode {
     let refuse = |error: clap::Error| -> ! {
         if error.use_stderr() && names_export(std::env::args_os()) {

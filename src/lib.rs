@@ -1,8 +1,8 @@
 //! Raftyard: a multi-raft sharded storage engine.
 //!
-//! A program that embeds a replicated store stands on this crate: [`Store`] opens one member of a cluster that needs no other
-//! process; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`] between
-//! several. `docs/embedding.md` is the guide.
+//! A program that embeds a replicated store stands on this crate: [`Store`] opens one member of a cluster that needs no
+//! other process; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`]
+//! between several. `docs/embedding.md` is the guide.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -33,8 +33,9 @@
 //! # }
 //! ```
 //!
-//! Begin with [`Store::transact`], [`Store::kv`], [`Table`] and [`Store::watch`]. Members join and leave, and the cluster balances itself.
-//! A cluster without [`Config::transactions`] has [raw keys](Store::raw), or a [layer](mod@layer) of your own.
+//! Begin with [`Store::transact`], [`Store::kv`], [`Table`] and [`Store::watch`]. Members join and leave, and the
+//! cluster balances itself. A cluster without [`Config::transactions`] has [raw keys](Store::raw), or a
+//! [layer](mod@layer) of your own.
 //!
 //! Later versions may add variants to enums and fields to structs of options: match with `_ =>`, and fill the rest from
 //! `..Default::default()`. Data that a released version wrote opens in every later one.

@@ -1,4 +1,5 @@
-//! The `raftyard` binary: a store, a coordinator, a whole cluster to play with, or a tool for one that runs. [`cli`] is where to begin.
+//! The `raftyard` binary: a store, a coordinator, a whole cluster to play with, or a tool for one that runs. [`cli`] is
+//! where to begin.
 
 mod cli;
 mod commands;

@@ -1,7 +1,8 @@
 //! Host names in a program that is linked statically with glibc, as that of `make dist` is.
 //!
-//! `/etc/nsswitch.conf` may name plug-ins such as `resolve` or `myhostname`. They are built for the machine's own glibc, and can crash
-//! a program that carries another one. So a static program uses only the two sources that glibc has inside: `/etc/hosts` and DNS.
+//! `/etc/nsswitch.conf` may name plug-ins such as `resolve` or `myhostname`. They are built for the machine's own
+//! glibc, and can crash a program that carries another one. So a static program uses only the two sources that glibc
+//! has inside: `/etc/hosts` and DNS.
 
 /// Must run before the first lookup, and before a second thread starts.
 pub fn avoid_plugins() {

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # usage: tests/dist.sh ARCHIVE      as root; `make dist-test` makes the archive, and calls this
 #
-# Tries an archive in two roots: a system from debootstrap, where the first commands of docs/install.md are typed, and a root with
-# nothing but the archive. The system is made once, in target/debootstrap.
+# Tries an archive in two roots: a system from debootstrap, where the first commands of docs/install.md are typed, and a
+# root with nothing but the archive. The system is made once, in target/debootstrap.
 set -euo pipefail
 archive=$(realpath "$1")
 repository=$(realpath "$(dirname "$0")/..")
@@ -27,7 +27,8 @@ make_system() {
     mv "$system.part" "$system"
 }
 
-# isolated ROOT COMMAND… gives the command a network of its own, and ROOT a /proc. All its processes and mounts end with it.
+# isolated ROOT COMMAND… gives the command a network of its own, and ROOT a /proc. All its processes and mounts end with
+# it.
 isolated() {
     timeout --signal KILL $LONGEST_SECONDS unshare --net --pid --kill-child --mount-proc="$1/proc" \
         env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c 'ip link set lo up && exec "$@"' isolated "${@:2}" </dev/null

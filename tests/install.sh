@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Installs Raftyard in each way that docs/install.md tells, out of an empty directory, and has each result do its main job.
+# Installs Raftyard in each way that docs/install.md tells, out of an empty directory, and has each result do its main
+# job.
 #
 #   tests/install.sh [rocksdb] [path] [git] [deb] [embed]      all of them when none is named
 #
-# By hand alone. `rocksdb` is the manual's step that takes a built RocksDB, for the ways behind it; `deb` always compiles RocksDB.
-# PROFILE=dev is quicker than the release profile, which `deb` always uses.
+# By hand alone. `rocksdb` is the manual's step that takes a built RocksDB, for the ways behind it; `deb` always
+# compiles RocksDB. PROFILE=dev is quicker than the release profile, which `deb` always uses.
 # CARGO_FLAGS goes to every cargo call. CARGO_TARGET_DIR keeps what was built.
 set -euo pipefail
 repository=$(realpath "$(dirname "$0")/..")

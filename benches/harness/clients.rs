@@ -35,8 +35,8 @@ pub fn runtime() -> Result<Runtime, String> {
     builder.build().map_err(|error| format!("a runtime for clients: {error}"))
 }
 
-/// Puts the load on a service, through each of the clients in turn, and measures when it is warm; the CPU time is that of
-/// the service's processes and of this one.
+/// Puts the load on a service, through each of the clients in turn, and measures when it is warm; the CPU time is that
+/// of the service's processes and of this one.
 ///
 /// # Errors
 /// When a write does not end.

@@ -14,7 +14,8 @@ pub const AFTER_FILL: Duration = Duration::from_millis(300);
 const BATCH_KEYS: u64 = 64;
 const FILLERS: usize = 16;
 
-/// Writes so many keys into each region. `write` gets a region and the numbers of some keys, and says whether it has succeeded.
+/// Writes so many keys into each region. `write` gets a region and the numbers of some keys, and says whether it has
+/// succeeded.
 pub fn fill<F: Future<Output = bool>>(
     regions: usize,
     keys: u64,

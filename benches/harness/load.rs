@@ -16,8 +16,8 @@ use super::sample::{EngineUse, Sample};
 use super::wait;
 use crate::sides::{Completion, Done, Side, Write, key};
 
-/// Threads that issue the writes of all writers and hear of their ends: as few as keep up, so that the sides and not the
-/// writers are measured.
+/// Threads that issue the writes of all writers and hear of their ends: as few as keep up, so that the sides and not
+/// the writers are measured.
 const THREADS: usize = 2;
 /// Only a hang takes this long.
 pub const TIMEOUT: Duration = Duration::from_secs(60);

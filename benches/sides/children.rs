@@ -81,8 +81,8 @@ impl Drop for Process {
     }
 }
 
-/// Has the kernel end this process when the bench ends without dropping anything. The bench starts processes on its main
-/// thread alone, which lives as long as it does.
+/// Has the kernel end this process when the bench ends without dropping anything. The bench starts processes on its
+/// main thread alone, which lives as long as it does.
 fn end_with_parent() -> std::io::Result<()> {
     // SAFETY: the call changes an attribute of the calling process, and takes numbers alone.
     match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } {

@@ -1,4 +1,5 @@
-//! Three stores in one process that replicate, with RocksDB engines or engines in memory, and a network of function calls.
+//! Three stores in one process that replicate, with RocksDB engines or engines in memory, and a network of function
+//! calls.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -67,8 +67,8 @@ impl EtcdClient {
         self.txn(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
     }
 
-    /// The write of kube-apiserver: a put if the key was last changed at `revision`, and else a get. The revision of an absent key is 0.
-    /// Gives the new revision after a put.
+    /// The write of kube-apiserver: a put if the key was last changed at `revision`, and else a get. The revision of an
+    /// absent key is 0. Gives the new revision after a put.
     pub async fn compare_and_put(&self, key: Bytes, revision: i64, value: Bytes) -> Option<i64> {
         let compare = Compare {
             key: key.clone(),

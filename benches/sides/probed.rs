@@ -1,5 +1,5 @@
-//! Three stores in one process whose regions are probed: every probe writes one key, one write at a time, as fast as it is
-//! answered, and notes when.
+//! Three stores in one process whose regions are probed: every probe writes one key, one write at a time, as fast as it
+//! is answered, and notes when.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 //!
 //! **The same work.** Three replicas, each with a log engine (synced) and a state engine (no log), opened with the
 //! options of a store. Every write goes to all three logs, and into all three states. Each replica has the threads that
-//! a store has for it: one that gathers all waiting writes into one batch and syncs it, one that puts what is synced into
-//! the state engine. A log batch holds one record for each region that is written, as a round of raft does, and the
-//! state batch the number of its round. Once a second what the state engine has flushed leaves the log.
+//! a store has for it: one that gathers all waiting writes into one batch and syncs it, one that puts what is synced
+//! into the state engine. A log batch holds one record for each region that is written, as a round of raft does, and
+//! the state batch the number of its round. Once a second what the state engine has flushed leaves the log.
 //!
 //! **The same loop.** A write is acknowledged when a majority has it on disk and the replica that would lead its region
 //! has it in its state engine: what a client of raft is promised. So as many writes are in flight as on the other

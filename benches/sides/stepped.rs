@@ -140,7 +140,8 @@ impl Stepped {
         Err(format!("a region has no leader after {MOST_TICKS} ticks"))
     }
 
-    /// Begins the requests together, each in its region, and steps until nothing is left to do. Returns how many have succeeded.
+    /// Begins the requests together, each in its region, and steps until nothing is left to do. Returns how many have
+    /// succeeded.
     pub fn serve(&mut self, requests: Vec<(usize, Request)>) -> usize {
         for (region, request) in requests {
             let (leader, header) = self.routes[region];

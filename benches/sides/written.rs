@@ -13,7 +13,8 @@ use super::children::Process;
 use super::service::Service;
 use crate::harness::wait;
 
-/// Compactions have ended when RocksDB's threads have written nothing for so long. Some begin only at a pass of the store's upkeep.
+/// Compactions have ended when RocksDB's threads have written nothing for so long. Some begin only at a pass of the
+/// store's upkeep.
 const QUIET: Duration = Duration::from_secs(3);
 const LONGEST_COMPACTIONS: Duration = Duration::from_secs(600);
 
@@ -39,8 +40,8 @@ impl Written {
         let metric = |name: &str| service.metric(&format!("raftyard_engine_{name}_bytes_total"), runtime);
         let flushed = metric("state_flushed")?;
         let compacted = metric("state_compacted")?;
-        // Both engines share RocksDB's threads: one group flushes, the other one compacts. The parts of a compaction may run on
-        // further threads, whose counts end with them.
+        // Both engines share RocksDB's threads: one group flushes, the other one compacts. The parts of a compaction
+        // may run on further threads, whose counts end with them.
         let log_flushed = written_by(service.stores(), "rocksdb:high")? - flushed;
         let log_compacted = written_by(service.stores(), "rocksdb:low")? - compacted;
         let log_tables = log_flushed.max(0.0) + log_compacted.max(0.0);
@@ -79,7 +80,8 @@ pub fn wait_for_quiet(stores: &[Process], quiet: Duration) -> Result<(), String>
     })
 }
 
-/// The tables and blob files of a store's state engine, with their sizes. A file that a compaction deletes meanwhile is left out.
+/// The tables and blob files of a store's state engine, with their sizes. A file that a compaction deletes meanwhile is
+/// left out.
 pub fn state_files(data_directory: &Path) -> BTreeMap<PathBuf, u64> {
     let paths = data_directory.join("state").read_dir().into_iter().flatten().flatten().map(|file| file.path());
     let with_data = paths.filter(|path| path.extension().is_some_and(|end| end == "sst" || end == "blob"));

@@ -1,4 +1,5 @@
-//! BACKUP: `raftyard ctl backup create` and `restore`, beside a plain copy of the backup's files and beside batch puts of a client.
+//! BACKUP: `raftyard ctl backup create` and `restore`, beside a plain copy of the backup's files and beside batch puts
+//! of a client.
 //!
 //! The values have 1 KiB and do not compress. There are 256 MiB of them, or 2 GB with `--large`.
 

@@ -1,8 +1,8 @@
 //! BYTES: the bytes that a store writes to its disk for each byte of keys and values, when all compactions have ended.
 //!
-//! Each build takes one turn with the same inserts. Memtables must not flatter the figure. So the stores are then stopped, which
-//! flushes their state engines, and started again. That flush counts, and so do the compactions after the start. The log engine's
-//! memtable does not count: a store that goes on deletes its entries there.
+//! Each build takes one turn with the same inserts. Memtables must not flatter the figure. So the stores are then
+//! stopped, which flushes their state engines, and started again. That flush counts, and so do the compactions after
+//! the start. The log engine's memtable does not count: a store that goes on deletes its entries there.
 //!
 //! The data are small beside those of a real store, where further levels rewrite each byte. `sustained` has more.
 
@@ -31,7 +31,8 @@ use crate::sides::{first_key, region_and_number};
 
 type Settings = &'static [(&'static str, &'static str)];
 
-/// For both builds. A slow machine gets the same regions as a quick one, and a stopping store has no other store for its leaders.
+/// For both builds. A slow machine gets the same regions as a quick one, and a stopping store has no other store for
+/// its leaders.
 const SETTINGS: Settings = &[
     ("RAFTSTORE__SPLIT_QPS_THRESHOLD", "0"),
     ("RAFTSTORE__SPLIT_BYTE_THRESHOLD", "0"),

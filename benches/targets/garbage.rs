@@ -1,14 +1,15 @@
-//! GARBAGE: one key with a million versions, and a million deleted keys. Reads must stay fast, and the space must come back without
-//! a command.
+//! GARBAGE: one key with a million versions, and a million deleted keys. Reads must stay fast, and the space must come
+//! back without a command.
 //!
-//! `garbage-deletes-scan` has only the scans over the deleted keys, with default settings and in both builds. It waits for no GC.
+//! `garbage-deletes-scan` has only the scans over the deleted keys, with default settings and in both builds. It waits
+//! for no GC.
 //!
-//! Three waits of ten minutes are shortened: `gc.life-time`, the time between a delete and the check that compacts its region, and
-//! the age at which memtables are flushed. The last deletions slow a scan down until that flush.
+//! Three waits of ten minutes are shortened: `gc.life-time`, the time between a delete and the check that compacts its
+//! region, and the age at which memtables are flushed. The last deletions slow a scan down until that flush.
 //!
-//! One key takes one commit for each write of the log, so a million commits take many minutes; `--large` makes them all. Otherwise the
-//! key is rewritten for one turn, and the other versions are written into the engines of the stopped stores. That is the harder case for
-//! reads and GC passes, because all versions exist at once.
+//! One key takes one commit for each write of the log, so a million commits take many minutes; `--large` makes them
+//! all. Otherwise the key is rewritten for one turn, and the other versions are written into the engines of the stopped
+//! stores. That is the harder case for reads and GC passes, because all versions exist at once.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -235,7 +236,8 @@ impl<'a> Site<'a> {
         Ok(Spread::of(times).median)
     }
 
-    /// The milliseconds of a read. It has a timestamp of its own, which is not timed. `read` says whether its result is right.
+    /// The milliseconds of a read. It has a timestamp of its own, which is not timed. `read` says whether its result is
+    /// right.
     fn time(&self, read: impl AsyncFn(txn::Snapshot) -> Result<bool, txn::Error>) -> Result<f64, String> {
         let now = self.runtime.block_on(self.client.timestamp()).map_err(|error| error.to_string())?;
         let asked = Instant::now();

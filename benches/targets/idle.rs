@@ -1,8 +1,8 @@
 //! R7: what regions cost while no request comes for them.
 //!
-//! One cluster has the idle regions for all rounds, because it takes long to start. Its rival stays open as well, so that
-//! both have the same amount of data. The idle cluster's background work is therefore in both turns; the row for CPU
-//! shows that work by itself.
+//! One cluster has the idle regions for all rounds, because it takes long to start. Its rival stays open as well, so
+//! that both have the same amount of data. The idle cluster's background work is therefore in both turns; the row for
+//! CPU shows that work by itself.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

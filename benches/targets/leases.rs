@@ -1,6 +1,7 @@
 //! LEASES: how late a key lease ends, as a watch of its key sees it.
 //!
-//! The time runs from the grant's call, so it includes the grant, the reaper's revoke, and the way of the delete to the watch.
+//! The time runs from the grant's call, so it includes the grant, the reaper's revoke, and the way of the delete to the
+//! watch.
 
 use std::collections::BTreeMap;
 use std::error::Error;

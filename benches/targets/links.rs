@@ -1,5 +1,5 @@
-//! NET: messages between two stores, by frames and, as older releases do, by gRPC: what they cost, and how many pass over a far
-//! network.
+//! NET: messages between two stores, by frames and, as older releases do, by gRPC: what they cost, and how many pass
+//! over a far network.
 
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,9 @@
 //! R8: writes over the network protocol against etcd.
 //!
-//! Both sides are three server processes on this machine, started afresh for each turn on the same disk, and reached over
-//! as many connections by as many clients on the same two threads; ours has its coordinator beside them. Values, keys and
-//! what is promised are the same: a write is acknowledged when a majority has it on disk. Etcd's clients are spread over
-//! all members, which its own documentation recommends for writes.
+//! Both sides are three server processes on this machine, started afresh for each turn on the same disk, and reached
+//! over as many connections by as many clients on the same two threads; ours has its coordinator beside them. Values,
+//! keys and what is promised are the same: a write is acknowledged when a majority has it on disk. Etcd's clients are
+//! spread over all members, which its own documentation recommends for writes.
 
 use std::path::Path;
 
@@ -22,8 +22,8 @@ const REGIONS: usize = 16;
 const VALUE_BYTES: usize = 256;
 /// Connections to each store or member.
 const CONNECTIONS: usize = 4;
-/// The number of clients, and their goals: the least ratio to etcd on two cores; the least writes per second and the longest p99
-/// in milliseconds on a quiet machine of four cores.
+/// The number of clients, and their goals: the least ratio to etcd on two cores; the least writes per second and the
+/// longest p99 in milliseconds on a quiet machine of four cores.
 const LOADS: [(usize, f64, f64, f64); 2] = [(64, 3.0, 25_000.0, 7.0), (256, 3.5, 50_000.0, 14.0)];
 /// The least ratio to etcd on more than two cores.
 const GOAL_WITH_CORES: f64 = 5.0;

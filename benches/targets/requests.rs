@@ -18,7 +18,8 @@ use crate::sides::{key, region_and_number, written};
 
 /// The keys of a scan.
 pub const SCAN_KEYS: u32 = 50;
-/// The keys of a batch put. With values of 256 B these are the 16 KiB at which client-go cuts the keys of a region into requests.
+/// The keys of a batch put. With values of 256 B these are the 16 KiB at which client-go cuts the keys of a region into
+/// requests.
 const BATCH_KEYS: u64 = 60;
 /// The keys of a pessimistic transaction.
 const LOCKED_KEYS: u64 = 5;
@@ -143,7 +144,8 @@ pub fn turn(program: &Path, work: Work, load: Load, options: &Options) -> Result
     clients::run(&runtime, &[worker], service.processes(), load, options)
 }
 
-/// Writes the keys that reads go to. They come in a scattered order, because keys in their own order would be neighbours in memory.
+/// Writes the keys that reads go to. They come in a scattered order, because keys in their own order would be
+/// neighbours in memory.
 fn fill_scattered(worker: &Worker, load: Load, runtime: &Runtime) -> Result<(), String> {
     let mut values = Keys::new(load, 0);
     fill(load.regions, READ_KEYS, runtime, |region, numbers| {

@@ -1,5 +1,5 @@
-//! What a snapshot costs beside a plain copy of its files: built from one state engine, sent through the machines of both
-//! sides, verified, synced, and ingested by another engine.
+//! What a snapshot costs beside a plain copy of its files: built from one state engine, sent through the machines of
+//! both sides, verified, synced, and ingested by another engine.
 
 use std::path::Path;
 use std::sync::Arc;

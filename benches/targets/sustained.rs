@@ -1,8 +1,9 @@
-//! SUSTAINED: three stores are filled with gigabytes of scattered keys, and then take single puts for minutes. Only with `--large`.
+//! SUSTAINED: three stores are filled with gigabytes of scattered keys, and then take single puts for minutes. Only
+//! with `--large`.
 //!
-//! `sustained-1024` has 2.5 million values of 1 KiB, or `--size=N`; `sustained-100` has ten times as many of 100 B. The values do
-//! not compress. Each build takes one turn. Bytes and CPU depend little on other work on the machine; rates and latencies do.
-//! A store takes up to 6 GB of disk. `--single` measures one store without replication.
+//! `sustained-1024` has 2.5 million values of 1 KiB, or `--size=N`; `sustained-100` has ten times as many of 100 B. The
+//! values do not compress. Each build takes one turn. Bytes and CPU depend little on other work on the machine; rates
+//! and latencies do. A store takes up to 6 GB of disk. `--single` measures one store without replication.
 
 use std::path::Path;
 use std::sync::Arc;

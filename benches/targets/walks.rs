@@ -1,7 +1,8 @@
-//! WALKS: a resolve-locks pass over sleeping regions without locks, and the GC passes after it, must wake none of them (T19, T20).
+//! WALKS: a resolve-locks pass over sleeping regions without locks, and the GC passes after it, must wake none of them
+//! (T19, T20).
 //!
-//! A region that wakes sends raft messages, so the stores' count of messages misses no region. The gauge of awake regions is only
-//! a sample.
+//! A region that wakes sends raft messages, so the stores' count of messages misses no region. The gauge of awake
+//! regions is only a sample.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,8 @@ use crate::sides::service::Service;
 pub const REGIONS: (u64, u64) = (2000, 16_000);
 /// The stores ask for the safe point eight times in a life time, and then run GC.
 const LIFE_TIME: &str = "8s";
-/// The time without a message after which all regions count as asleep, and the time that GC passes get after the resolve-locks pass.
+/// The time without a message after which all regions count as asleep, and the time that GC passes get after the
+/// resolve-locks pass.
 const QUIET: Duration = Duration::from_secs(5);
 /// Only a region that never sleeps takes this long.
 const SETTLE: Duration = Duration::from_secs(300);

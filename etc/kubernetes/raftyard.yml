@@ -33,8 +33,9 @@ spec:
   replicas: 3
   # The first pod is not ready before the others run.
   podManagementPolicy: Parallel
-  # A rolling update of parallel pods stops a pod while a lower one is down, and ignores the disruption budget. So a change of the
-  # template restarts nothing: evict the pods instead. The null clears the default in a StatefulSet that exists.
+  # A rolling update of parallel pods stops a pod while a lower one is down, and ignores the disruption budget. So a
+  # change of the template restarts nothing: evict the pods instead. The null clears the default in a StatefulSet that
+  # exists.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: raftyard}

@@ -1,5 +1,5 @@
-# `promtool test rules alerts.test.yml`: each alert is inactive before a failure, fires during it, and is inactive afterwards.
-# The tests are named after their alerts; no other alert may fire in them.
+# `promtool test rules alerts.test.yml`: each alert is inactive before a failure, fires during it, and is inactive
+# afterwards. The tests are named after their alerts; no other alert may fire in them.
 
 rule_files: [recording.yml, alerts.yml]
 evaluation_interval: 5m

@@ -1,6 +1,7 @@
-# Alerts for Raftyard. "critical" means that clients or data suffer now, or that one more failure may lose data. "warning" means that
-# they will suffer if nothing is done. Each summary says what to do first, and each runbook is the section that says the rest.
-# runbook_url leads there when Prometheus serves the manual, with --web.user-assets. alerts.test.yml has a test of each alert.
+# Alerts for Raftyard. "critical" means that clients or data suffer now, or that one more failure may lose data.
+# "warning" means that they will suffer if nothing is done. Each summary says what to do first, and each runbook is the
+# section that says the rest. runbook_url leads there when Prometheus serves the manual, with --web.user-assets.
+# alerts.test.yml has a test of each alert.
 
 groups:
   - name: raftyard
@@ -303,7 +304,8 @@ groups:
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#replicas-differ"
 
       - alert: RaftyardSafePointStandsStill
-        # Under pd-server there is no verdict, and applications may collect by their own times: a day is too long for all of them.
+        # Under pd-server there is no verdict, and applications may collect by their own times: a day is too long for
+        # all of them.
         expr: >-
           (sum by (cluster) (raftyard_health_problems{kind="safe-point-still"})
           or (min by (cluster) (raftyard_txn_safe_point_age_seconds) > bool 86400)) > 0

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Watches a playground with the configuration beside this file, until the playground ends: playground.sh COMMAND…, where the
-# command is `raftyard playground` with its flags. PROMETHEUS_PORT is the first port that is tried.
+# Watches a playground with the configuration beside this file, until the playground ends: playground.sh COMMAND…, where
+# the command is `raftyard playground` with its flags. PROMETHEUS_PORT is the first port that is tried.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)

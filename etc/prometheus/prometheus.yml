@@ -1,5 +1,5 @@
-# Prometheus for Raftyard: scrapes every store, and watches the rules beside this file. The stores stand in stores.yml, and a
-# single coordinator in coordinators.yml; Prometheus takes up changes of those two by itself.
+# Prometheus for Raftyard: scrapes every store, and watches the rules beside this file. The stores stand in stores.yml,
+# and a single coordinator in coordinators.yml; Prometheus takes up changes of those two by itself.
 
 global:
   scrape_interval: 15s
@@ -13,8 +13,8 @@ rule_files: [recording.yml, alerts.yml]
 scrape_configs:
   - job_name: raftyard-store
     file_sd_configs: [{files: [stores.yml]}]
-    # Or let the seeds name all stores, in place of the line above. With certificates, each entry needs https and the tls_config.
-    # http_sd_configs:
+    # Or let the seeds name all stores, in place of the line above. With certificates, each entry needs https and the
+    # tls_config. http_sd_configs:
     #   - url: http://10.0.0.1:20180/targets?cluster=raftyard
     #   - url: http://10.0.0.2:20180/targets?cluster=raftyard
     #   - url: http://10.0.0.3:20180/targets?cluster=raftyard

@@ -22,7 +22,8 @@ const COORDINATOR_FAILED: ErrorCode = ErrorCode("RY-CLI-004");
 pub struct CoordinatorArgs {
     #[command(flatten)]
     process: ProcessArgs,
-    /// The kind of a fresh cluster, for its whole life. Without the flag the first client decides; --split-keys alone means raw.
+    /// The kind of a fresh cluster, for its whole life. Without the flag the first client decides; --split-keys alone
+    /// means raw.
     #[arg(long, value_enum, value_name = "KIND")]
     api: Option<Api>,
     /// Replicas of each region of a fresh cluster.
@@ -37,9 +38,9 @@ pub struct CoordinatorArgs {
     /// Where a fresh cluster's regions are cut instead: ascending keys, with commas between them.
     #[arg(long, value_name = "KEY,…", value_delimiter = ',')]
     split_keys: Option<Vec<String>>,
-    /// The disk of the cluster's coordinator is lost: make a new one, in an empty data directory, out of what the stores know.
-    /// Name at least one store by its address or status address; the stores that it knows are found automatically. For one start:
-    /// leave the flag out afterwards.
+    /// The disk of the cluster's coordinator is lost: make a new one, in an empty data directory, out of what the
+    /// stores know. Name at least one store by its address or status address; the stores that it knows are found
+    /// automatically. For one start: leave the flag out afterwards.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     recover_from: Option<Vec<String>>,
     /// Recover even when most replicas of a region are on stores that do not answer.

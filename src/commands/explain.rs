@@ -19,7 +19,8 @@ const TELLING_BYTES: usize = 16;
 /// The arguments of `raftyard explain`.
 #[derive(Clone, Debug, Args)]
 pub struct ExplainArgs {
-    /// A code such as RY-CTL-004 or ctl-4, a whole error line, or words to search for. Without it, all codes are listed.
+    /// A code such as RY-CTL-004 or ctl-4, a whole error line, or words to search for. Without it, all codes are
+    /// listed.
     #[arg(value_name = "CODE", allow_hyphen_values = true)]
     words: Vec<String>,
 }

@@ -93,7 +93,8 @@ impl From<LogError> for Failure {
     }
 }
 
-/// Whether a file may open later with the same settings, as on a full disk. systemd never restarts after [`STATUS_USAGE`].
+/// Whether a file may open later with the same settings, as on a full disk. systemd never restarts after
+/// [`STATUS_USAGE`].
 fn may_pass(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{
         FileTooLarge, InvalidFilename, InvalidInput, IsADirectory, NotADirectory, NotFound, PermissionDenied,
@@ -110,7 +111,8 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-/// Parsers draw their complaints over several lines, and the answer of another process may hold characters that steer a terminal.
+/// Parsers draw their complaints over several lines, and the answer of another process may hold characters that steer a
+/// terminal.
 fn one_line(text: &str) -> String {
     let words = text.split(|letter: char| letter.is_whitespace() || letter.is_control());
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")

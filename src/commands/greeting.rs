@@ -35,7 +35,8 @@ pub fn of_store(node: &StoreNode, config: &Config) -> String {
         ClusterKind::Open => "clients",
         ClusterKind::Layer(_) => "transactions",
     };
-    // Not this store's own address: a separate coordinator is not reached there, and a new store learns of a hosted one late.
+    // Not this store's own address: a separate coordinator is not reached there, and a new store learns of a hosted one
+    // late.
     let seeds = if config.server.single { node.address().to_owned() } else { config.server.endpoints().join(",") };
     let ctl = ctl(&seeds, security);
     let next = if kind == ClusterKind::Open { without_kind(config, &ctl) } else { format!("Connect: {ctl} store") };

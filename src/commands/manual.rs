@@ -1,4 +1,5 @@
-//! `raftyard completions` and `raftyard man`: what shells and `man` know of the command line, made out of the command line itself.
+//! `raftyard completions` and `raftyard man`: what shells and `man` know of the command line, made out of the command
+//! line itself.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,6 +1,7 @@
 //! The commands that run one process of a cluster.
 //!
-//! Reading order: [`process_args`], [`server`], [`coordinator`], [`process`], then the helpers. [`cert`], [`explain`] and [`manual`] stand alone.
+//! Reading order: [`process_args`], [`server`], [`coordinator`], [`process`], then the helpers. [`cert`], [`explain`]
+//! and [`manual`] stand alone.
 
 pub mod api;
 pub mod cert;

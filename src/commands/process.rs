@@ -51,8 +51,8 @@ pub enum NodeEnd {
     Failed(String),
 }
 
-/// Runs a node until it shall end, or cannot go on. A log file has the reason when the node cannot start; where the log goes to
-/// standard error, the reason stands there once. See [`run_started`].
+/// Runs a node until it shall end, or cannot go on. A log file has the reason when the node cannot start; where the log
+/// goes to standard error, the reason stands there once. See [`run_started`].
 ///
 /// # Errors
 /// As `run_started`.

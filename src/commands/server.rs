@@ -24,18 +24,20 @@ const STORE_FAILED: ErrorCode = ErrorCode("RY-CLI-003");
 pub struct ServerArgs {
     #[command(flatten)]
     process: ProcessArgs,
-    /// The seeds, with commas between them: the same few servers on every machine. Or the addresses of a coordinator that runs by itself.
+    /// The seeds, with commas between them: the same few servers on every machine. Or the addresses of a coordinator
+    /// that runs by itself.
     #[arg(long = "join", visible_aliases = ["pd-endpoints", "pd"], value_name = "HOST:PORT,…", value_delimiter = ',')]
     pd_endpoints: Option<Vec<String>>,
-    /// Be a whole cluster: found one with one replica in an empty data directory, and admit no other server. Add --api txn
-    /// for transactions.
+    /// Be a whole cluster: found one with one replica in an empty data directory, and admit no other server. Add --api
+    /// txn for transactions.
     #[arg(long, conflicts_with = "pd_endpoints")]
     single: bool,
-    /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart. They replace the labels of
-    /// earlier starts; KEY= takes the last label away.
+    /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart. They replace the
+    /// labels of earlier starts; KEY= takes the last label away.
     #[arg(long, value_name = "KEY=VALUE,…", value_delimiter = ',', value_parser = label)]
     labels: Option<Vec<(String, String)>>,
-    /// The kind of the cluster, for its whole life (storage.api); txn is recommended. A cluster of the other kind refuses the store.
+    /// The kind of the cluster, for its whole life (storage.api); txn is recommended. A cluster of the other kind
+    /// refuses the store.
     #[arg(long, value_enum, value_name = "KIND")]
     api: Option<Api>,
     /// Serve etcd's clients at this address (etcd.addr). It needs a transactional cluster, and makes a new cluster one.

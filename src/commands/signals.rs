@@ -22,7 +22,8 @@ pub struct Signals {
 impl Signals {
     /// Listens from now on, by a thread of its own: the thread that handles the signal may be blocked.
     ///
-    /// SIGHUP has a log file opened anew. Where there is none, the terminal is gone that shows the log, and the process ends.
+    /// SIGHUP has a log file opened anew. Where there is none, the terminal is gone that shows the log, and the process
+    /// ends.
     ///
     /// # Errors
     /// When the thread or the listening cannot be had.

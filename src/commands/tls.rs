@@ -1,4 +1,5 @@
-//! The flags and variables that name certificates. `server`, `coordinator` and `ctl` share them, and `raftyard cert` makes the files.
+//! The flags and variables that name certificates. `server`, `coordinator` and `ctl` share them, and `raftyard cert`
+//! makes the files.
 
 use std::path::{Path, PathBuf};
 
@@ -72,7 +73,8 @@ impl TlsArgs {
         }
     }
 
-    /// The paths of the authority, the certificate and the key. A flag overrides a variable, and a file overrides a directory.
+    /// The paths of the authority, the certificate and the key. A flag overrides a variable, and a file overrides a
+    /// directory.
     pub fn paths(&self, variables: &Self, holder: Holder) -> [Option<PathBuf>; 3] {
         let sources = [self, variables].map(|source| source.own_paths(holder));
         std::array::from_fn(|place| sources.iter().find_map(|paths| paths[place].clone()))
@@ -84,8 +86,8 @@ impl TlsArgs {
         std::array::from_fn(|place| files[place].clone().or_else(|| Some(inside.as_ref()?[place].clone())))
     }
 
-    /// Writes the paths over the settings of a process. The variables count only if the settings name no file: a shell may hold a
-    /// client's certificate in them, for `ctl`.
+    /// Writes the paths over the settings of a process. The variables count only if the settings name no file: a shell
+    /// may hold a client's certificate in them, for `ctl`.
     pub fn apply(&self, environment: &[(String, String)], security: &mut SecurityConfig) {
         let settings = [&mut security.ca_path, &mut security.cert_path, &mut security.key_path];
         let has_settings = settings.iter().any(|path| !path.as_os_str().is_empty());

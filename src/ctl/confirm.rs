@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal};
 
 use super::error::CtlError;
 
-/// Whether a person gets questions: not after `--yes`, and not in a script, which has no terminal or redirects one of the three streams.
+/// Whether a person gets questions: not after `--yes`, and not in a script, which has no terminal or redirects one of
+/// the three streams.
 pub fn is_asked(yes: bool) -> bool {
     !yes && io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal()
 }

@@ -16,7 +16,8 @@ use super::kind;
 use super::output::{Output, left, list, printable, right, table};
 use crate::waiting::{Waiting, poll};
 
-/// Founds a cluster, and waits until it serves. The seeds may still be starting. Each of the two waits ends after the timeout.
+/// Founds a cluster, and waits until it serves. The seeds may still be starting. Each of the two waits ends after the
+/// timeout.
 pub async fn init(
     args: &CtlArgs,
     cluster: &AdminClient,
@@ -56,7 +57,8 @@ pub async fn init(
             return Err(CtlError::NotReady { cluster: cluster_id, why: printable(&problems.join(" ")) });
         }
     }
-    // After the wait: a seed that has a kind in its settings decides when it joins. A store under a single coordinator tells no kind.
+    // After the wait: a seed that has a kind in its settings decides when it joins. A store under a single coordinator
+    // tells no kind.
     let before = cluster.kind().await.ok();
     let wanted = match wanted {
         None if before == Some(ClusterKind::Open) && is_asked(args.yes) => Some(kind::ask()?),

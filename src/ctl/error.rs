@@ -27,9 +27,9 @@ const STATUS_MISSING: u8 = 5;
 /// Something is wrong with the cluster.
 const STATUS_PROBLEMS: u8 = 6;
 
-/// Why a command failed. The program ends with 2 for invalid arguments, with 3 when the coordinator or a store cannot be
-/// reached, with 4 when one of them refused, with 5 when there is no such key, with 6 when the cluster has problems, and with 1 when an answer
-/// was invalid.
+/// Why a command failed. The program ends with 2 for invalid arguments, with 3 when the coordinator or a store cannot
+/// be reached, with 4 when one of them refused, with 5 when there is no such key, with 6 when the cluster has problems,
+/// and with 1 when an answer was invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum CtlError {
     /// A key is not written like one.

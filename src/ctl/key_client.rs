@@ -17,7 +17,8 @@ pub enum KeyClient {
 }
 
 impl KeyClient {
-    /// An open cluster gets a raw client, because raw reads decide nothing (T21). Call it in the runtime that shall run the client.
+    /// An open cluster gets a raw client, because raw reads decide nothing (T21). Call it in the runtime that shall run
+    /// the client.
     pub fn new(kind: ClusterKind, pd: PdClient, config: ClientConfig) -> Self {
         if kind == ClusterKind::TXN {
             Self::Txn(client::layer::transactions(pd).with_timeout(config.request_timeout))
@@ -94,7 +95,8 @@ impl KeyClient {
     pub async fn delete_range(&self, range: KeyRange) -> Result<(), CtlError> {
         match self {
             Self::Raw(client) => {
-                // A transactional cluster refuses this scan. It would answer the deletion with success, and keep its keys.
+                // A transactional cluster refuses this scan. It would answer the deletion with success, and keep its
+                // keys.
                 client.region_range(range.start.clone()).await?;
                 client.delete_range(range).await?;
             }

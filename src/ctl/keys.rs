@@ -96,8 +96,8 @@ impl Notation {
         if key.is_empty() { "(last)".to_owned() } else { self.show(key) }
     }
 
-    /// Both borders of a region, for a table. The first borders of a raw or open cluster are encoded keys (T21), and their padding
-    /// says nothing to a reader: `p\000\000…` is shown as `p…`.
+    /// Both borders of a region, for a table. The first borders of a raw or open cluster are encoded keys (T21), and
+    /// their padding says nothing to a reader: `p\000\000…` is shown as `p…`.
     pub fn borders(self, start: &[u8], end: &[u8]) -> [String; 2] {
         let short = |border: &[u8]| {
             let beginning = mvcc::key::decode(border).filter(|key| self != Self::Hex && border.starts_with(key))?;
@@ -127,7 +127,8 @@ impl Notation {
                 format!("--{flag}={}", for_shell(key))
             };
         }
-        // In single quotes a shell takes everything as it is, but for those. A hyphen at the beginning would make a flag of the key.
+        // In single quotes a shell takes everything as it is, but for those. A hyphen at the beginning would make a
+        // flag of the key.
         let key = self.show(key).replace('\'', r"\047");
         let key = if key.starts_with('-') { key.replacen('-', r"\055", 1) } else { key };
         format!("--{flag} '{key}'")

@@ -77,8 +77,8 @@ pub async fn ask_first(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlE
     }
 }
 
-/// In `kv put photo < photo.jpg` a person sees the output, but cannot answer: standard input is the value. The commands with escapes
-/// go on then, because scripts rely on that.
+/// In `kv put photo < photo.jpg` a person sees the output, but cannot answer: standard input is the value. The commands
+/// with escapes go on then, because scripts rely on that.
 fn shows_kv_on_terminal(args: &CtlArgs) -> bool {
     matches!(args.command, CtlCommand::Kv(_)) && !args.yes && io::stdout().is_terminal() && io::stderr().is_terminal()
 }

@@ -1,4 +1,5 @@
-//! `raftyard ctl locks`: the locks of old transactions, and their waiters. The command changes no lock, and wakes no region.
+//! `raftyard ctl locks`: the locks of old transactions, and their waiters. The command changes no lock, and wakes no
+//! region.
 
 use std::time::Duration;
 

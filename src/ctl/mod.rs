@@ -1,11 +1,11 @@
 //! `raftyard ctl`: inspects and manages a running cluster, over HTTP.
 //!
-//! The coordinator answers for regions, stores, operators, schedulers and rules. What happens at once (splitting, transferring a leader,
-//! compacting, comparing) is asked of the stores, found by the addresses that they registered. Nothing here decides
-//! anything: the coordinator or the store may refuse, and says why.
+//! The coordinator answers for regions, stores, operators, schedulers and rules. What happens at once (splitting,
+//! transferring a leader, compacting, comparing) is asked of the stores, found by the addresses that they registered.
+//! Nothing here decides anything: the coordinator or the store may refuse, and says why.
 //!
-//! Reading order: [`args`], [`run`], [`client::admin`], then a file for each command; [`keys`] and [`error`] say how keys are
-//! written and what the program ends with. The playground's prompt runs the same commands.
+//! Reading order: [`args`], [`run`], [`client::admin`], then a file for each command; [`keys`] and [`error`] say how
+//! keys are written and what the program ends with. The playground's prompt runs the same commands.
 
 pub mod args;
 mod backup;
@@ -63,7 +63,8 @@ use output::{Output, left, right, table, tell_decision};
 /// # Errors
 /// [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
-    // An export blocks on its pipe, and a task must renew its barrier meanwhile (K9). A watch must answer its server's pings.
+    // An export blocks on its pipe, and a task must renew its barrier meanwhile (K9). A watch must answer its server's
+    // pings.
     let runtime =
         if args.command.is_watch() || matches!(args.command, CtlCommand::Bulk(backup::BulkCommand::Export { .. })) {
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?
@@ -82,7 +83,8 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
 /// [`CtlError`].
 pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
     let security = args.security.open()?;
-    // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the second.
+    // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the
+    // second.
     if args.pd == DEFAULT_PD {
         let first = AdminClient::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone()).hosting().await;
         if !matches!(first, Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. })) {

@@ -1,7 +1,7 @@
 //! Says at once why a cluster cannot be used, while a command would try again until its timeout.
 //!
-//! Certificates that do not fit end each command. Servers that are down and a lost quorum end a command after [`GRACE`]. `init` and a
-//! command with `--timeout` go on waiting, and the reason is a line on standard error.
+//! Certificates that do not fit end each command. Servers that are down and a lost quorum end a command after
+//! [`GRACE`]. `init` and a command with `--timeout` go on waiting, and the reason is a line on standard error.
 
 use std::convert::Infallible;
 use std::future::pending;

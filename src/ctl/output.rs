@@ -24,7 +24,8 @@ pub struct Output {
     pub keys: Notation,
     /// How the cluster stores borders. Tables and JSON have plain keys.
     pub borders: Borders,
-    /// The id of the cluster that carries out a command. It is shown with the answer: another cluster may have been meant.
+    /// The id of the cluster that carries out a command. It is shown with the answer: another cluster may have been
+    /// meant.
     pub cluster: Option<u64>,
     /// Whether hints name the commands of the playground's prompt.
     pub at_prompt: bool,
@@ -39,7 +40,8 @@ impl Output {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// A JSON object with keys and values in hex. For `kv`, NAME has the text, or null for bytes that are no UTF-8, and NAME_hex the hex.
+    /// A JSON object with keys and values in hex. For `kv`, NAME has the text, or null for bytes that are no UTF-8, and
+    /// NAME_hex the hex.
     pub fn object(self, members: &[(&str, &[u8])]) -> Value {
         let mut object = serde_json::Map::new();
         for &(name, bytes) in members {
@@ -95,8 +97,8 @@ pub fn tell_decision(kind: ClusterKind) {
     }
 }
 
-/// Text without control characters, but with its line ends. Labels and the answers of other processes may hold some, which would
-/// steer the terminal.
+/// Text without control characters, but with its line ends. Labels and the answers of other processes may hold some,
+/// which would steer the terminal.
 pub fn printable(text: &str) -> String {
     text.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}")
 }
@@ -152,8 +154,8 @@ const LEFT_OUT_FIRST: [&str; 14] = [
     "peers on",
 ];
 
-/// A table without lines, so that other programs can take it apart; `empty` stands for one without rows. On a terminal it is
-/// as wide as that at most, and says what was left out.
+/// A table without lines, so that other programs can take it apart; `empty` stands for one without rows. On a terminal
+/// it is as wide as that at most, and says what was left out.
 pub fn table<const N: usize>(rows: impl IntoIterator<Item = [TableCell; N]>, empty: &str) -> String {
     let rows = Vec::from_iter(rows);
     if rows.is_empty() { empty.to_owned() } else { fitting(&rows, Table::new().width()) }

@@ -1,7 +1,8 @@
 //! The file of `raftyard ctl rule set`: JSON in UTF-8, with one rule or a list of rules.
 //!
-//! `from` and `to` are keys as everywhere in `ctl`. `start_key` and `end_key` are always hex, as over HTTP and in PD's rules, but never encoded. So a
-//! written file means the same keys with and without `--hex`, unless it has `from` or `to`.
+//! `from` and `to` are keys as everywhere in `ctl`. `start_key` and `end_key` are always hex, as over HTTP and in PD's
+//! rules, but never encoded. So a written file means the same keys with and without `--hex`, unless it has `from` or
+//! `to`.
 
 #[cfg(test)]
 mod tests;

@@ -65,7 +65,8 @@ fn subject(name: &str) -> String {
     if name == "all" { "all schedulers are".to_owned() } else { format!("the scheduler {name} is") }
 }
 
-/// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become fewer.
+/// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become
+/// fewer.
 async fn until_it_may_stop(cluster: &AdminClient, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     let _waiting = Waiting::begin(&Handle::current(), format!("the leaders to leave store {store}"));
     let mut fewest = u64::MAX;

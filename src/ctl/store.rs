@@ -63,8 +63,8 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: 
     }
 }
 
-/// Where a store has its data, on its machine: ids are given by arrival, so a directory's name may say another number. `None` when
-/// the store does not tell at once.
+/// Where a store has its data, on its machine: ids are given by arrival, so a directory's name may say another number.
+/// `None` when the store does not tell at once.
 async fn data_directory(cluster: &AdminClient, store: &Store) -> Option<String> {
     let config =
         cluster.with_timeout(Duration::from_secs(1)).at_store(store, Method::Get, "/config", None).await.ok()?;

@@ -120,7 +120,8 @@ impl LocalCluster {
         }
     }
 
-    /// Waits for the founder, and gives the other first stores their numbers as ids. The founding has kept these ids free.
+    /// Waits for the founder, and gives the other first stores their numbers as ids. The founding has kept these ids
+    /// free.
     fn name_first_stores(&mut self, numbers: &[usize], started: &Receiver<Started>) -> Result<(), PlaygroundError> {
         let mut ident = loop {
             if let Some(node) = self.nodes().next() {
@@ -180,8 +181,8 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Waits until so many stores have an id, the last of them the one in this directory, so that the next one gets a higher one. A fresh store writes
-    /// its id down before it waits for others; one that is not fresh does not wait.
+    /// Waits until so many stores have an id, the last of them the one in this directory, so that the next one gets a
+    /// higher one. A fresh store writes its id down before it waits for others; one that is not fresh does not wait.
     fn wait_named(
         &mut self,
         store_dir: &Path,
@@ -360,7 +361,8 @@ fn store_dir(data_dir: &Path, number: usize) -> PathBuf {
     data_dir.join(format!("{STORE_DIR}{number}"))
 }
 
-/// The numbers of the stores that an earlier playground left in the data directory: a cluster is not whole without them.
+/// The numbers of the stores that an earlier playground left in the data directory: a cluster is not whole without
+/// them.
 fn stores_in(data_dir: &Path) -> Result<BTreeSet<usize>, PlaygroundError> {
     let failed = |source| PlaygroundError::DataDir { path: data_dir.display().to_string(), source };
     let mut numbers = BTreeSet::new();
@@ -372,8 +374,8 @@ fn stores_in(data_dir: &Path) -> Result<BTreeSet<usize>, PlaygroundError> {
     Ok(numbers)
 }
 
-/// The numbers of all stores: of those that there were, and then of so many more that `stores` are reached. A new store can
-/// join only when most of the earlier ones run.
+/// The numbers of all stores: of those that there were, and then of so many more that `stores` are reached. A new store
+/// can join only when most of the earlier ones run.
 fn numbers(stores: usize, known: &BTreeSet<usize>) -> Vec<usize> {
     let fresh = (1..).filter(|number| !known.contains(number)).take(stores.saturating_sub(known.len()));
     known.iter().copied().chain(fresh).collect()

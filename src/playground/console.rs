@@ -34,7 +34,8 @@ pub struct Console {
     /// Whether the thread reads already.
     is_asked: bool,
     is_terminal: bool,
-    /// How a terminal was before its lines were edited. The thread that edits one does not clean up when the process does.
+    /// How a terminal was before its lines were edited. The thread that edits one does not clean up when the process
+    /// does.
     edited: Option<Termios>,
 }
 

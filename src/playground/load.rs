@@ -72,8 +72,8 @@ impl Load {
         lost(&wrong, self.keys)
     }
 
-    /// Does `request` for each `group` of keys, many at a time, and shows how far it is. Gives the keys that were found wrong, and ends
-    /// at the first error.
+    /// Does `request` for each `group` of keys, many at a time, and shows how far it is. Gives the keys that were found
+    /// wrong, and ends at the first error.
     async fn for_each<F>(
         self,
         doing: &'static str,

@@ -3,10 +3,12 @@
 //! The thread that runs it stays outside of any tokio runtime, because starting and ending a node blocks; what a client
 //! does runs on a small runtime of the playground's own.
 //!
-//! The prompt has commands of its own for what only a playground can do, such as `kill` and `partition`. For keys, splits, transfers and
-//! schedulers it calls [`crate::ctl`]. Its tables come from the stores in this process, so they need no coordinator.
+//! The prompt has commands of its own for what only a playground can do, such as `kill` and `partition`. For keys,
+//! splits, transfers and schedulers it calls [`crate::ctl`]. Its tables come from the stores in this process, so they
+//! need no coordinator.
 //!
-//! Reading order: [`run`], [`cluster`], [`entrance`], [`session`], [`prompt`], [`moves`], [`network`], [`load`], [`traffic`], then the helpers.
+//! Reading order: [`run`], [`cluster`], [`entrance`], [`session`], [`prompt`], [`moves`], [`network`], [`load`],
+//! [`traffic`], then the helpers.
 
 mod cluster;
 mod console;
@@ -57,12 +59,12 @@ const CLIENT_THREADS: usize = 2;
 /// The flags of `raftyard playground`.
 #[derive(Clone, Debug, Args)]
 pub struct PlaygroundArgs {
-    /// The kind of a fresh cluster; txn is recommended. Without the flag, a load, traffic or `put` asks on a terminal, and
-    /// otherwise makes the cluster raw.
+    /// The kind of a fresh cluster; txn is recommended. Without the flag, a load, traffic or `put` asks on a terminal,
+    /// and otherwise makes the cluster raw.
     #[arg(long, value_enum, value_name = "KIND")]
     api: Option<Api>,
-    /// Serve etcd's clients: the first store at this address, and the other stores at the next ports. Makes a fresh cluster
-    /// transactional.
+    /// Serve etcd's clients: the first store at this address, and the other stores at the next ports. Makes a fresh
+    /// cluster transactional.
     #[arg(long, value_name = "HOST:PORT")]
     etcd_addr: Option<String>,
     /// Stores.

@@ -1,5 +1,5 @@
-//! What the playground asks of its coordinator, over HTTP as [`crate::ctl`] does: its kind and settings, moves, and the removal of a
-//! store. Unlike `ctl`, it waits for the end of a move.
+//! What the playground asks of its coordinator, over HTTP as [`crate::ctl`] does: its kind and settings, moves, and the
+//! removal of a store. Unlike `ctl`, it waits for the end of a move.
 
 use std::fs;
 use std::time::Duration;
@@ -53,7 +53,8 @@ impl LocalCluster {
         Ok(self.env.wait(poll(ELECTION_TIMEOUT, async || ask(self.ctl()).await, is_final))??)
     }
 
-    /// Waits until a hosted coordinator has a leader, and a new cluster has all copies of its regions. Any store may die then.
+    /// Waits until a hosted coordinator has a leader, and a new cluster has all copies of its regions. Any store may
+    /// die then.
     ///
     /// # Errors
     /// When the process shall end.
@@ -128,8 +129,8 @@ impl LocalCluster {
         Err(PlaygroundError::NotMoved { region: region.into(), reason })
     }
 
-    /// Empties a store, ends it and removes its data. `left` is told how many regions it still holds, whenever that changes. Gives
-    /// that number at the end of the wait: zero when the store is gone.
+    /// Empties a store, ends it and removes its data. `left` is told how many regions it still holds, whenever that
+    /// changes. Gives that number at the end of the wait: zero when the store is gone.
     ///
     /// # Errors
     /// When there is no such store, or too few others.

@@ -1,4 +1,5 @@
-//! Where the processes of the playground listen: at ports that are easy to remember where those are free, else anywhere.
+//! Where the processes of the playground listen: at ports that are easy to remember where those are free, else
+//! anywhere.
 
 use server::NodeError;
 use server::config::Config;
@@ -22,7 +23,8 @@ pub fn store_status(number: usize) -> String {
     format!("127.0.0.1:{}", 20180 + number)
 }
 
-/// The etcd port of a store, if that of the first store is `first`. Any other text stays, so that the store's check names it.
+/// The etcd port of a store, if that of the first store is `first`. Any other text stays, so that the store's check
+/// names it.
 pub fn etcd(first: &str, number: usize) -> String {
     match first.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?))) {
         Some((host, port @ 1..)) => format!("{host}:{}", usize::from(port) + number - 1),

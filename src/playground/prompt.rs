@@ -310,8 +310,8 @@ pub fn scheduler_command(words: &[String]) -> Result<SchedulerCommand, PromptErr
     })
 }
 
-/// The request in the words behind `scan`: `[START [END]] [LIMIT]`. A last word that is a number is the limit; to begin at a key that
-/// is a number, name a limit behind it.
+/// The request in the words behind `scan`: `[START [END]] [LIMIT]`. A last word that is a number is the limit; to begin
+/// at a key that is a number, name a limit behind it.
 pub fn scan_request(words: &[String]) -> KeyRequest {
     let number = |word: &String| word.bytes().all(|byte| byte.is_ascii_digit()).then(|| word.parse().ok()).flatten();
     let limited = words.split_last().and_then(|(last, before)| Some((number(last)?, before)));

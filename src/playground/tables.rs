@@ -10,7 +10,8 @@ use super::status::{RegionRow, RunningStoreRow, StoreRow};
 use crate::ctl::keys::Notation;
 use crate::ctl::output::{bytes, left, list, right, table};
 
-/// Lines of a table of regions that are not regions, with the line that says how many more there are, and one for the cursor.
+/// Lines of a table of regions that are not regions, with the line that says how many more there are, and one for the
+/// cursor.
 pub const LINES_AROUND_REGIONS: usize = 3;
 
 /// The length of the bar of the store with the most replicas.
@@ -35,7 +36,8 @@ pub fn stores(rows: &[StoreRow]) -> String {
     table(rows.iter().map(row), "there is no store")
 }
 
-/// A line for each store, with its replicas and leaders as numbers and as a bar. The solid part of the bar is the leaders.
+/// A line for each store, with its replicas and leaders as numbers and as a bar. The solid part of the bar is the
+/// leaders.
 pub fn shares(rows: &[StoreRow]) -> String {
     let most = rows.iter().filter_map(|row| Some(row.running.as_ref()?.regions)).max().unwrap_or(0).max(1);
     let length = |count: usize| (count * BAR_WIDTH).div_ceil(most);

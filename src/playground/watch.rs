@@ -50,8 +50,8 @@ impl Watch {
         Ok(())
     }
 
-    /// Leaves the screen to what follows, with what was shown last on it. `entered` says that the user pressed Enter on the
-    /// terminal, which left the place for the line below.
+    /// Leaves the screen to what follows, with what was shown last on it. `entered` says that the user pressed Enter on
+    /// the terminal, which left the place for the line below.
     ///
     /// # Errors
     /// When the output is closed.

@@ -91,15 +91,16 @@ impl Scenario {
         self
     }
 
-    /// Gives the stores a [layer](mod@crate::layer), like [`Config::layer`](crate::Config::layer). `make` is called for each process,
-    /// so a crash loses the state of the layer. Programs get the host from [`Store::host`](crate::Store::host).
+    /// Gives the stores a [layer](mod@crate::layer), like [`Config::layer`](crate::Config::layer). `make` is called for
+    /// each process, so a crash loses the state of the layer. Programs get the host from
+    /// [`Store::host`](crate::Store::host).
     pub fn layer<L: Layer>(mut self, make: impl Fn() -> L + Send + Sync + 'static) -> Self {
         self.service = Service::Layer(AnyLayer::new(make));
         self
     }
 
-    /// Gives the stores transactions in place of a layer, like [`Config::transactions`](crate::Config::transactions). That implies
-    /// [`replicas`](Self::replicas). Programs can then [watch](crate::Store::watch) too.
+    /// Gives the stores transactions in place of a layer, like [`Config::transactions`](crate::Config::transactions).
+    /// That implies [`replicas`](Self::replicas). Programs can then [watch](crate::Store::watch) too.
     pub fn transactions(mut self) -> Self {
         self.service = Service::Transactions(self.life_time);
         self
@@ -111,29 +112,30 @@ impl Scenario {
         self
     }
 
-    /// How long old versions stay, like [`Config::life_time`](crate::Config::life_time): 30 simulated seconds by default. With a few
-    /// seconds, ordinary faults make a watch lose its history.
+    /// How long old versions stay, like [`Config::life_time`](crate::Config::life_time): 30 simulated seconds by
+    /// default. With a few seconds, ordinary faults make a watch lose its history.
     pub fn life_time(mut self, life_time: Duration) -> Self {
         self.life_time = life_time;
         if let Service::Transactions(_) = self.service { self.transactions() } else { self }
     }
 
-    /// Gives the stores a coordinator of their own, like [`Config::replicas`](crate::Config::replicas). Members can then
-    /// [join](Cluster::join) and [leave](Cluster::remove). A member that loses its disk is removed, and a new one joins in its place.
+    /// Gives the stores a coordinator of their own, like [`Config::replicas`](crate::Config::replicas). Members can
+    /// then [join](Cluster::join) and [leave](Cluster::remove). A member that loses its disk is removed, and a new one
+    /// joins in its place.
     pub fn replicas(mut self, replicas: usize) -> Self {
         self.replicas = Some(replicas);
         self
     }
 
-    /// Gives stores with [transactions](Self::transactions) leases, locks and elections, like [`Config::leases`](crate::Config::leases).
-    /// Leases count simulated time.
+    /// Gives stores with [transactions](Self::transactions) leases, locks and elections, like
+    /// [`Config::leases`](crate::Config::leases). Leases count simulated time.
     pub fn leases(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.lease_prefix = Some(Bytes::copy_from_slice(prefix.as_ref()));
         self
     }
 
-    /// How many members can [join](Cluster::join); none by default. Faults strike the unused machines too, so ask for few more than
-    /// you need.
+    /// How many members can [join](Cluster::join); none by default. Faults strike the unused machines too, so ask for
+    /// few more than you need.
     pub fn spares(mut self, spares: usize) -> Self {
         self.spares = spares;
         self
@@ -251,8 +253,8 @@ pub struct Cluster<'a, 'b> {
 }
 
 impl Cluster<'_, '_> {
-    /// Turns a [spare](Scenario::spares) machine on, and returns the id of its member. The member joins while time passes, and then
-    /// gets its share of the regions.
+    /// Turns a [spare](Scenario::spares) machine on, and returns the id of its member. The member joins while time
+    /// passes, and then gets its share of the regions.
     ///
     /// # Errors
     /// When the scenario has no [`replicas`](Scenario::replicas), or no spare machine is left.
@@ -264,7 +266,8 @@ impl Cluster<'_, '_> {
     /// [`serve`](Self::serve) waits for that.
     ///
     /// # Errors
-    /// When the scenario has no [`replicas`](Scenario::replicas), the member has not joined yet, or too few members would stay.
+    /// When the scenario has no [`replicas`](Scenario::replicas), the member has not joined yet, or too few members
+    /// would stay.
     pub fn remove(&mut self, store: StoreId) -> Result<(), String> {
         self.cluster.remove(store)
     }
@@ -274,8 +277,8 @@ impl Cluster<'_, '_> {
         self.cluster.stores()
     }
 
-    /// The stores that have not lost their disks for good: a damaged store refuses to start, and one that was emptied and
-    /// started again is refused by the others (D14). Faults take a minority at most.
+    /// The stores that have not lost their disks for good: a damaged store refuses to start, and one that was emptied
+    /// and started again is refused by the others (D14). Faults take a minority at most.
     pub fn living(&self) -> Vec<StoreId> {
         self.cluster.living()
     }
@@ -342,14 +345,14 @@ impl Cluster<'_, '_> {
     }
 
     /// From now on regions split, change their members, and come and go whenever the cluster is
-    /// [disturbed](Self::disturb), as often as the seed says. With [`replicas`](Scenario::replicas) this does nothing: the
-    /// coordinator moves regions in any case.
+    /// [disturbed](Self::disturb), as often as the seed says. With [`replicas`](Scenario::replicas) this does nothing:
+    /// the coordinator moves regions in any case.
     pub fn let_regions_move(&mut self) {
         self.cluster.let_regions_move();
     }
 
-    /// Lets `steps` events happen while the faults of a profile strike. Ten thousand events are about a simulated minute
-    /// of three stores.
+    /// Lets `steps` events happen while the faults of a profile strike. Ten thousand events are about a simulated
+    /// minute of three stores.
     ///
     /// # Errors
     /// See [`Cluster`].

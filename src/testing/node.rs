@@ -43,8 +43,8 @@ impl Node {
         self.0.id
     }
 
-    /// The store. Its operations are awaited; [`Operation::wait`](crate::Operation::wait) would block the simulation for
-    /// ever.
+    /// The store. Its operations are awaited; [`Operation::wait`](crate::Operation::wait) would block the simulation
+    /// for ever.
     pub fn store(&self) -> &Store {
         &self.0.store
     }

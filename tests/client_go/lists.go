@@ -16,8 +16,8 @@ const (
 	appendsPerGeneration = 2000
 )
 
-// lists are keys to which transactions append their numbers. The last value of a list tells the order of all its writes, so the
-// history can be judged exactly as snapshot isolation:
+// lists are keys to which transactions append their numbers. The last value of a list tells the order of all its
+// writes, so the history can be judged exactly as snapshot isolation:
 //
 //   - A committed transaction is in all of its lists, a failed one in none, and an undetermined one in all or none.
 //   - Its number stands right behind the list that it has read: no update is lost.

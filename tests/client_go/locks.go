@@ -88,7 +88,8 @@ func (c *cluster) hasWaiters(ctx context.Context, key []byte) (bool, string, err
 	return someWaiters.Match(metrics), "the store counts no waiter", err
 }
 
-// checkDeadlock closes a cycle of waits with one key at each store. A transaction must hear of it, and then the others go on.
+// checkDeadlock closes a cycle of waits with one key at each store. A transaction must hear of it, and then the others
+// go on.
 func (c *cluster) checkDeadlock(ctx context.Context) error {
 	keys := [][]byte{[]byte("e/cycle"), []byte("m/cycle"), []byte("u/cycle")}
 	if err := c.spread(ctx, keys); err != nil {

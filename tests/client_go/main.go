@@ -1,17 +1,17 @@
-// Command client_go uses a cluster through client-go, as programs of the ecosystem do, and says whether the cluster kept
-// its promises. The Rust test beside this directory starts the cluster, runs this program, and kills and restarts
+// Command client_go uses a cluster through client-go, as programs of the ecosystem do, and says whether the cluster
+// kept its promises. The Rust test beside this directory starts the cluster, runs this program, and kills and restarts
 // processes when the program asks for it.
 //
 // Status 0 means that every check held; the last line of standard output is "ok" then. Otherwise the first check that
 // failed is told on standard error, which holds the client's own log, too.
 //
-// Reading order: raw.go, requests.go (what each request does), sizes.go (how large messages may be), load.go, writer.go,
-// tally.go and keeper.go (what holds while a store is killed), moves.go, splits.go, operators.go and routes.go (what holds
-// while regions split and move), timestamps.go (what holds while the coordinator is killed), steady.go (a load without
-// errors, while the cluster balances itself), harness.go (how this program asks for that).
+// Reading order: raw.go, requests.go (what each request does), sizes.go (how large messages may be), load.go,
+// writer.go, tally.go and keeper.go (what holds while a store is killed), moves.go, splits.go, operators.go and
+// routes.go (what holds while regions split and move), timestamps.go (what holds while the coordinator is killed),
+// steady.go (a load without errors, while the cluster balances itself), harness.go (how this program asks for that).
 //
-// For transactions: style.go, transactions.go and locks.go (what each request does), disturbed.go, bank.go and lists.go (what
-// holds under faults), large.go (one transaction of 100 MB), replicas.go (reads at followers).
+// For transactions: style.go, transactions.go and locks.go (what each request does), disturbed.go, bank.go and lists.go
+// (what holds under faults), large.go (one transaction of 100 MB), replicas.go (reads at followers).
 package main
 
 import (

@@ -26,9 +26,9 @@ const (
 	replicas = 3
 )
 
-// checkMoves has the workers of the load work while regions are split and their peers moved in every way that clients and
-// people have, first with all stores, then with one killed, then with all again. Others watch what the coordinator tells
-// of regions all along.
+// checkMoves has the workers of the load work while regions are split and their peers moved in every way that clients
+// and people have, first with all stores, then with one killed, then with all again. Others watch what the coordinator
+// tells of regions all along.
 func checkMoves(ctx context.Context, endpoints []string) error {
 	client, err := connect(ctx, endpoints)
 	if err != nil {
@@ -191,7 +191,8 @@ func (m *mover) kill(ctx context.Context, key []byte, harness *harness) (*metapb
 	return victim, harness.kill(victim.Address)
 }
 
-// scatterOne sends a region somewhere else. The coordinator refuses that while a scheduler changes the region's members.
+// scatterOne sends a region somewhere else. The coordinator refuses that while a scheduler changes the region's
+// members.
 func (m *mover) scatterOne(ctx context.Context, region uint64) error {
 	return until(ctx, func() (bool, string, error) {
 		err := m.client.ScatterRegion(ctx, region)
@@ -215,8 +216,8 @@ func (m *mover) arrive(ctx context.Context) error {
 	return until(ctx, func() (bool, string, error) { return m.whole(ctx) })
 }
 
-// whole tells whether every region has all of its voters and no other member, all of whom keep up, and else of one that has
-// not.
+// whole tells whether every region has all of its voters and no other member, all of whom keep up, and else of one that
+// has not.
 func (m *mover) whole(ctx context.Context) (bool, string, error) {
 	regions, err := m.regions(ctx)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
 )
 
-// checkReplicas reads at followers, or with isStale by stale reads at any replica. The harness looks at the metrics afterwards.
+// checkReplicas reads at followers, or with isStale by stale reads at any replica. The harness looks at the metrics
+// afterwards.
 func checkReplicas(ctx context.Context, endpoints []string, isStale bool) error {
 	client, err := txnkv.NewClient(endpoints)
 	if err != nil {

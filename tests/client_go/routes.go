@@ -13,9 +13,9 @@ import (
 // allRegions is more than there ever are.
 const allRegions = 10_000
 
-// watcher asks the coordinator where keys lie, over and over, in each way that a client has. However regions split and move
-// meanwhile, every answer must make sense by itself, no key may be without a region, no region may go back, and answers
-// about a region that has not changed between them must agree.
+// watcher asks the coordinator where keys lie, over and over, in each way that a client has. However regions split and
+// move meanwhile, every answer must make sense by itself, no key may be without a region, no region may go back, and
+// answers about a region that has not changed between them must agree.
 //
 // While a split is being reported, the parent may answer for keys that it has lost already, as it was.
 type watcher struct {
@@ -56,8 +56,8 @@ func (w *watcher) round(ctx context.Context) error {
 	return w.part(ctx, key, w.keys[w.rng.Intn(len(w.keys))])
 }
 
-// around asks for a key's region in all ways. When it is the same at the end as at the beginning, nothing has changed in
-// between, and all of them must agree.
+// around asks for a key's region in all ways. When it is the same at the end as at the beginning, nothing has changed
+// in between, and all of them must agree.
 func (w *watcher) around(ctx context.Context, key []byte) error {
 	before, err := w.at(ctx, key)
 	if err != nil {
@@ -145,8 +145,8 @@ func (w *watcher) at(ctx context.Context, key []byte) (*pd.Region, error) {
 	return region, w.check(region)
 }
 
-// pages scans all regions, a few at a time. Regions split and never merge here, so that a page begins where the one before
-// it has ended.
+// pages scans all regions, a few at a time. Regions split and never merge here, so that a page begins where the one
+// before it has ended.
 func (w *watcher) pages(ctx context.Context) error {
 	limit, from := 1+w.rng.Intn(8), lowest
 	for {

@@ -15,7 +15,8 @@ type certificates struct {
 	ca, cert, key string
 }
 
-// checkSecured writes and reads over encrypted connections. A cluster that refuses the program's certificate makes it fail.
+// checkSecured writes and reads over encrypted connections. A cluster that refuses the program's certificate makes it
+// fail.
 func checkSecured(ctx context.Context, endpoints []string, files certificates) error {
 	security := config.NewSecurity(files.ca, files.cert, files.key, nil)
 	client, err := rawkv.NewClientWithOpts(ctx, endpoints, rawkv.WithSecurity(security),

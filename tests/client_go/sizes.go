@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// checkSizes checks that no message is too large, in either direction: the client counts the pairs and the requests that it
-// puts into one, and never looks at their bytes.
+// checkSizes checks that no message is too large, in either direction: the client counts the pairs and the requests
+// that it puts into one, and never looks at their bytes.
 func checkSizes(ctx context.Context, endpoints []string) error {
 	if err := checkLargeAnswer(ctx, endpoints); err != nil {
 		return fmt.Errorf("a large answer: %w", err)

@@ -38,8 +38,8 @@ func newSplitter(client pd.Client) (*splitter, error) {
 	return &splitter{client: client, store: store}, nil
 }
 
-// rawSplits says of each split that its keys are raw. client-go's own splits are made for transactions alone, whose keys
-// the store writes differently.
+// rawSplits says of each split that its keys are raw. client-go's own splits are made for transactions alone, whose
+// keys the store writes differently.
 type rawSplits struct{ tikv.Client }
 
 func (r rawSplits) SendRequest(

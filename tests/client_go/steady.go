@@ -20,8 +20,8 @@ type mix struct {
 	rate int
 }
 
-// checkSteady has writers write and read keys all over the alphabet while the harness disturbs the cluster, and then asks
-// another client for everything. No request may fail, and every read must find the last write.
+// checkSteady has writers write and read keys all over the alphabet while the harness disturbs the cluster, and then
+// asks another client for everything. No request may fail, and every read must find the last write.
 func checkSteady(ctx context.Context, endpoints []string, mix mix) error {
 	client, err := connect(ctx, endpoints)
 	if err != nil {

@@ -108,8 +108,8 @@ func (t *txn) read(ctx context.Context, key []byte) ([]byte, error) {
 	return value, err
 }
 
-// readForUpdate gives the value that the transaction may replace, and the timestamp of that read. A pessimistic transaction
-// waits for the key's lock, and reads the newest value.
+// readForUpdate gives the value that the transaction may replace, and the timestamp of that read. A pessimistic
+// transaction waits for the key's lock, and reads the newest value.
 func (t *txn) readForUpdate(ctx context.Context, key []byte) ([]byte, uint64, error) {
 	if !t.IsPessimistic() {
 		value, err := t.read(ctx, key)

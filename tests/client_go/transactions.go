@@ -96,7 +96,8 @@ func (c *cluster) split(ctx context.Context) error {
 	})
 }
 
-// checkCommits commits in each style. The cluster must use the protocol that was asked for, and keep the older versions.
+// checkCommits commits in each style. The cluster must use the protocol that was asked for, and keep the older
+// versions.
 func (c *cluster) checkCommits(ctx context.Context) error {
 	for number, style := range styles {
 		keys := family(fmt.Sprint("commit", number)).keys(5)

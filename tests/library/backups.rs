@@ -46,7 +46,8 @@ fn pairs(folder: &MemoryFolder) -> BTreeMap<String, BTreeMap<Bytes, Bytes>> {
 /// The keys whose writes were acknowledged.
 type Acknowledged = Rc<RefCell<BTreeSet<Bytes>>>;
 
-/// Every store writes and makes backups under faults. Each backup must have the keys that were acknowledged before it began.
+/// Every store writes and makes backups under faults. Each backup must have the keys that were acknowledged before it
+/// began.
 fn backups_under_faults<F: Future<Output = bool> + 'static>(
     scenario: &Scenario,
     write: fn(Node, Bytes) -> F,
@@ -198,7 +199,8 @@ fn the_sum_of_a_bank_holds_in_a_transactional_backup() {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs a program at a transactional store that has a region for each account, and a value in it. Old versions stay for 30 s.
+/// Runs a program at a transactional store that has a region for each account, and a value in it. Old versions stay for
+/// 30 s.
 fn with_accounts<F: Future<Output = ()> + 'static>(program: fn(Node) -> F) {
     let play = |cluster: &mut Cluster<'_, '_>| {
         cluster.serve()?;

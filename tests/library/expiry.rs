@@ -67,7 +67,8 @@ fn a_guard_takes_an_expired_key_as_absent() {
     });
 }
 
-/// The first pass comes at once, and the region then rests for a second. So the scan must expire the keys itself, in several entries.
+/// The first pass comes at once, and the region then rests for a second. So the scan must expire the keys itself, in
+/// several entries.
 #[test]
 fn a_scan_passes_more_due_keys_than_one_entry_deletes() {
     simulate(Scenario::new(1).expiry(), async |node| {

@@ -1,5 +1,5 @@
-//! A program that embeds stores, with the paths of `raftyard` alone: it sets options, brings a network of its own, shares a page of
-//! metrics, and is told when a store fails.
+//! A program that embeds stores, with the paths of `raftyard` alone: it sets options, brings a network of its own,
+//! shares a page of metrics, and is told when a store fails.
 
 use std::io::Write;
 use std::path::Path;
@@ -108,7 +108,8 @@ fn a_programs_own_network_carries_a_layer() {
     assert!(network.calls.load(Ordering::Relaxed) >= 1);
 }
 
-/// The example `queue` names the other types of `raftyard::layer`. This compiles if the rest of the signatures have paths there too.
+/// The example `queue` names the other types of `raftyard::layer`. This compiles if the rest of the signatures have
+/// paths there too.
 #[expect(dead_code, reason = "the compiler is the test")]
 fn a_layer_needs_no_other_module<L: layer::Layer>(
     host: &layer::Host<L>,
@@ -211,8 +212,8 @@ fn a_failure_without_a_logger_is_on_standard_error() {
     assert!(line.is_some_and(|line| line.contains("RY-ENGINE-001")), "{said}");
 }
 
-/// Every type that a signature names has a path in its own crate, says rustc's lint `unnameable_types`. So all types have one in
-/// `raftyard::parts` if all crates are there whose types may stand in signatures.
+/// Every type that a signature names has a path in its own crate, says rustc's lint `unnameable_types`. So all types
+/// have one in `raftyard::parts` if all crates are there whose types may stand in signatures.
 #[test]
 fn every_crate_behind_the_api_is_exported() {
     /// Crates that only bodies of functions name, or whose names `raftyard::table` has.

@@ -172,7 +172,8 @@ fn a_lost_member_that_no_survivor_knew_stops_when_it_returns() {
     assert!(one.cluster().stores().wait().unwrap().iter().all(|store| store.id != StoreId(4)));
 }
 
-/// The simulator has no time of day for the new coordinator. A scenario cannot lose stores for good, so an error ends the run.
+/// The simulator has no time of day for the new coordinator. A scenario cannot lose stores for good, so an error ends
+/// the run.
 #[test]
 fn a_simulated_member_recovers_its_coordinator() {
     let outcome = Scenario::new(1).replicas(3).run(|cluster| {

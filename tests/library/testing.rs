@@ -40,7 +40,8 @@ fn every_operation_works_at_every_store() {
     Scenario::new(3).stores(5).split_keys(["g", "p", "w"]).run(play).unwrap();
 }
 
-/// Programs that write at all stores while everything goes wrong. Returns what happened as a number, and what was drawn.
+/// Programs that write at all stores while everything goes wrong. Returns what happened as a number, and what was
+/// drawn.
 fn turmoil(seed: u64) -> (u64, u64) {
     let drawn = Rc::new(Cell::new(0));
     let report = Scenario::new(seed).split_keys(["m"]).timeout(Duration::from_secs(2)).run(|cluster| {

@@ -1,4 +1,5 @@
-// Writes a picture of the status page to the file in its argument: `make picture`. A real cluster works for it, for some minutes.
+// Writes a picture of the status page to the file in its argument: `make picture`. A real cluster works for it, for
+// some minutes.
 
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -92,7 +92,8 @@ test("a cluster of four stores", async t => {
   });
 
   await t.test("moves show their steps", async () => {
-    // Copies to a store that has just died do not end. A new leader of the coordinator would not know that store, and begin none.
+    // Copies to a store that has just died do not end. A new leader of the coordinator would not know that store, and
+    // begin none.
     const leader = String((await json(second.status, "/status")).store_id);
     await until("a survivor leads the coordinator", () => ctl(first.address, "coordinator", "transfer", leader));
     const path = `/pd/api/v1/store/${(await json(third.status, "/status")).store_id}`, sinceNs = Date.now() * 1e6;

@@ -162,7 +162,8 @@ fn a_store_that_waits_for_others_says_how_many() {
         assert!(answer.contains("503"), "{answer}");
         answer.contains("1 of 3")
     });
-    // The configuration of the store itself is sound while the store runs, for a check before a restart. Another store finds the port taken.
+    // The configuration of the store itself is sound while the store runs, for a check before a restart. Another store
+    // finds the port taken.
     let other_dir = data.path().join("other").to_str().unwrap().to_owned();
     for (dir, expected) in [(&store_dir, Some(0)), (&other_dir, Some(1)), (&store_dir, Some(0))] {
         let own = ["server", "--data-dir", dir, "--addr", &status, "--status-addr", "127.0.0.1:0", "--config-check"];

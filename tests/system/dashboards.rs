@@ -1,5 +1,5 @@
-//! The dashboards and alerts of `etc/`, held against a Prometheus that watches a playground as `make dashboards` starts them.
-//! Without `prometheus` and `promtool` the tests that need them print that they are skipped.
+//! The dashboards and alerts of `etc/`, held against a Prometheus that watches a playground as `make dashboards` starts
+//! them. Without `prometheus` and `promtool` the tests that need them print that they are skipped.
 
 use std::collections::BTreeSet;
 use std::fs;

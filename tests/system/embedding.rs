@@ -1,6 +1,6 @@
-//! An embedded cluster as docs/embedding.md makes it, over several machines: `examples/member.rs`, once in each network namespace, with
-//! mutual TLS. One member is killed under a load, one is cut off, and one loses its disk and is replaced. What the clients saw is
-//! linearizable, and nothing that was acknowledged is gone.
+//! An embedded cluster as docs/embedding.md makes it, over several machines: `examples/member.rs`, once in each network
+//! namespace, with mutual TLS. One member is killed under a load, one is cut off, and one loses its disk and is
+//! replaced. What the clients saw is linearizable, and nothing that was acknowledged is gone.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -33,7 +33,8 @@ const MEMBERS: u64 = 4;
 const CLIENTS: u64 = 24;
 /// Half of them on each side of the border between the two regions.
 const KEYS: [&str; 6] = ["a", "f", "k", "p", "t", "z"];
-/// Requests that are answered between two disturbances, and while a member is cut off: those at that member wait for their time to end.
+/// Requests that are answered between two disturbances, and while a member is cut off: those at that member wait for
+/// their time to end.
 const MANY: u64 = 2000;
 const FEW: u64 = 150;
 /// Longer than an operation is tried.

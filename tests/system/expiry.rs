@@ -1,4 +1,5 @@
-//! Raw keys that expire, in clusters of processes: the setting store by store, TiKV's client for Rust, `ctl`, and copies.
+//! Raw keys that expire, in clusters of processes: the setting store by store, TiKV's client for Rust, `ctl`, and
+//! copies.
 
 use serde_json::{Value, json};
 use tikv_client::RawClient;

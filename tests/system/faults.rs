@@ -1,5 +1,5 @@
-//! Disks that fill up, and data directories that do not belong where they are given: the process that is concerned stops
-//! and says what to do, the others go on.
+//! Disks that fill up, and data directories that do not belong where they are given: the process that is concerned
+//! stops and says what to do, the others go on.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,7 +1,8 @@
-//! Disks that users fill up, and that others fill up to the last byte: stores stay up, start again, take deletes, and then writes.
+//! Disks that users fill up, and that others fill up to the last byte: stores stay up, start again, take deletes, and
+//! then writes.
 //!
-//! The disks are small file systems in memory. They are mounted in a namespace of the test's own, so that the kernel removes
-//! them with its processes. That needs root; without it the test says so and skips.
+//! The disks are small file systems in memory. They are mounted in a namespace of the test's own, so that the kernel
+//! removes them with its processes. That needs root; without it the test says so and skips.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

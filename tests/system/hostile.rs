@@ -1,5 +1,5 @@
-//! What strangers, broken clients and damaged stores send to the ports of a running cluster. Each is sent away or dropped;
-//! afterwards every process still runs, serves, and has told of no panic.
+//! What strangers, broken clients and damaged stores send to the ports of a running cluster. Each is sent away or
+//! dropped; afterwards every process still runs, serves, and has told of no panic.
 
 use std::time::Duration;
 
@@ -246,7 +246,8 @@ fn stores_that_do_not_belong_here_are_refused() {
     });
 }
 
-/// An impostor speaks in the name of a region's leader to one of its followers, with everything right but the raft messages.
+/// An impostor speaks in the name of a region's leader to one of its followers, with everything right but the raft
+/// messages.
 #[test]
 fn damaged_raft_messages_harm_nobody() {
     run(async {

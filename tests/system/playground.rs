@@ -201,7 +201,8 @@ fn the_prompt_takes_keys_as_they_are_and_runs_the_commands_of_ctl() {
 
 #[test]
 fn a_playground_without_commands_serves_until_sigterm_and_says_where() {
-    // The playground must choose another port than the usual one. If this call fails, another process has taken the port already.
+    // The playground must choose another port than the usual one. If this call fails, another process has taken the
+    // port already.
     let _taken = TcpListener::bind("127.0.0.1:2379");
     let mut playground = Program::start(&["playground", "--stores", "1", "--regions", "1"], "");
     let said = playground.wait_for("raftyard ctl --pd ");
@@ -247,7 +248,8 @@ fn enter(terminal: &mut Terminal, command: &str) {
     terminal.press(&format!("{command}\r"));
 }
 
-/// Watches until no move is under way, and the replicas and leaders of the stores, in the order of their ids, are as wanted.
+/// Watches until no move is under way, and the replicas and leaders of the stores, in the order of their ids, are as
+/// wanted.
 fn watch_until(terminal: &mut Terminal, what: &str, is_wanted: impl Fn(&[(usize, usize)]) -> bool) {
     enter(terminal, "watch");
     let deadline = Instant::now() + Duration::from_secs(120);

@@ -1,4 +1,5 @@
-//! Three servers with the arguments of the StatefulSet in `etc/kubernetes`, at local addresses, as `raftyard ctl` shows them.
+//! Three servers with the arguments of the StatefulSet in `etc/kubernetes`, at local addresses, as `raftyard ctl` shows
+//! them.
 
 use std::path::Path;
 
@@ -83,7 +84,8 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
     }
 }
 
-/// Under `Parallel` a rolling update deletes pods without a look at lower pods, or at the budget. Only evictions are safe.
+/// Under `Parallel` a rolling update deletes pods without a look at lower pods, or at the budget. Only evictions are
+/// safe.
 #[test]
 fn an_upgrade_stops_a_pod_only_within_the_disruption_budget() {
     let settings: Vec<&str> = MANIFEST.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();

@@ -1,7 +1,8 @@
-//! A small client of TiKV's protocol for raw requests and transactions alike, so that figures compare stores and not clients.
+//! A small client of TiKV's protocol for raw requests and transactions alike, so that figures compare stores and not
+//! clients.
 //!
-//! Like client-go, it sends all requests for a store on `BatchCommands` streams, and shares questions for timestamps. It resolves no
-//! locks: no client of a bench dies.
+//! Like client-go, it sends all requests for a store on `BatchCommands` streams, and shares questions for timestamps.
+//! It resolves no locks: no client of a bench dies.
 
 mod transactions;
 
@@ -59,7 +60,8 @@ struct Route {
 type Way = (StoreId, Context);
 
 impl Batched {
-    /// Opens one stream to each store, and learns the routes, so that a turn does not begin with questions to the coordinator.
+    /// Opens one stream to each store, and learns the routes, so that a turn does not begin with questions to the
+    /// coordinator.
     ///
     /// # Errors
     /// When the coordinator does not answer.

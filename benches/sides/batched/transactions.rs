@@ -1,6 +1,7 @@
 //! The transactions of the [client](Batched), with the requests and timestamps that client-go has for them.
 //!
-//! The keys of a transaction come in *groups*. A group lies in one region, and the first key of the first group is the primary.
+//! The keys of a transaction come in *groups*. A group lies in one region, and the first key of the first group is the
+//! primary.
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -72,7 +73,8 @@ impl Batched {
         self.prewrite(&request).await?.errors.is_empty().then_some(())
     }
 
-    /// Locks new keys one after the other, each at a new timestamp, and then writes them. One group is committed in one phase.
+    /// Locks new keys one after the other, each at a new timestamp, and then writes them. One group is committed in one
+    /// phase.
     pub async fn put_pessimistically(&self, groups: &[Vec<Bytes>], value: &Bytes) -> Option<()> {
         let primary = &groups[0][0];
         let start = self.timestamp().await?;

@@ -29,9 +29,11 @@ impl Callgrind {
         Ok(Self { directory: directory.to_owned() })
     }
 
-    /// The command line before the program. The process runs at a fifth of its speed, and counts nothing before [`slow_down`](Self::slow_down).
+    /// The command line before the program. The process runs at a fifth of its speed, and counts nothing before
+    /// [`slow_down`](Self::slow_down).
     pub(super) fn wrapper(&self) -> Vec<String> {
-        // Valgrind runs one thread at a time. Without fair turns a thread could keep the work that idle cores would take from it.
+        // Valgrind runs one thread at a time. Without fair turns a thread could keep the work that idle cores would
+        // take from it.
         let fixed =
             "valgrind --quiet --tool=callgrind --separate-threads=yes --fair-sched=yes --instr-atstart=no --vgdb=yes";
         let profiles = format!("--callgrind-out-file={}", self.directory.join("profile").display());
@@ -53,7 +55,8 @@ impl Callgrind {
         self.command(process, "dump").map(drop)
     }
 
-    /// The counts that [`end`](Self::end) has written. The process must still run: only the kernel knows the names of its threads.
+    /// The counts that [`end`](Self::end) has written. The process must still run: only the kernel knows the names of
+    /// its threads.
     pub(super) fn threads(&self, process: u32) -> Result<Vec<Work>, String> {
         let scheduler = self.command(process, "v.info scheduler")?;
         // A line is like `Thread 2: status = VgTs_WaitSys syscall 230 (lwpid 9657)`.

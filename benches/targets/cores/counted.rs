@@ -19,8 +19,8 @@ use crate::sides::Write;
 use crate::sides::service::{Launch, Service, this_build};
 use crate::targets::turns::directory;
 
-/// Callgrind makes a store tens of times slower. With ticks as much longer, the store stays a leader, and ticks have about their
-/// usual share of its work.
+/// Callgrind makes a store tens of times slower. With ticks as much longer, the store stays a leader, and ticks have
+/// about their usual share of its work.
 const TICK_MS: &str = "1000";
 
 /// The connections to each store, as of two programs with TiKV's client for Go.

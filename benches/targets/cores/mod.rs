@@ -1,10 +1,13 @@
 //! CORES: how many cores a store can use for writes on 1,024 regions, with the settings of 32 cores.
 //!
-//! The busiest thread is the first to fill a core. So the work of all threads ÷ the work of that thread is the number of cores that
-//! the store can use, and a small machine can count it. The figure does not show waits for locks or for the disk.
+//! The busiest thread is the first to fill a core. So the work of all threads ÷ the work of that thread is the number
+//! of cores that the store can use, and a small machine can count it. The figure does not show waits for locks or for
+//! the disk.
 //!
-//! - `cores-instructions` counts in one of three servers, with gRPC and RocksDB. That store leads a third of the regions.
-//! - `cores-memory` takes the CPU time of one of three stores in this process, on engines in memory and without a network.
+//! - `cores-instructions` counts in one of three servers, with gRPC and RocksDB. That store leads a third of the
+//!   regions.
+//! - `cores-memory` takes the CPU time of one of three stores in this process, on engines in memory and without a
+//!   network.
 
 mod callgrind;
 mod counted;
@@ -59,7 +62,8 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     Ok(())
 }
 
-/// Prints the work of each thread, divided by `unit`, with a line for each pool. Returns the work of all ÷ that of the busiest.
+/// Prints the work of each thread, divided by `unit`, with a line for each pool. Returns the work of all ÷ that of the
+/// busiest.
 fn show(threads: &[Work], unit: f64) -> Result<f64, String> {
     let busiest = threads.iter().map(|(_, work)| *work).max().filter(|work| *work > 0).ok_or("no thread has worked")?;
     let all = total(threads);

@@ -1,6 +1,7 @@
 //! ETCD: the same clients at our port for etcd's protocol, and at etcd.
 //!
-//! Each side is three processes on this machine, started afresh for each turn with default settings. Clients are spread over all three.
+//! Each side is three processes on this machine, started afresh for each turn with default settings. Clients are spread
+//! over all three.
 
 mod capacity;
 mod events;

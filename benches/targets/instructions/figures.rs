@@ -1,7 +1,7 @@
 //! The committed figures in `benches/instructions.txt`, and how far a count may be from its figure.
 //!
-//! A line has a part, its figure, a checksum, and the reason for the figure. Only `--record` writes the checksum, and it raises no
-//! figure without a reason. So an edit by hand fails the check.
+//! A line has a part, its figure, a checksum, and the reason for the figure. Only `--record` writes the checksum, and
+//! it raises no figure without a reason. So an edit by hand fails the check.
 //!
 //! A bench runs no tests, so `tools/tests/instructions.rs` includes this file.
 
@@ -56,7 +56,8 @@ impl Committed {
         text
     }
 
-    /// Takes the lower counts, and with a reason also the higher and the new ones. The counts of another build are all new.
+    /// Takes the lower counts, and with a reason also the higher and the new ones. The counts of another build are all
+    /// new.
     pub fn renewed(mut self, build: &str, counts: &[(&str, u64)], reason: &str) -> Self {
         if self.build != build {
             self = Self { build: build.to_owned(), ..Self::default() };

@@ -1,11 +1,12 @@
-//! INSTRUCTIONS: what a request costs in three [stepped](crate::sides::stepped::Stepped) stores, as callgrind counts it.
+//! INSTRUCTIONS: what a request costs in three [stepped](crate::sides::stepped::Stepped) stores, as callgrind counts
+//! it.
 //!
-//! Other work on the machine does not change the count, so it shows a gain of one percent. It has raft, apply, the layer and both
-//! engines, but not the kernel, gRPC or the threads. The bench starts itself under callgrind, with `--counted`. The profiles stay in the
-//! bench's directory, for `callgrind_annotate`.
+//! Other work on the machine does not change the count, so it shows a gain of one percent. It has raft, apply, the
+//! layer and both engines, but not the kernel, gRPC or the threads. The bench starts itself under callgrind, with
+//! `--counted`. The profiles stay in the bench's directory, for `callgrind_annotate`.
 //!
-//! A count repeats because the keys have fixed seeds, the stores' clock stands still, and RocksDB's background threads do not count.
-//! Valgrind shows the same processor on all machines with AVX2.
+//! A count repeats because the keys have fixed seeds, the stores' clock stands still, and RocksDB's background threads
+//! do not count. Valgrind shows the same processor on all machines with AVX2.
 //!
 //! Reading order: [`loads`], [`figures`].
 
@@ -23,7 +24,8 @@ use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
-/// The C library chooses its `memcpy` by the processor. This asks for the plainest one. Callgrind would count each byte of a `rep movsb`.
+/// The C library chooses its `memcpy` by the processor. This asks for the plainest one. Callgrind would count each byte
+/// of a `rep movsb`.
 const PLAIN_LIBC: &str =
     "glibc.cpu.hwcaps=-AVX2,-AVX_Fast_Unaligned_Load,-ERMS,-FSRM,-SSSE3:glibc.cpu.x86_rep_movsb_threshold=0x40000000";
 

@@ -1,13 +1,14 @@
 //! PLACEMENT: the real `placement` against a model of a large cluster, in virtual time.
 //!
 //! A cluster in three zones starts and settles. A tenth more stores join (`placement-join`). One zone is lost
-//! (`placement-zone`): at first the isolation level forbids every repair, and then it is lifted. A second, small cluster
-//! grows from 3 to 30 stores (`placement-grow`). All settings have their defaults, except for the labels and for the large
-//! cluster's `replica-schedule-limit`.
+//! (`placement-zone`): at first the isolation level forbids every repair, and then it is lifted. A second, small
+//! cluster grows from 3 to 30 stores (`placement-grow`). All settings have their defaults, except for the labels and
+//! for the large cluster's `replica-schedule-limit`.
 //!
-//! Times are CPU time of the thread, inside the calls of placement. Memory is the most by which the resident size of the
-//! process exceeds its size with the model alone. So it includes the waste of the allocator, and the model's short queues.
-//! Memory that an earlier target has freed is used again without showing: run this target alone for that figure.
+//! Times are CPU time of the thread, inside the calls of placement. Memory is the most by which the resident size of
+//! the process exceeds its size with the model alone. So it includes the waste of the allocator, and the model's short
+//! queues. Memory that an earlier target has freed is used again without showing: run this target alone for that
+//! figure.
 
 mod meter;
 mod model;
@@ -116,7 +117,8 @@ fn balance(what: &str, model: &mut Model, report: &mut Report, change: impl FnOn
     Ok(())
 }
 
-/// Runs until no operator has come for longer than a region rests (B3), and the checkers have seen each region as it ends.
+/// Runs until no operator has come for longer than a region rests (B3), and the checkers have seen each region as it
+/// ends.
 fn settle(model: &mut Model) -> Result<(), String> {
     let (began, pause) = (model.now, Duration::from_secs(10));
     let rest = model.placement.config().replica_rest_time + Duration::from_secs(60);

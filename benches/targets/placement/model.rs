@@ -1,8 +1,8 @@
 //! Stores and regions that obey placement, in virtual time.
 //!
-//! Time goes in steps of one tick. A command takes one step, and the region reports the change at once. A store receives
-//! one copy after the other. Stores report every 10 s, and so do hot regions. Other unchanged regions report only in
-//! [`Model::full_minute`], because a million reports in each virtual minute would take hours.
+//! Time goes in steps of one tick. A command takes one step, and the region reports the change at once. A store
+//! receives one copy after the other. Stores report every 10 s, and so do hot regions. Other unchanged regions report
+//! only in [`Model::full_minute`], because a million reports in each virtual minute would take hours.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -165,7 +165,8 @@ impl Model {
         Ok(())
     }
 
-    /// Carries out the commands of the last step, and ends the copies that are due. Returns the regions that have changed.
+    /// Carries out the commands of the last step, and ends the copies that are due. Returns the regions that have
+    /// changed.
     fn obey(&mut self) -> Vec<usize> {
         let mut changed = Vec::new();
         for command in self.commands.drain(..) {

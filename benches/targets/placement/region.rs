@@ -116,8 +116,8 @@ impl Region {
         RegionEpoch { conf_ver: self.conf_ver, version: 1 }
     }
 
-    /// A report about so many seconds. Each part is allocated anew, as if it came from the network. A peer on a lost store
-    /// is both down and pending, as it is once its leader has cut the log.
+    /// A report about so many seconds. Each part is allocated anew, as if it came from the network. A peer on a lost
+    /// store is both down and pending, as it is once its leader has cut the log.
     pub fn report(&self, seconds: u32, lost_for_seconds: impl Fn(StoreId) -> Option<u64>) -> RegionReport {
         let start = if self.id.0 == 1 { Bytes::new() } else { key(self.id.0) };
         let end = if self.is_last { Bytes::new() } else { key(self.id.0 + 1) };

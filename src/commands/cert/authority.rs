@@ -1,7 +1,7 @@
 //! The certificate authority of `raftyard cert`, and the certificates that it signs.
 //!
-//! All keys are ECDSA P-256 in PKCS #8, which each TLS library reads. The authority's name is made from its public key. So a later
-//! command needs only the key to sign, and the name shows that a certificate belongs to that key.
+//! All keys are ECDSA P-256 in PKCS #8, which each TLS library reads. The authority's name is made from its public key.
+//! So a later command needs only the key to sign, and the name shows that a certificate belongs to that key.
 
 use std::fs;
 use std::ops::Range;

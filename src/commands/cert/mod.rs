@@ -1,6 +1,7 @@
 //! `raftyard cert`: a certificate authority, and certificates for servers and clients.
 //!
-//! Each command makes one new directory, which `--certs-dir` takes. So it overwrites nothing, and a crash leaves all files or none.
+//! Each command makes one new directory, which `--certs-dir` takes. So it overwrites nothing, and a crash leaves all
+//! files or none.
 
 mod authority;
 mod directory;

@@ -30,8 +30,9 @@ pub enum CtlCommand {
         /// Replicas of each region; without the flag, the server's setting coordinator.replicas, which is 3 by default.
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
         replicas: Option<u32>,
-        /// The kind of the cluster, for its whole life; txn is recommended. A running cluster without a kind takes it too. Without the
-        /// flag, the settings of the seeds decide, or a question on a terminal, or else the first client.
+        /// The kind of the cluster, for its whole life; txn is recommended. A running cluster without a kind takes it
+        /// too. Without the flag, the settings of the seeds decide, or a question on a terminal, or else the first
+        /// client.
         #[arg(long, value_enum, value_name = "KIND")]
         api: Option<Api>,
     },
@@ -126,7 +127,8 @@ pub enum CtlCommand {
     },
     #[command(flatten)]
     Bulk(BulkCommand),
-    /// Bring a cluster back after most replicas of some keys are lost for good. Without --accept it only says what would be lost.
+    /// Bring a cluster back after most replicas of some keys are lost for good. Without --accept it only says what
+    /// would be lost.
     Recover(RecoverArgs),
     #[command(flatten)]
     Escaped(EscapedCommand),
@@ -190,8 +192,8 @@ pub enum CoordinatorCommand {
 /// What may be done with the keys of the etcd port.
 #[derive(Clone, Debug, Subcommand)]
 pub enum EtcdCommand {
-    /// Run this after a restore into the same cluster, while no server runs with --etcd-addr. The next start with --etcd-addr then
-    /// ends all leases, and compacts the history.
+    /// Run this after a restore into the same cluster, while no server runs with --etcd-addr. The next start with
+    /// --etcd-addr then ends all leases, and compacts the history.
     Reset,
 }
 

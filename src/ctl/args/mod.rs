@@ -1,4 +1,5 @@
-//! The arguments of `raftyard ctl`. This file has the options of every command, and `commands` the list of the commands.
+//! The arguments of `raftyard ctl`. This file has the options of every command, and `commands` the list of the
+//! commands.
 
 mod commands;
 mod operators;
@@ -33,7 +34,8 @@ const EVERYWHERE: &str = "Options of every command";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = NOTES)]
 pub struct CtlArgs {
-    /// Addresses of the cluster's servers, or of its separate coordinator, with commas between them. The first that answers is used.
+    /// Addresses of the cluster's servers, or of its separate coordinator, with commas between them. The first that
+    /// answers is used.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "HOST:PORT,…", value_delimiter = ',',
         env = "RAFTYARD_PD", default_values = DEFAULT_PD)]
     pub pd: Vec<String>,
@@ -43,11 +45,12 @@ pub struct CtlArgs {
     /// Take and print keys and values as hex, two digits for each byte.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
-    /// Do not ask before a command that lowers the number of replicas or cannot be undone. Only a terminal gets such questions.
+    /// Do not ask before a command that lowers the number of replicas or cannot be undone. Only a terminal gets such
+    /// questions.
     #[arg(long, short, global = true, help_heading = EVERYWHERE)]
     pub yes: bool,
-    /// The timeout of each request. `compact` waits until the compaction ends; `health` and `top` wait two seconds for each answer.
-    /// Without this flag, a command ends after three seconds when no server runs or a quorum is lost.
+    /// The timeout of each request. `compact` waits until the compaction ends; `health` and `top` wait two seconds for
+    /// each answer. Without this flag, a command ends after three seconds when no server runs or a quorum is lost.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SECONDS", default_value_t = TIMEOUT.as_secs(),
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,

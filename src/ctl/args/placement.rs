@@ -31,7 +31,8 @@ pub enum SchedulerCommand {
         #[arg(value_parser = SCHEDULERS)]
         name: String,
     },
-    /// Take all leaders from a store, and wait until it leads no region. The wait fails after --timeout without progress.
+    /// Take all leaders from a store, and wait until it leads no region. The wait fails after --timeout without
+    /// progress.
     Evict {
         /// The store's id or address.
         store: StoreName,

@@ -22,8 +22,8 @@ pub enum StoreCommand {
     Remove {
         /// The store's id or address.
         store: StoreName,
-        /// Remove the store at once, because its disk is lost for good. A new store can then use its address. Cannot be undone.
-        /// Refused while the store is alive, or while a region has no quorum without it.
+        /// Remove the store at once, because its disk is lost for good. A new store can then use its address. Cannot be
+        /// undone. Refused while the store is alive, or while a region has no quorum without it.
         #[arg(long)]
         lost: bool,
     },

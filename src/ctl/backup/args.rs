@@ -42,7 +42,8 @@ pub struct RestoreArgs {
     /// Delete the cluster's present keys in the range. Also continues an interrupted restore.
     #[arg(long)]
     pub replace: bool,
-    /// The time whose state is restored: '2026-03-01 14:30:05 +01:00', '10 minutes ago', or a timestamp. Without it, the newest.
+    /// The time whose state is restored: '2026-03-01 14:30:05 +01:00', '10 minutes ago', or a timestamp. Without it,
+    /// the newest.
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub at: Option<Timestamp>,
     /// The most bytes that are written in a second, such as 100MB; 0 for no limit.
@@ -146,8 +147,8 @@ pub struct FollowArgs {
     /// Remove the generations that ended longer ago than this, such as 7d. Without it, all stay.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub keep: Option<Duration>,
-    /// How long the cluster keeps old versions for a follower that has stopped. With --once, give more than twice the time between
-    /// two runs.
+    /// How long the cluster keeps old versions for a follower that has stopped. With --once, give more than twice the
+    /// time between two runs.
     #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration)]
     pub hold: Duration,
 }
@@ -155,8 +156,8 @@ pub struct FollowArgs {
 /// The place of a backup.
 #[derive(Clone, Debug, Args)]
 pub struct FolderArgs {
-    /// A directory, or s3://bucket/prefix. S3 takes its settings from the environment: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-    /// AWS_REGION, AWS_ENDPOINT_URL.
+    /// A directory, or s3://bucket/prefix. S3 takes its settings from the environment: AWS_ACCESS_KEY_ID,
+    /// AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL.
     pub folder: String,
     /// For S3: if the environment has no credentials, ask the metadata service of this machine.
     #[arg(long)]

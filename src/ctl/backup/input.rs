@@ -95,7 +95,8 @@ impl Sizes {
         Ok(sizes)
     }
 
-    /// A long key and a large value may each be allowed, and not fit one entry. The size of entries is a setting of the stores.
+    /// A long key and a large value may each be allowed, and not fit one entry. The size of entries is a setting of the
+    /// stores.
     async fn check_largest(&self, admin: &AdminClient) -> Result<(), BackupError> {
         let needed = self.largest + ENTRY_OVERHEAD_BYTES;
         if needed <= MAX_ENTRY_BYTES as u64 {

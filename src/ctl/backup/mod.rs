@@ -1,4 +1,5 @@
-//! `raftyard ctl backup`, `restore`, `import` and `export`. This program moves the data; the crate `backup` does the work.
+//! `raftyard ctl backup`, `restore`, `import` and `export`. This program moves the data; the crate `backup` does the
+//! work.
 
 mod args;
 mod generations;

@@ -13,10 +13,12 @@ use tokio::time::{sleep, timeout};
 use types::limits::MAX_SCAN_PAIRS;
 use types::{ColumnFamily, Instant, KeyRange};
 
-/// A store fills each page of a scan, so the client must bound its bytes: each page gets its length from the sizes in the last one.
+/// A store fills each page of a scan, so the client must bound its bytes: each page gets its length from the sizes in
+/// the last one.
 const PAGE_BYTES: usize = 2 << 20;
 const FIRST_PAGE_PAIRS: u32 = 2;
-/// The longest wait for the coordinator to hear of a split and to take the order to scatter, and the pause between two looks.
+/// The longest wait for the coordinator to hear of a split and to take the order to scatter, and the pause between two
+/// looks.
 const SCATTER_TIMEOUT: Duration = Duration::from_secs(1);
 const SCATTER_PAUSE: Duration = Duration::from_millis(20);
 

@@ -35,7 +35,8 @@ pub fn mark_failed_export() {
     }
 }
 
-/// Has SIGTERM mark an export that has written nothing yet, which would look like an export of no keys. The runtime needs a worker.
+/// Has SIGTERM mark an export that has written nothing yet, which would look like an export of no keys. The runtime
+/// needs a worker.
 pub fn mark_export_at_sigterm(runtime: &Runtime) -> io::Result<()> {
     let _inside = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
@@ -72,7 +73,8 @@ pub async fn to_file(cluster: &ClusterAccess, options: &ExportOptions, path: &Pa
     Ok(contents)
 }
 
-/// Until the flush, each write ends in the middle of a line. So the output of a killed process has a last line that is no JSON.
+/// Until the flush, each write ends in the middle of a line. So the output of a killed process has a last line that is
+/// no JSON.
 struct OpenLines<W> {
     out: W,
     held: Vec<u8>,

@@ -39,7 +39,8 @@ pub enum KeyCommand {
     Put {
         /// The key.
         key: OsString,
-        /// The value. Without it, or with -, standard input is the value, up to 8 MiB. Put -- before other values that begin with -.
+        /// The value. Without it, or with -, standard input is the value, up to 8 MiB. Put -- before other values that
+        /// begin with -.
         #[arg(allow_negative_numbers = true)]
         value: Option<OsString>,
         #[command(flatten)]
@@ -149,7 +150,8 @@ pub struct DeleteRangeArgs {
 pub struct ScanArgs {
     #[command(flatten)]
     pub range: RangeArgs,
-    /// The maximum number of keys, up to 10240. A list also ends after 64 MiB. A last line says how to continue; `export` has no limit.
+    /// The maximum number of keys, up to 10240. A list also ends after 64 MiB. A last line says how to continue;
+    /// `export` has no limit.
     #[arg(long, value_name = "N", default_value_t = SCAN_LIMIT,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SCAN_PAIRS)))]
     pub limit: u32,

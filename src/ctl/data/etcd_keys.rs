@@ -1,4 +1,5 @@
-//! The etcd port keeps its keys below a prefix, in a form of its own. `ctl` tells its users so, and `kv` writes nothing there.
+//! The etcd port keeps its keys below a prefix, in a form of its own. `ctl` tells its users so, and `kv` writes nothing
+//! there.
 
 use client::admin::STATUS_TIMEOUT;
 use tokio::time::timeout;

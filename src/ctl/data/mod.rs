@@ -1,5 +1,5 @@
-//! `raftyard ctl kv`, and the same commands with escapes: keys and values over the public protocol, as every client reads and writes
-//! them. In a transactional cluster each command but `delete-range` is one transaction.
+//! `raftyard ctl kv`, and the same commands with escapes: keys and values over the public protocol, as every client
+//! reads and writes them. In a transactional cluster each command but `delete-range` is one transaction.
 //!
 //! Reading order: `args`, this file, `request`, then `scan`, `value` and `etcd_keys`.
 

@@ -17,7 +17,8 @@ use crate::ctl::{AdminClient, CtlArgs, data};
 /// The barriers of stores, backups and holds have names with this beginning.
 const OUR_BARRIERS: &str = "raftyard-";
 const PAGE_REGIONS: u32 = 1024;
-/// The longest wait for one call. The driver repeats each call, and a coordinator that is lost too must be reported soon.
+/// The longest wait for one call. The driver repeats each call, and a coordinator that is lost too must be reported
+/// soon.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects at the first call. Stores that host their coordinator need none.

@@ -30,11 +30,12 @@ const SHOWN_RANGES: usize = 50;
 /// The arguments of `recover`.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverArgs {
-    /// The stores that are lost for good, by id or address, such as 2,3. `raftyard ctl health` names them. All other stores must run.
+    /// The stores that are lost for good, by id or address, such as 2,3. `raftyard ctl health` names them. All other
+    /// stores must run.
     #[arg(long, value_name = "STORE,…", required = true, value_delimiter = ',')]
     failed: Vec<StoreName>,
-    /// Ban these stores for ever, and recover. Names the worst loss that you accept: the newest writes, an old replica, or all data
-    /// of some keys.
+    /// Ban these stores for ever, and recover. Names the worst loss that you accept: the newest writes, an old replica,
+    /// or all data of some keys.
     #[arg(long, value_name = "LOSS", value_parser = PossibleValuesParser::new(["newest", "old", "all"]).map(|name| loss(&name)))]
     accept: Option<Loss>,
 }

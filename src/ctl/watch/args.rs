@@ -31,10 +31,12 @@ pub struct WatchArgs {
     /// Add lines such as {"resolved":T}: all changes up to that timestamp stand before the line, and no later one.
     #[arg(long)]
     pub marks: bool,
-    /// Old changes may come in the order of their keys, which is much faster in a large range. The changes of a key keep their order.
+    /// Old changes may come in the order of their keys, which is much faster in a large range. The changes of a key
+    /// keep their order.
     #[arg(long)]
     pub any_order: bool,
-    /// Keep the changes after the saved position from garbage collection, also while the command is stopped. `hold` lists the name.
+    /// Keep the changes after the saved position from garbage collection, also while the command is stopped. `hold`
+    /// lists the name.
     #[arg(long, value_name = "NAME", requires = "cursor_file")]
     pub hold: Option<String>,
     /// For how long the hold lasts after the command has ended, such as 30m or 72h.

@@ -1,4 +1,5 @@
-//! The file of `--cursor-file`: one line with a cursor in hex. It is replaced whole, so a crash leaves the old cursor or the new one.
+//! The file of `--cursor-file`: one line with a cursor in hex. It is replaced whole, so a crash leaves the old cursor
+//! or the new one.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

@@ -1,7 +1,8 @@
-//! `raftyard ctl watch`: a JSON line for each change of a range. A server runs the reader, so a read-only certificate is enough.
+//! `raftyard ctl watch`: a JSON line for each change of a range. A server runs the reader, so a read-only certificate
+//! is enough.
 //!
-//! Invariant: first the lines, then the cursor file, then the hold (W20). After a crash at any point, a restart repeats lines and
-//! skips none.
+//! Invariant: first the lines, then the cursor file, then the hold (W20). After a crash at any point, a restart repeats
+//! lines and skips none.
 //!
 //! Reading order: `args`, this file, `lines`, `cursor_file`; for raw clusters `raw`.
 

@@ -89,8 +89,8 @@ func checkHistory(operations []operation, log []event) error {
 	}
 }
 
-// place gives each operation its revision, and drops those of unknown outcome that have no event. If such an operation has taken
-// effect after all, a later read or event contradicts the model.
+// place gives each operation its revision, and drops those of unknown outcome that have no event. If such an operation
+// has taken effect after all, a later read or event contradicts the model.
 func place(operations []operation, commits [][]event) ([]placed, error) {
 	var all []placed
 	var unknown []operation

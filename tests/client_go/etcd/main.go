@@ -1,10 +1,11 @@
-// Command etcd uses a cluster through etcd's Go client while the Rust test disturbs the cluster. Then it judges the history of the
-// keys, the owners of a mutex, and the events of its watches. Status 0 means that every check held.
+// Command etcd uses a cluster through etcd's Go client while the Rust test disturbs the cluster. Then it judges the
+// history of the keys, the owners of a mutex, and the events of its watches. Status 0 means that every check held.
 //
-// The checks share one record, the log: all events, as a new watch reads them when the faults are over. The log is not trusted. The
-// check of the history proves that the log has exactly the writes that the clients made and saw.
+// The checks share one record, the log: all events, as a new watch reads them when the faults are over. The log is not
+// trusted. The check of the history proves that the log has exactly the writes that the clients made and saw.
 //
-// Reading order: events.go; operations.go and history.go; mutex.go; watches.go. checks_test.go has bad runs that each check refuses.
+// Reading order: events.go; operations.go and history.go; mutex.go; watches.go. checks_test.go has bad runs that each
+// check refuses.
 package main
 
 import (

@@ -21,8 +21,8 @@ const (
 
 // hold is a Lock that has succeeded.
 //
-// A client can believe that it is the owner after its session has expired, in etcd too. So the times of two holds may overlap, and
-// the check goes by revisions: the owner is the caller with the oldest key.
+// A client can believe that it is the owner after its session has expired, in etcd too. So the times of two holds may
+// overlap, and the check goes by revisions: the owner is the caller with the oldest key.
 type hold struct {
 	key string
 	// The revision in the answer of Lock.
@@ -113,8 +113,8 @@ func (m *mutex) contend(ctx context.Context, session *concurrency.Session, rng *
 	return door.Unlock(ctx) == nil && !isStalled
 }
 
-// checkMutex requires that each Lock and each write of an owner happened while the caller had the oldest key, that no session ended
-// early, and that the tally has lost no step.
+// checkMutex requires that each Lock and each write of an owner happened while the caller had the oldest key, that no
+// session ended early, and that the tally has lost no step.
 func checkMutex(holds []hold, log []event) error {
 	commits := byRevision(within(log, "lock/", "lock0"))
 	owners := make([]string, len(commits))

@@ -105,7 +105,8 @@ func (h *history) draw(rng *rand.Rand, seen *[keys]pair) request {
 	}
 }
 
-// end reads all keys, and then puts the value that ends the watches. The history lacks that put, which may be sent several times.
+// end reads all keys, and then puts the value that ends the watches. The history lacks that put, which may be sent
+// several times.
 func (h *history) end(ctx context.Context, client *clientv3.Client) error {
 	_, err := insist(ctx, func(ctx context.Context) (*answer, error) {
 		return h.record(ctx, 0, client, request{reads: span{0, keys}})

@@ -11,11 +11,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// watch records the events of the keys from one key on, and below another one. Without the second key it watches a single key.
+// watch records the events of the keys from one key on, and below another one. Without the second key it watches a
+// single key.
 type watch struct {
 	name     string
 	from, to string
-	// Whether the program changes the server all the time. Otherwise etcd's client resumes by itself, after a broken connection.
+	// Whether the program changes the server all the time. Otherwise etcd's client resumes by itself, after a broken
+	// connection.
 	hops bool
 	// The watch has all events up to this revision.
 	position       int64

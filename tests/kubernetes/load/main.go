@@ -1,5 +1,6 @@
-// Load runs two kube-apiservers on a cluster, and judges their answers while each server of the cluster is killed in turn.
-// One apiserver has its watch cache. The other one has none, so each of its pages and watches reaches the etcd port.
+// Load runs two kube-apiservers on a cluster, and judges their answers while each server of the cluster is killed in
+// turn. One apiserver has its watch cache. The other one has none, so each of its pages and watches reaches the etcd
+// port.
 //
 // The harness in tests/system/support/foreign.rs kills and restarts the servers.
 package main

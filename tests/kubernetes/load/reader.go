@@ -78,7 +78,8 @@ func (r *reader) tryList() (list listed, isWhole bool) {
 	return list, true
 }
 
-// watch follows the objects as Kubernetes's controllers do. It resumes at the last event or bookmark, and lists after an expiry.
+// watch follows the objects as Kubernetes's controllers do. It resumes at the last event or bookmark, and lists after
+// an expiry.
 func (r *reader) watch(from version) {
 	for ; ; from = r.list() {
 		r.mutex.Lock()

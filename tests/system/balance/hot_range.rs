@@ -36,7 +36,8 @@ pub async fn spreads(form: Form, program: Program) {
     cluster.add_store().await;
     cluster.add_store().await;
     let stores = placement.ids(&cluster.stores).await;
-    // The bands take longer: two new stores need more copies than there are regions, and a region rests after each (B3).
+    // The bands take longer: two new stores need more copies than there are regions, and a region rests after each
+    // (B3).
     let shares = until("the new stores lead regions", async || {
         let shares = Shares::of(&placement.routes().await?, &stores);
         let is_done = shares.leaders.values().all(|leaders| *leaders > 0) && placement.operators().await? == 0;

@@ -3,8 +3,8 @@
 //! - no request of the client fails, every read finds the last write, and another client finds all writes in the end;
 //! - the verdict comes from outside: from the routes, the count of operators, and the metrics of the stores.
 //!
-//! `make test` runs the short form, with short intervals and low thresholds. `make balance` sets `BALANCE_IN_FULL` and runs the
-//! same tests with the default settings and the times that the documentation promises.
+//! `make test` runs the short form, with short intervals and low thresholds. `make balance` sets `BALANCE_IN_FULL` and
+//! runs the same tests with the default settings and the times that the documentation promises.
 //!
 //! Reading order: this file, [`watch`], then the tests: [`stores`], [`hot_range`], [`slow_disk`].
 

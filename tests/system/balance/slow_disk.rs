@@ -13,7 +13,8 @@ use crate::support::{Cluster, foreign};
 
 const REGIONS: u32 = 12;
 const WITHIN: Duration = Duration::from_secs(180);
-/// A store must be good for this time before it is trusted again. No setting shortens it, so the short form ends earlier.
+/// A store must be good for this time before it is trusted again. No setting shortens it, so the short form ends
+/// earlier.
 const DISTRUST: Duration = Duration::from_secs(60);
 
 /// The slow store loses all of its leaders and keeps its replicas. In the full form it gets its share back.

@@ -1,5 +1,6 @@
-//! A bank under the faults of a plan, beside a follower that is killed now and then. Restores at random times must equal the snapshots
-//! that were read at these times. Old versions live for seconds, so only the follower's hold keeps the changes for it.
+//! A bank under the faults of a plan, beside a follower that is killed now and then. Restores at random times must
+//! equal the snapshots that were read at these times. Old versions live for seconds, so only the follower's hold keeps
+//! the changes for it.
 
 use std::ops::RangeInclusive;
 use std::sync::Mutex;

@@ -25,7 +25,8 @@ impl Clocks {
         self.0.load_into(process).variable("CHAOS_CLOCKS", self.offsets(store).to_str().unwrap())
     }
 
-    /// The clock of leases jumps ahead by more than a lease, as after a suspension. The time of day jumps ahead, or back again.
+    /// The clock of leases jumps ahead by more than a lease, as after a suspension. The time of day jumps ahead, or
+    /// back again.
     pub fn jump(&self, store: usize, is_ahead: bool) {
         let uptime = std::fs::read(self.offsets(store)).unwrap()[1];
         // In place: the process has the file in its memory.

@@ -45,8 +45,8 @@ impl Disturber {
         Self { cluster, network, clocks, open: BTreeMap::new(), cuts: BTreeMap::new() }
     }
 
-    /// Carries out all steps, each at its time. Nothing is wrong any more when it returns, but no process has had time to
-    /// recover.
+    /// Carries out all steps, each at its time. Nothing is wrong any more when it returns, but no process has had time
+    /// to recover.
     ///
     /// # Panics
     /// When a process ends by itself.
@@ -129,7 +129,8 @@ impl Disturber {
         }
     }
 
-    /// Starts a process unless another fault keeps it down. Does not wait until it serves: the next fault may hit it while it recovers.
+    /// Starts a process unless another fault keeps it down. Does not wait until it serves: the next fault may hit it
+    /// while it recovers.
     fn start_again(&mut self, fault: Fault) {
         for party in self.concerned(fault) {
             let is_store = matches!(party, Party::Store(_));

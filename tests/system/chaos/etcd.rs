@@ -1,5 +1,5 @@
-//! etcd's Go client at the etcd ports of all stores, under the faults of a plan, while regions split, merge and move. The program in
-//! `tests/client_go/etcd` judges its history, its mutex and its watches.
+//! etcd's Go client at the etcd ports of all stores, under the faults of a plan, while regions split, merge and move.
+//! The program in `tests/client_go/etcd` judges its history, its mutex and its watches.
 
 use super::disturber::Disturber;
 use super::mover::{self, Mover, STORES};

@@ -1,5 +1,6 @@
-//! Three processes of `examples/leader.rs` compete for the leadership, while the leader is paused, cut off or killed. The tokens only
-//! rise, a deposed leader's write is refused, and no acknowledged line is lost. `make chaos` plays rounds for its share of the time.
+//! Three processes of `examples/leader.rs` compete for the leadership, while the leader is paused, cut off or killed.
+//! The tokens only rise, a deposed leader's write is refused, and no acknowledged line is lost. `make chaos` plays
+//! rounds for its share of the time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,18 +1,20 @@
-//! Three store processes and a coordinator with real disks, under SIGKILL, SIGSTOP, clock jumps and broken connections, while TiKV's
-//! client works on them. A plan drawn from a seed disturbs them; then everything is healed, and
+//! Three store processes and a coordinator with real disks, under SIGKILL, SIGSTOP, clock jumps and broken connections,
+//! while TiKV's client works on them. A plan drawn from a seed disturbs them; then everything is healed, and
 //!
 //! - every process runs on, no process has panicked or given up, and all regions serve,
-//! - the history of what the clients saw is linearizable, compare-and-swap has counted right, timestamps have only grown,
+//! - the history of what the clients saw is linearizable, compare-and-swap has counted right, timestamps have only
+//!   grown,
 //! - everything that was acknowledged is there, and nothing that no client wrote,
 //! - and all stores hold the same on disk.
 //!
-//! Other rounds run [`transactions`], [`etcd`] and [`backups`] under the same faults. With every second seed the stores host the coordinator.
+//! Other rounds run [`transactions`], [`etcd`] and [`backups`] under the same faults. With every second seed the stores
+//! host the coordinator.
 //!
-//! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets fall,
-//! so that a failure comes back with its seed often, not always.
+//! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets
+//! fall, so that a failure comes back with its seed often, not always.
 //!
-//! `CHAOS_SEED` gives the first seed, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other, `CHAOS_NETWORK` is
-//! the only network to use (`proxies` or `namespaces`, which then must be possible).
+//! `CHAOS_SEED` gives the first seed, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other, `CHAOS_NETWORK`
+//! is the only network to use (`proxies` or `namespaces`, which then must be possible).
 //!
 //! Reading order: this file, [`plan`], [`disturber`], [`network`], then the two networks and what is checked.
 
@@ -125,7 +127,8 @@ fn on_own_thread(test: impl FnOnce() + Send + 'static) {
 
 /// For how long a test in this network may begin rounds. `None` if another network is wanted.
 fn share_of_time(network: &str) -> Option<Duration> {
-    // Raw requests, transactions and etcd's client run in each network. The log backup and the election run only behind proxies.
+    // Raw requests, transactions and etcd's client run in each network. The log backup and the election run only behind
+    // proxies.
     let tests = match env::var("CHAOS_NETWORK").ok().as_deref() {
         None => 8,
         Some(only) if only != network => return None,

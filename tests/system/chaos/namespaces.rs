@@ -1,11 +1,12 @@
-//! A network of real interfaces: each process of the cluster sits in a network namespace of its own, all of them and the
-//! test on one bridge.
+//! A network of real interfaces: each process of the cluster sits in a network namespace of its own, all of them and
+//! the test on one bridge.
 //!
 //! Nothing of it has a name outside of the test: the test's thread leaves the machine's namespace for one without a
 //! name, in which the bridge is, and holds the others by open files. When the test and its processes have ended, in any
 //! way, the kernel takes all of it down.
 //!
-//! - A *cut* gives the receiver a hardware address on the sender's side that no interface has: packets leave and are lost.
+//! - A *cut* gives the receiver a hardware address on the sender's side that no interface has: packets leave and are
+//!   lost.
 //! - *Isolating* takes the link down.
 //! - *Slow* is a token bucket that delays packets, and drops them where the queue is too long. Not every kernel has it.
 
@@ -33,8 +34,8 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Moves the calling thread, and those that it starts from now on, into a namespace of its own, and makes another for
-    /// each process. The thread cannot go back: it should be one that ends with the test.
+    /// Moves the calling thread, and those that it starts from now on, into a namespace of its own, and makes another
+    /// for each process. The thread cannot go back: it should be one that ends with the test.
     ///
     /// # Errors
     /// What is missing on this machine, or must not be done here.

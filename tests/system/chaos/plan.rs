@@ -47,8 +47,8 @@ pub enum Fault {
     Jump(usize),
     /// What one sends the other does not arrive. No error is reported.
     Cut { from: Party, to: Party },
-    /// The store and the others lose what they send each other. It still hears of clients and of the coordinator: a leader
-    /// that does not know that there is a new one.
+    /// The store and the others lose what they send each other. It still hears of clients and of the coordinator: a
+    /// leader that does not know that there is a new one.
     Part(Party),
     /// Nothing that it sends or is sent arrives. No error is reported.
     Isolate(Party),
@@ -243,8 +243,9 @@ mod tests {
             kinds.dedup();
             kinds
         };
-        // Four processes can be killed, paused, isolated, slow and reset. All stores can be killed or paused. Each of three
-        // stores can be parted, run while the others are paused, or have its clocks jump. Five parties are cut from four.
+        // Four processes can be killed, paused, isolated, slow and reset. All stores can be killed or paused. Each of
+        // three stores can be parted, run while the others are paused, or have its clocks jump. Five parties are cut
+        // from four.
         assert_eq!(kinds(ABLE).len(), 5 * 4 + 2 + 3 * 3 + 5 * 4);
         assert_eq!(kinds(Abilities { slow: false, reset: false }).len(), 3 * 4 + 2 + 3 * 3 + 5 * 4);
     }

@@ -1,8 +1,8 @@
 //! Clients that each talk to one store, and ask it about every region, whether it leads or not.
 //!
-//! Other clients follow the leader that they know of. These meet a leader that has been replaced and does not know it at
-//! the same time as the new one, which is when stale reads happen. A store that refuses a read is sometimes asked again with
-//! `replica_read`, so that followers serve about a third of the reads.
+//! Other clients follow the leader that they know of. These meet a leader that has been replaced and does not know it
+//! at the same time as the new one, which is when stale reads happen. A store that refuses a read is sometimes asked
+//! again with `replica_read`, so that followers serve about a third of the reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -8,8 +8,8 @@ use std::os::fd::FromRawFd;
 /// The inode of the socket at the `own` end of a connection over the loopback interface. Both ends are compared: the
 /// kernel gives one port to several connections when they lead to different places.
 pub fn inode(own: SocketAddr, other: SocketAddr) -> Option<u64> {
-    // The table takes 10 ms to read. At that cost for each connection, the proxies would never catch up with callers that
-    // give up and connect anew.
+    // The table takes 10 ms to read. At that cost for each connection, the proxies would never catch up with callers
+    // that give up and connect anew.
     ask_kernel(own, other).or_else(|| search_table(own, other))
 }
 

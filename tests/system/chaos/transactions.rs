@@ -1,6 +1,6 @@
-//! A bank and lists by client-go's transactions under the faults of a plan, while regions split, merge and move. The program in
-//! `tests/client_go` judges the history. Old versions live for seconds, so resolve-locks and GC passes run too. Two watchers copy all
-//! keys meanwhile, and one of them is killed again and again.
+//! A bank and lists by client-go's transactions under the faults of a plan, while regions split, merge and move. The
+//! program in `tests/client_go` judges the history. Old versions live for seconds, so resolve-locks and GC passes run
+//! too. Two watchers copy all keys meanwhile, and one of them is killed again and again.
 
 use std::time::Duration;
 

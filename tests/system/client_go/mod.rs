@@ -1,6 +1,6 @@
-//! TiKV's client for Go against a cluster of real processes: what the program in `tests/client_go` checks. Where there is
-//! no Go, or the program's modules cannot be fetched, these tests print that they are skipped. Each builds the program before
-//! its time begins: the first build on a machine takes as long as it takes.
+//! TiKV's client for Go against a cluster of real processes: what the program in `tests/client_go` checks. Where there
+//! is no Go, or the program's modules cannot be fetched, these tests print that they are skipped. Each builds the
+//! program before its time begins: the first build on a machine takes as long as it takes.
 
 pub mod program;
 

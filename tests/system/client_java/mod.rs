@@ -1,6 +1,6 @@
 //! TiKV's client for Java, with its default settings, against a cluster of real processes: what the program in
-//! `tests/client_java` checks. Where there is no Java or no Maven, or the client cannot be fetched, the test prints that it is
-//! skipped. It builds the program before its time begins.
+//! `tests/client_java` checks. Where there is no Java or no Maven, or the client cannot be fetched, the test prints
+//! that it is skipped. It builds the program before its time begins.
 
 pub mod program;
 
@@ -11,7 +11,8 @@ use crate::support;
 use crate::support::foreign;
 use crate::support::{Cluster, ClusterShape};
 
-/// Many threads over the kill of one store, and then of another. Then keys that expire. Then transactions, in a cluster that hosts its coordinator.
+/// Many threads over the kill of one store, and then of another. Then keys that expire. Then transactions, in a cluster
+/// that hosts its coordinator.
 #[test]
 fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
     let Some(program) = Program::build() else { return };

@@ -1,4 +1,5 @@
-//! The programs of `docs/clients.md`, each against a new server that the page's own command starts. Only the addresses change.
+//! The programs of `docs/clients.md`, each against a new server that the page's own command starts. Only the addresses
+//! change.
 //!
 //! The programs in Go and Java take seconds to build, so only `make clients` runs them.
 

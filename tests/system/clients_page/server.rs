@@ -72,9 +72,11 @@ impl Server {
         run(&words, "")
     }
 
-    /// Runs a program of the page. It must print `apple` among the lines of its log, and the server must have that value.
+    /// Runs a program of the page. It must print `apple` among the lines of its log, and the server must have that
+    /// value.
     pub async fn expect_apple(&self, program: impl Fn() -> Command) {
-        // The programs keep their clients' default timeouts, which a busy machine can miss. No other failure is repeated.
+        // The programs keep their clients' default timeouts, which a busy machine can miss. No other failure is
+        // repeated.
         let (status, said) = until("the program ends without a timeout", async || {
             let (status, said) = Program::run(program(), "").end();
             let is_late = !status.success() && TIMEOUTS.iter().any(|words| said.contains(words));

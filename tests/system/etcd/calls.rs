@@ -1,4 +1,5 @@
-//! Calls of etcd's API in either protocol. Requests and answers are JSON in the gateway's form, so that tests need only one of each.
+//! Calls of etcd's API in either protocol. Requests and answers are JSON in the gateway's form, so that tests need only
+//! one of each.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

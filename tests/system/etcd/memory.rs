@@ -55,7 +55,8 @@ fn streams_that_are_not_read_make_way() {
         let later = healthy.put("later", &value).await;
         assert_eq!(revisions(&read.next().await.unwrap()), [later]);
 
-        // The client's connection takes 32 answers, and the server keeps 4. So the server must have ended the other streams.
+        // The client's connection takes 32 answers, and the server keeps 4. So the server must have ended the other
+        // streams.
         let least = STREAMS - 40;
         until("the server ends unread streams", async || {
             let ended = fronts.cluster.metric(0, "raftyard_etcd_failures_total{reason=\"bound\"").await as usize;

@@ -1,5 +1,5 @@
-//! The etcd port: against a real etcd as the model, under etcd's own tools, under Kubernetes and Patroni, and at its bounds.
-//! Without `etcd`, `etcdctl` or `curl` the tests that need them print that they skip.
+//! The etcd port: against a real etcd as the model, under etcd's own tools, under Kubernetes and Patroni, and at its
+//! bounds. Without `etcd`, `etcdctl` or `curl` the tests that need them print that they skip.
 
 mod bounds;
 mod calls;

@@ -1,4 +1,5 @@
-//! A real etcd as the model: the same random requests go to both, and the answers agree but for the numbers of revisions.
+//! A real etcd as the model: the same random requests go to both, and the answers agree but for the numbers of
+//! revisions.
 //!
 //! `RAFTYARD_ETCD_SEED` and `RAFTYARD_ETCD_CALLS` choose another run.
 
@@ -35,7 +36,8 @@ fn translate(value: &mut Value, change: &impl Fn(&str, i64) -> i64) {
     }
 }
 
-/// Removes what may differ: the ids of members, the time that a lease has left, and the order of lists that etcd takes from a map.
+/// Removes what may differ: the ids of members, the time that a lease has left, and the order of lists that etcd takes
+/// from a map.
 fn normalise(mut answer: Value) -> Value {
     if let Some(header) = answer.get_mut("header") {
         *header = header["revision"].take();
@@ -125,8 +127,8 @@ impl Comparison {
     }
 }
 
-/// The events of a stream up to a revision, and its other answers. How events are divided among answers may differ, and we send
-/// those of one revision in the order of their keys.
+/// The events of a stream up to a revision, and its other answers. How events are divided among answers may differ, and
+/// we send those of one revision in the order of their keys.
 async fn history(mut answers: Answers, last: i64) -> Vec<Value> {
     let mut seen = Vec::<Value>::new();
     let revision = |event: &Value| number(&event["kv"]["mod_revision"]);

@@ -81,7 +81,8 @@ impl Requests {
         range
     }
 
-    /// With two faults in one request, etcd and we may name different ones. So only a request of its own has a wrong lease.
+    /// With two faults in one request, etcd and we may name different ones. So only a request of its own has a wrong
+    /// lease.
     fn put(&mut self, is_alone: bool) -> Value {
         let mut put = json!({ "key": self.key() });
         match self.rng.below(12) {
@@ -98,7 +99,8 @@ impl Requests {
         put
     }
 
-    /// etcd lets a Txn write a key twice if a delete has no end, and then sends two events for it. We send the last one.
+    /// etcd lets a Txn write a key twice if a delete has no end, and then sends two events for it. We send the last
+    /// one.
     fn delete(&mut self, is_alone: bool) -> Value {
         let mut delete = json!({ "key": self.key() });
         self.maybe(&mut delete, 3, "range_end", |this| {

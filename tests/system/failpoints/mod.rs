@@ -1,8 +1,8 @@
 //! Processes that die at a fail point, in the middle of what must be whole after a restart, with RocksDB underneath.
 //!
-//! A fail point is a named place in the code (`fail_point!`); builds for users hold none. Each test runs a part of itself in
-//! a process of its own that kills itself there, and looks at what a restart makes of the disk. The tests find the points
-//! in the sources, so a new one among the old is died at without another word.
+//! A fail point is a named place in the code (`fail_point!`); builds for users hold none. Each test runs a part of
+//! itself in a process of its own that kills itself there, and looks at what a restart makes of the disk. The tests
+//! find the points in the sources, so a new one among the old is died at without another word.
 //!
 //! Reading order: [`child`], then [`embedded`], [`joining`], [`coordinating`].
 

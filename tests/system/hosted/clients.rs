@@ -1,5 +1,6 @@
-//! The loads of TiKV's three clients while each server is killed or paused in turn. `make test` runs the raw load of tikv-client;
-//! `chaos` has client-go's transactions on such a cluster. `make chaos` runs all loads, with and without TLS.
+//! The loads of TiKV's three clients while each server is killed or paused in turn. `make test` runs the raw load of
+//! tikv-client; `chaos` has client-go's transactions on such a cluster. `make chaos` runs all loads, with and without
+//! TLS.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -68,7 +69,8 @@ fn transactions_of_tikv_client() {
         is_over.store(true, Ordering::Relaxed);
         let transfers: u64 = tellers.join_all().await.into_iter().sum();
         let client = TransactionClient::new_with_config(cluster.endpoints(), cluster.tikv_config()).await.unwrap();
-        // This client cannot resolve a lock whose primary was never written, but for this call. The same holds against TiKV.
+        // This client cannot resolve a lock whose primary was never written, but for this call. The same holds against
+        // TiKV.
         until("the tellers' locks are gone", async || {
             let clean =
                 async { client.cleanup_locks(.., &client.current_timestamp().await?, Default::default()).await };

@@ -1,4 +1,5 @@
-//! The first minutes with servers: certificates, the line that says how to connect, the choice of the kind, and the ids of stores.
+//! The first minutes with servers: certificates, the line that says how to connect, the choice of the kind, and the ids
+//! of stores.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

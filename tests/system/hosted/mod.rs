@@ -1,5 +1,5 @@
-//! Servers that host their coordinator: how they become a cluster, and what clients see while one of them is away. The move of a
-//! single coordinator is in `moves`.
+//! Servers that host their coordinator: how they become a cluster, and what clients see while one of them is away. The
+//! move of a single coordinator is in `moves`.
 //!
 //! Reading order: [`first_use`], [`founding`], [`turns`], [`clients`].
 

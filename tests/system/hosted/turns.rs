@@ -12,8 +12,8 @@ use crate::support::wait::until;
 
 /// A key of each region of the default shape. No load writes them.
 const KEYS: [&str; 6] = ["a?", "e?", "i?", "n?", "s?", "x?"];
-/// A client may wait for a paused server without end. Each further attempt gets twice the time: new clients open many connections,
-/// which takes seconds with TLS on a busy machine.
+/// A client may wait for a paused server without end. Each further attempt gets twice the time: new clients open many
+/// connections, which takes seconds with TLS on a busy machine.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a server stays away in `make chaos`: longer than the deadlines of the clients.
@@ -26,7 +26,8 @@ pub enum Fault {
     Pause,
 }
 
-/// Does it to each server. Prints the times until TiKV's client had a timestamp, and until it had an answer of every region.
+/// Does it to each server. Prints the times until TiKV's client had a timestamp, and until it had an answer of every
+/// region.
 ///
 /// # Panics
 /// When timestamps go back.

@@ -1,5 +1,5 @@
-//! Much data, written once: each value can be worked out from its key, so that all of it can be checked and none of it has
-//! to be kept. It has a column family to itself.
+//! Much data, written once: each value can be worked out from its key, so that all of it can be checked and none of it
+//! has to be kept. It has a column family to itself.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

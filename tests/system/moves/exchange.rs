@@ -17,7 +17,8 @@ use crate::support::{Cluster, http};
 
 /// How many stores come, and how many leave, at each exchange.
 const EXCHANGED: usize = 2;
-/// Peers that are moved while there are five stores. `make test` takes half of these moves, and of the merges and kills beside them.
+/// Peers that are moved while there are five stores. `make test` takes half of these moves, and of the merges and kills
+/// beside them.
 const MOVES: usize = 12;
 /// Regions that end in their neighbours meanwhile. Each is cut again.
 const MERGES: usize = 4;
@@ -87,8 +88,8 @@ async fn exchange_some(
         placement.let_leave(*store).await;
     }
     killer.until(&mut cluster.stores, KILLS, placement.settled_on(&staying)).await;
-    // A peer whose store was killed before it was told that it is no member any more asks when it has missed a leader for
-    // half a minute: it must live that long.
+    // A peer whose store was killed before it was told that it is no member any more asks when it has missed a leader
+    // for half a minute: it must live that long.
     let gone = async {
         for store in &leaving {
             placement.gone(*store).await;

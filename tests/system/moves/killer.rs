@@ -30,7 +30,8 @@ impl Killer {
         self.kills
     }
 
-    /// Kills until something is reached, and so many times at least. All serve when it returns, but those that have left.
+    /// Kills until something is reached, and so many times at least. All serve when it returns, but those that have
+    /// left.
     pub async fn until<T>(&mut self, stores: &mut [Process], at_least: u32, goal: impl Future<Output = T>) -> T {
         let (mut goal, enough) = (pin!(goal), self.kills + at_least);
         let mut reached = None;
@@ -60,8 +61,8 @@ impl Killer {
         tokio::time::sleep(self.milliseconds(100, 1500)).await;
     }
 
-    /// Starts a store if it does not run, and waits until it serves. One that left while it was down ends by itself, and one
-    /// that left later says so.
+    /// Starts a store if it does not run, and waits until it serves. One that left while it was down ends by itself,
+    /// and one that left later says so.
     async fn serves_or_left(&self, store: &mut Process) {
         let what = format!("{} serves", store.name);
         let (placement, name) = (&self.placement, store.name.clone());

@@ -2,12 +2,13 @@
 //!
 //! - the history of what the clients saw is linearizable, and everything that was acknowledged is there;
 //! - in the end every region has its three voters where they should be, and no other store holds any of it;
-//! - no process has panicked, and no replica differed from the others when they were compared, which they are all the time.
+//! - no process has panicked, and no replica differed from the others when they were compared, which they are all the
+//!   time.
 //!
 //! `CHAOS_SEED` gives the seed of who is killed when, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other.
 //!
-//! Reading order: this file, [`placement`], [`killer`], then the tests: [`exchange`], [`growth`], [`shrinking`], [`wiped`],
-//! [`move_in`], and those that need a binary of another version: [`upgrade`], [`upgrade_hosted`].
+//! Reading order: this file, [`placement`], [`killer`], then the tests: [`exchange`], [`growth`], [`shrinking`],
+//! [`wiped`], [`move_in`], and those that need a binary of another version: [`upgrade`], [`upgrade_hosted`].
 
 mod bulk;
 mod ending;

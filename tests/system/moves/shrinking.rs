@@ -21,8 +21,8 @@ const LOAD_BYTES: u64 = 40 << 20;
 const WRITERS: u64 = 8;
 /// A region with more keys is none to merge. Each has three times as many before its data are deleted.
 const SMALL_KEYS: u64 = 33;
-/// About the size of the regions that a queue makes. The coordinator is told of whole MiB, at least one: two empty regions
-/// fit into one.
+/// About the size of the regions that a queue makes. The coordinator is told of whole MiB, at least one: two empty
+/// regions fit into one.
 const REGION_BYTES: u64 = 1_600 << 10;
 /// Pairs that go through the queue: forty-five regions' worth.
 const QUEUED_PAIRS: u64 = 600 * PAIRS_PER_WRITE;

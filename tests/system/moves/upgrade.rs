@@ -1,5 +1,6 @@
 //! A cluster of a released version that becomes one of this version: one process after the other, under a load. And a
-//! coordinator of this version that balances stores of the released version, and then makes way for the released one again.
+//! coordinator of this version that balances stores of the released version, and then makes way for the released one
+//! again.
 
 use std::path::Path;
 
@@ -23,7 +24,8 @@ const MERGES: usize = 3;
 /// Where regions are cut, one key at each step.
 const CUTS: [&str; 5] = ["b", "f", "k", "p", "t"];
 
-/// Upgrades a cluster whose processes are begun with the program of a released version. The seed says which process comes when.
+/// Upgrades a cluster whose processes are begun with the program of a released version. The seed says which process
+/// comes when.
 pub async fn one_by_one(seed: u64, released: &Path) {
     let mut rng = Rng::new(seed);
     // Stores that were away for a moment are behind the logs of the others, so that snapshots go both ways.
@@ -97,7 +99,8 @@ fn copy_out(cluster: &Cluster) -> Result<String, String> {
     cluster.ctl(&["backup", "create", tempfile::tempdir().unwrap().path().to_str().unwrap()])
 }
 
-/// Upgrades the coordinator alone, lets its schedulers work on the released stores, and goes back to the released coordinator.
+/// Upgrades the coordinator alone, lets its schedulers work on the released stores, and goes back to the released
+/// coordinator.
 pub async fn coordinator_and_back(released: &Path) {
     let split_keys = ('b'..='z').step_by(2).map(String::from).collect();
     let shape = ClusterShape { split_keys, ..restless() };

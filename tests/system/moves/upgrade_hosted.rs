@@ -1,6 +1,6 @@
-//! Servers of a released version that host their coordinator are upgraded one by one, under a load. Each version leads the
-//! coordinator and the regions of a mixed cluster, and the first server goes back once. Then the upgrade is ended, store by store.
-//! A raw cluster turns TTL on in the same way.
+//! Servers of a released version that host their coordinator are upgraded one by one, under a load. Each version leads
+//! the coordinator and the regions of a mixed cluster, and the first server goes back once. Then the upgrade is ended,
+//! store by store. A raw cluster turns TTL on in the same way.
 
 use std::path::Path;
 
@@ -64,7 +64,8 @@ async fn turn_ttl_on(cluster: &mut Cluster, seed: u64) {
     println!("TTL is on, and the cluster is healthy");
 }
 
-/// client-go runs a bank and lists, and judges their history. Old versions live for seconds, so both versions collect them.
+/// client-go runs a bank and lists, and judges their history. Old versions live for seconds, so both versions collect
+/// them.
 pub async fn transactional(seed: u64, released: &Path, client: &Program) {
     let split_keys = ["account/08", "account/16", "list/", "list/06"].map(String::from).to_vec();
     let shape = ClusterShape { split_keys, ..restless().transactional() }.setting("GC__LIFE_TIME", "3s");
@@ -74,7 +75,8 @@ pub async fn transactional(seed: u64, released: &Path, client: &Program) {
     check_logs(&cluster);
 }
 
-/// A watch begins when only the first server knows watches. It waits for the others, and then has all changes since its start.
+/// A watch begins when only the first server knows watches. It waits for the others, and then has all changes since its
+/// start.
 pub async fn watched(released: &Path, program: &Program) {
     let split_keys = ["account/08", "account/16", "list/", "list/06"].map(String::from).to_vec();
     let mut cluster = start(ClusterShape { split_keys, ..ClusterShape::default().transactional() }, released).await;

@@ -19,8 +19,8 @@ use crate::support::process::Process;
 /// What a store says whose address belongs to another.
 const TAKEN: &str = "belongs to store";
 
-/// Three stores and a spare one. One of the three is wiped; the spare one takes its place, and later the wiped one, come
-/// back as another, takes the place of a second one that is lost for good.
+/// Three stores and a spare one. One of the three is wiped; the spare one takes its place, and later the wiped one,
+/// come back as another, takes the place of a second one that is lost for good.
 pub async fn store() {
     let mut cluster = Cluster::start(restless().setting("RAFTSTORE__MAX_PEER_DOWN_MS", 1000)).await;
     let placement = Placement::of(&cluster).await;
@@ -32,7 +32,8 @@ pub async fn store() {
     cluster.add_store().await;
 
     wipe(&mut cluster.stores[0]);
-    // Its id, its votes and its data were one. With the address alone it is a new store, and must not pass for the old one (D14).
+    // Its id, its votes and its data were one. With the address alone it is a new store, and must not pass for the old
+    // one (D14).
     refused(&mut cluster.stores[0]).await;
     let others = placement.ids(&cluster.stores[1..]).await;
     placement.settled_on(&others).await;

@@ -1,12 +1,12 @@
-//! A disk whose power can be cut: an ext4 of which a copy can be taken at any moment, with all that was written to it by then and
-//! nothing else.
+//! A disk whose power can be cut: an ext4 of which a copy can be taken at any moment, with all that was written to it
+//! by then and nothing else.
 //!
-//! The ext4 lies in a file on an XFS, and the XFS lies in a file as well. XFS copies a file at once, by reference, and holds up all
-//! writes to the file meanwhile. So a copy holds exactly the pages that the ext4 had sent to its disk; the other pages are lost, as
-//! a machine's memory is.
+//! The ext4 lies in a file on an XFS, and the XFS lies in a file as well. XFS copies a file at once, by reference, and
+//! holds up all writes to the file meanwhile. So a copy holds exactly the pages that the ext4 had sent to its disk; the
+//! other pages are lost, as a machine's memory is.
 //!
-//! Mounts take loop devices that the kernel gives back when they are unmounted. `make power-cuts` runs the test in a mount namespace
-//! of its own, so that nothing is left behind even when the test is killed.
+//! Mounts take loop devices that the kernel gives back when they are unmounted. `make power-cuts` runs the test in a
+//! mount namespace of its own, so that nothing is left behind even when the test is killed.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

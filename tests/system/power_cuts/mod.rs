@@ -1,7 +1,9 @@
-//! Power cuts of a whole cluster: a coordinator and three stores write to one disk, of which copies are taken all the while, as the
-//! power's end at that moment would leave it. On each copy the cluster must start, and have every write that was acknowledged by then.
+//! Power cuts of a whole cluster: a coordinator and three stores write to one disk, of which copies are taken all the
+//! while, as the power's end at that moment would leave it. On each copy the cluster must start, and have every write
+//! that was acknowledged by then.
 //!
-//! `make power-cuts` runs this. It needs root, for mounts, and a file system that copies files at once (XFS, `mkfs.xfs`).
+//! `make power-cuts` runs this. It needs root, for mounts, and a file system that copies files at once (XFS,
+//! `mkfs.xfs`).
 
 mod disk;
 

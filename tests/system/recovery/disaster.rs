@@ -76,7 +76,8 @@ pub async fn write(cluster: &Cluster, value: &str) {
     }
 }
 
-/// What a store tells about the recoveries that it has seen: the banned stores, and the number of recovery-fenced replicas.
+/// What a store tells about the recoveries that it has seen: the banned stores, and the number of recovery-fenced
+/// replicas.
 pub async fn traces(store: &Process) -> (Value, Value) {
     let status = until("the store answers", async || http::json(&store.status_address, "/status?vitals").await).await;
     (status["vitals"]["banned"].clone(), status["vitals"]["cordoned"].clone())

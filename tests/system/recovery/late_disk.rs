@@ -1,4 +1,5 @@
-//! A failed store's disk turns up after the recovery, with writes that the survivor has missed. The steps are those of the manual.
+//! A failed store's disk turns up after the recovery, with writes that the survivor has missed. The steps are those of
+//! the manual.
 
 use std::fs;
 

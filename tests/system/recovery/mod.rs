@@ -1,6 +1,7 @@
 //! `raftyard ctl recover` against real stores that have lost their quorum.
 //!
-//! `make test` runs the first test. Each test waits ten seconds for the silence of the failed stores, so `make chaos` runs the others.
+//! `make test` runs the first test. Each test waits ten seconds for the silence of the failed stores, so `make chaos`
+//! runs the others.
 //!
 //! Reading order: this file, [`disaster`], then [`two_of_three`], [`three_of_five`], [`interrupted`], [`late_disk`] and
 //! [`released`].

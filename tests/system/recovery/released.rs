@@ -1,4 +1,5 @@
-//! A cluster of the released version loses two of three stores. Its processes are upgraded one by one, as the command asks.
+//! A cluster of the released version loses two of three stores. Its processes are upgraded one by one, as the command
+//! asks.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Three of five stores are lost at once. One region keeps its quorum, one has no replica left, and the others have one.
+//! Three of five stores are lost at once. One region keeps its quorum, one has no replica left, and the others have
+//! one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! Two of three stores are lost under load. The second one dies after the first, so the survivor has each acknowledged write.
+//! Two of three stores are lost under load. The second one dies after the first, so the survivor has each acknowledged
+//! write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -86,7 +87,8 @@ pub async fn raw(mut shape: ClusterShape) {
     page.check(&page.read(&client).await).unwrap();
 }
 
-/// Moves money from one account to the next. Gives the sum of all accounts, and the number of transfers before this one.
+/// Moves money from one account to the next. Gives the sum of all accounts, and the number of transfers before this
+/// one.
 async fn transfer(txn: Transaction, from: usize) -> Result<(i64, i64), txn::Error> {
     let number = async |key: &'static str| {
         let value = txn.get(key).await?;
@@ -104,7 +106,8 @@ async fn transfer(txn: Transaction, from: usize) -> Result<(i64, i64), txn::Erro
     Ok((balances.iter().sum(), transfers))
 }
 
-/// The interrupted transactions leave locks behind. The coordinator's leader only stands still, and goes on after the recovery.
+/// The interrupted transactions leave locks behind. The coordinator's leader only stands still, and goes on after the
+/// recovery.
 pub async fn transactional() {
     let mut cluster = Cluster::start(ClusterShape::default().hosted().transactional()).await;
     let (failed, client) = (Failed::at(&cluster, &[1, 2]).await, client::layer::transactions(cluster.pd().await));

@@ -112,7 +112,8 @@ fn a_disk_that_was_lost_before_is_refused() {
     drop(lost);
 }
 
-/// The program of that time had members in different processes. Its regions have merged, and member 4 has replaced member 3.
+/// The program of that time had members in different processes. Its regions have merged, and member 4 has replaced
+/// member 3.
 #[test]
 fn members_go_on_after_merges_and_a_replacement() {
     let (data, port) = (unpack("format-1/members"), testkit::ports::free_port());

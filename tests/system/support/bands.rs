@@ -45,7 +45,8 @@ fn is_within_band(counts: impl Iterator<Item = u32> + Clone) -> bool {
     highest - lowest <= 1.0 + BAND * (highest + lowest) / 2.0
 }
 
-/// The shares, if all regions are complete on these stores, replicas and leaders are within the bands, and no operator runs.
+/// The shares, if all regions are complete on these stores, replicas and leaders are within the bands, and no operator
+/// runs.
 pub async fn check(placement: &Placement, stores: &BTreeSet<StoreId>) -> Result<Shares, String> {
     // Operators come first: the routes then show the result of each operator that has ended.
     let running = placement.operators().await?;

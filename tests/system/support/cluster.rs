@@ -273,7 +273,8 @@ impl Cluster {
         (seen[0], seen[99])
     }
 
-    /// Which store (by its place in [`stores`](Self::stores)) leads each region, in key order, as the coordinator knows.
+    /// Which store (by its place in [`stores`](Self::stores)) leads each region, in key order, as the coordinator
+    /// knows.
     pub async fn leaders(&self) -> Vec<(KeyRange, usize)> {
         let pd = self.pd().await;
         let addresses = store_addresses(&pd).await.unwrap();
@@ -340,8 +341,9 @@ impl Cluster {
                     let status = http::json(address, &path).await?;
                     applied.push((status["applied_index"].as_u64(), status["last_index"].as_u64()));
                 }
-                // Consistency checks append entries all the time, and a follower learns of a commit with the next entry. So the
-                // goal is the end of the longest log at the first look, unless a new leader has cut that log since.
+                // Consistency checks append entries all the time, and a follower learns of a commit with the next
+                // entry. So the goal is the end of the longest log at the first look, unless a new leader has cut that
+                // log since.
                 let longest =
                     applied.iter().map(|(_, last)| *last).max().flatten().ok_or("no store tells a last index")?;
                 let goal = goals.entry(route.descriptor.id).or_insert(longest);

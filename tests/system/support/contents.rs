@@ -10,7 +10,8 @@ use types::{ColumnFamily, KeyRange, RegionDescriptor};
 
 use crate::support::process::Process;
 
-/// The users' data and the regions of a store. Data of removed peers that the next start would clear are not among them.
+/// The users' data and the regions of a store. Data of removed peers that the next start would clear are not among
+/// them.
 pub struct Contents {
     pairs: BTreeMap<(Family, Bytes), Bytes>,
     regions: Vec<RegionDescriptor>,

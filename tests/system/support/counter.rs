@@ -1,9 +1,9 @@
 //! A counter that many tasks raise by compare-and-swap.
 //!
-//! Its value is the list of its increments, each named by its task and a number: the count is the length of the list, and a
-//! task whose request ended unknown, or was sent twice by the client, finds out from the list whether it was counted.
-//! A request that is repeated cannot count twice: the list grows only, so of two requests that expect the same list one
-//! alone can succeed, and one that expects a longer list is only sent when the increment is not in it.
+//! Its value is the list of its increments, each named by its task and a number: the count is the length of the list,
+//! and a task whose request ended unknown, or was sent twice by the client, finds out from the list whether it was
+//! counted. A request that is repeated cannot count twice: the list grows only, so of two requests that expect the same
+//! list one alone can succeed, and one that expects a longer list is only sent when the increment is not in it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,8 +22,8 @@ pub struct Contention {
     pub swapped: u64,
     /// Another client was faster.
     pub refused: u64,
-    /// Requests that said they did nothing, of increments that the list had nevertheless: the client had sent them twice,
-    /// or an attempt before had ended unknown.
+    /// Requests that said they did nothing, of increments that the list had nevertheless: the client had sent them
+    /// twice, or an attempt before had ended unknown.
     pub own_seen: u64,
     pub unknown: u64,
 }

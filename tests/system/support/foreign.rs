@@ -1,7 +1,8 @@
-//! Programs in other languages, which use a cluster through TiKV's clients and say whether the cluster kept its promises.
+//! Programs in other languages, which use a cluster through TiKV's clients and say whether the cluster kept its
+//! promises.
 //!
-//! A line `harness: kill ADDRESS` or `harness: restart ADDRESS` on such a program's standard output asks for something that
-//! is done to the cluster's processes; a line `done` on its standard input answers. Its log is its standard error.
+//! A line `harness: kill ADDRESS` or `harness: restart ADDRESS` on such a program's standard output asks for something
+//! that is done to the cluster's processes; a line `done` on its standard input answers. Its log is its standard error.
 //! The line `harness: disturb` leaves the cluster to the test, while the program's load goes on.
 
 use std::fs::{self, File};

@@ -1,16 +1,19 @@
 //! Clients that read and write registers, and take down what they see.
 //!
-//! tikv-client sends a put again when its answer got lost, as it does when a store is killed: one call can then take effect
-//! twice, and with another writer's value in between the first one comes back. No store could help that, so there are
-//! two kinds of workers:
+//! tikv-client sends a put again when its answer got lost, as it does when a store is killed: one call can then take
+//! effect twice, and with another writer's value in between the first one comes back. No store could help that, so
+//! there are two kinds of workers:
 //!
-//! - One half writes as programs do, with the client's repetitions, each to registers of its own. No reader can tell twice from
-//!   once there, unless something takes effect after its call has ended; and that nothing does is what is checked.
-//! - The other half writes to registers that they share, and sends each write once. An error leaves its outcome unknown.
+//! - One half writes as programs do, with the client's repetitions, each to registers of its own. No reader can tell
+//!   twice from once there, unless something takes effect after its call has ended; and that nothing does is what is
+//!   checked.
+//! - The other half writes to registers that they share, and sends each write once. An error leaves its outcome
+//!   unknown.
 //!
-//! Batches are another matter: where tikv-client 0.4 fails to look up the region of some keys, it drops them and calls the
-//! batch written. A test that takes the coordinator away has them written by our own client instead, once each. And its scans
-//! are wrong in the last region, wherever that begins: a test that splits regions has them done by our own client, too.
+//! Batches are another matter: where tikv-client 0.4 fails to look up the region of some keys, it drops them and calls
+//! the batch written. A test that takes the coordinator away has them written by our own client instead, once each. And
+//! its scans are wrong in the last region, wherever that begins: a test that splits regions has them done by our own
+//! client, too.
 
 // Each of the tests that share this uses a part of it.
 use std::collections::BTreeMap;
@@ -84,8 +87,8 @@ impl Load {
         Self::begin(clients, workers, batches, None, Duration::ZERO)
     }
 
-    /// The same for regions that come and go: `ours`, which must not repeat writes of unknown outcome, writes the batches
-    /// and scans.
+    /// The same for regions that come and go: `ours`, which must not repeat writes of unknown outcome, writes the
+    /// batches and scans.
     pub fn start_on_moving_regions(clients: &[RawClient], workers: u64, ours: &client::RawClient) -> Self {
         Self::begin(clients, workers, Some(ours), Some(ours), settings::pause())
     }

@@ -1,5 +1,5 @@
-//! Asks where keys lie in the ways of the newest clients, `BatchScanRegions` and `QueryRegion`, over and over while regions split
-//! and move. No client that these tests run uses them.
+//! Asks where keys lie in the ways of the newest clients, `BatchScanRegions` and `QueryRegion`, over and over while
+//! regions split and move. No client that these tests run uses them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -127,8 +127,8 @@ impl Asker {
         assert_eq!([answer.key_id_map.len(), answer.prev_key_id_map.len()], [keys.len(); 2]);
         let ids = answer.regions_by_id.keys().copied().collect();
         let again = self.ask(QueryRegionRequest { header: Some(self.header.clone()), ids, ..Default::default() }).await;
-        // While a split is reported, the parent may answer for what it has lost already, as it was. That is no region that
-        // others could lie beside.
+        // While a split is reported, the parent may answer for what it has lost already, as it was. That is no region
+        // that others could lie beside.
         let is_current = |region: &&metapb::Region| found(&again, region.id) == Some(*region);
         for (at, key) in keys.iter().enumerate() {
             let region = found(&answer, answer.key_id_map[at]);

@@ -1,5 +1,5 @@
-//! Network namespaces without a name outside of the test, each with an interface on one bridge. When the test and its processes have
-//! ended, in any way, the kernel takes all of it down.
+//! Network namespaces without a name outside of the test, each with an interface on one bridge. When the test and its
+//! processes have ended, in any way, the kernel takes all of it down.
 
 use std::fs::File;
 use std::io;
@@ -44,8 +44,8 @@ impl Namespace {
     }
 }
 
-/// Moves the calling thread, and those that it starts from now on, into a namespace with a bridge. The thread cannot go back: it should
-/// be one that ends with the test.
+/// Moves the calling thread, and those that it starts from now on, into a namespace with a bridge. The thread cannot go
+/// back: it should be one that ends with the test.
 ///
 /// # Errors
 /// What is missing on this machine, or must not be done here.

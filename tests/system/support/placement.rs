@@ -25,8 +25,8 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Of a cluster, with nothing between a region and its next place: no limit of the peers that a store gets and loses in
-    /// a minute, and none of what is used of the disk, which is the machine's.
+    /// Of a cluster, with nothing between a region and its next place: no limit of the peers that a store gets and
+    /// loses in a minute, and none of what is used of the disk, which is the machine's.
     pub async fn of(cluster: &Cluster) -> Self {
         let placement = Self::unchanged(cluster).await;
         placement.configure(json!({ "store-limit": 10_000, "low-space-ratio": 1 })).await;
@@ -48,7 +48,8 @@ impl Placement {
         said
     }
 
-    /// Pauses all schedulers, and waits until their operators have ended. From then on only people and checkers move regions.
+    /// Pauses all schedulers, and waits until their operators have ended. From then on only people and checkers move
+    /// regions.
     pub async fn pause_schedulers(&self) {
         self.ctl(&["scheduler", "pause", "all"], "");
         until("the operators of the schedulers have ended", async || match self.operators().await? {
@@ -98,7 +99,8 @@ impl Placement {
         operators.as_array().map(Vec::len).ok_or_else(|| format!("operators are {operators}"))
     }
 
-    /// The operators under way and the last ones that ended, for a person who wonders why a region is not where it should be.
+    /// The operators under way and the last ones that ended, for a person who wonders why a region is not where it
+    /// should be.
     pub async fn records(&self) -> String {
         let mut told = String::new();
         for path in ["/operators", "/operators/records"] {
@@ -327,7 +329,8 @@ impl Placement {
         .await;
     }
 
-    /// Waits until all keys are in regions that each have a leader and three voters, and no other member, on the wanted stores.
+    /// Waits until all keys are in regions that each have a leader and three voters, and no other member, on the wanted
+    /// stores.
     pub async fn settled_on(&self, wanted: &BTreeSet<StoreId>) {
         until("every region is fully replicated", async || {
             let routes = self.routes().await?;

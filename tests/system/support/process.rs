@@ -367,7 +367,8 @@ fn before_exec(limits: Limits, namespace: Option<RawFd>) -> io::Result<()> {
     Ok(())
 }
 
-/// Moves the calling thread into a network namespace. Makes one system call, so that it may be called between fork and exec.
+/// Moves the calling thread into a network namespace. Makes one system call, so that it may be called between fork and
+/// exec.
 pub fn enter_namespace(namespace: RawFd) -> io::Result<()> {
     // SAFETY: a plain system call.
     let result = unsafe { libc::setns(namespace, libc::CLONE_NEWNET) };

@@ -33,8 +33,8 @@ pub fn short_or_long<T>(short: T, long: T) -> T {
     if is_long() { long } else { short }
 }
 
-/// The pause between two requests of a client that works beside moves. Without it the clients take most of two cores, and the moves
-/// take twice as long. `make chaos` has that time.
+/// The pause between two requests of a client that works beside moves. Without it the clients take most of two cores,
+/// and the moves take twice as long. `make chaos` has that time.
 pub fn pause() -> Duration {
     if number("CHAOS_SEED").is_some() { Duration::ZERO } else { Duration::from_millis(20) }
 }
@@ -48,7 +48,8 @@ pub fn released() -> Option<PathBuf> {
     released.map(PathBuf::from)
 }
 
-/// Whether a released program is of version 0.1, which has no hosted coordinator, schedulers, transactions, backups or recovery.
+/// Whether a released program is of version 0.1, which has no hosted coordinator, schedulers, transactions, backups or
+/// recovery.
 pub fn is_first_version(program: &Path) -> bool {
     let version = Command::new(program).arg("--version").output().unwrap().stdout;
     String::from_utf8_lossy(&version).contains(" 0.1.")

@@ -1,6 +1,7 @@
 //! `raftyard ctl watch` as a process that is killed and started again, and the copy of all keys that its lines build.
 //!
-//! Each line names the value that it replaces. So the copy notices a change that was skipped, also if a later one has overwritten it.
+//! Each line names the value that it replaces. So the copy notices a change that was skipped, also if a later one has
+//! overwritten it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -121,7 +122,8 @@ impl Watcher {
         child.wait().unwrap();
     }
 
-    /// Compares the copy with a scan at its last mark. An error means that there is no mark, or that the scan has failed.
+    /// Compares the copy with a scan at its last mark. An error means that there is no mark, or that the scan has
+    /// failed.
     ///
     /// # Panics
     /// When they differ.

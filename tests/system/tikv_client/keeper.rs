@@ -1,8 +1,8 @@
 //! Spans of keys, each used by one task alone, which knows what every request must answer.
 //!
-//! Each task has a client of its own. tikv-client 0.4 looks a scanned region up twice, by its key and then by its id, and goes
-//! on at the end that it was told first: when another task learns of a split in between, keys are left out, regardless of the
-//! server does.
+//! Each task has a client of its own. tikv-client 0.4 looks a scanned region up twice, by its key and then by its id,
+//! and goes on at the end that it was told first: when another task learns of a split in between, keys are left out,
+//! regardless of the server does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use types::seed::Rng;
 use crate::support::Cluster;
 use crate::support::wait::until;
 
-/// The first letters of the spans: all regions of the default shape have one, but the last, which tikv-client cannot scan.
+/// The first letters of the spans: all regions of the default shape have one, but the last, which tikv-client cannot
+/// scan.
 const LETTERS: [&str; 8] = ["a", "c", "e", "g", "i", "n", "s", "u"];
 const KEYS: u64 = 48;
 /// Most keys of one batch or of one deleted range: several regions' once the span is split.

@@ -1,7 +1,7 @@
 //! The client crate of the TiKV project, as it is published, against three store processes and a coordinator process.
 //!
-//! What its own scans cannot do reliably (an open end, an end behind the last region's start, backwards), and what it has
-//! no call for (checksums), is asked by the client over our own stubs.
+//! What its own scans cannot do reliably (an open end, an end behind the last region's start, backwards), and what it
+//! has no call for (checksums), is asked by the client over our own stubs.
 
 mod keeper;
 mod transactions;
@@ -273,8 +273,8 @@ fn nothing_acknowledged_is_lost_while_stores_are_killed() {
     });
 }
 
-/// Nothing is down, so that no request may fail: what a client meets when it is late is all for it to repair by itself. Only of a
-/// swap may the outcome be unknown, when its leader is deposed; the counters add up nevertheless.
+/// Nothing is down, so that no request may fail: what a client meets when it is late is all for it to repair by itself.
+/// Only of a swap may the outcome be unknown, when its leader is deposed; the counters add up nevertheless.
 #[test]
 fn every_request_succeeds_while_regions_split_and_move() {
     run(async {

@@ -1,5 +1,5 @@
-//! The transactions of tikv-client. This client accepts no fall back from async commit or 1PC, repeats few region errors, and
-//! finishes no async commit of another client.
+//! The transactions of tikv-client. This client accepts no fall back from async commit or 1PC, repeats few region
+//! errors, and finishes no async commit of another client.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,8 @@ fn transactions_in_every_style() {
     });
 }
 
-/// This client names all keys in the primary lock of an async commit, and locks or rolls back all keys of a region at once.
+/// This client names all keys in the primary lock of an async commit, and locks or rolls back all keys of a region at
+/// once.
 #[test]
 fn large_transactions() {
     run(async {

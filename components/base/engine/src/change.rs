@@ -75,8 +75,8 @@ pub enum ChangeKind {
 }
 
 impl ChangeKind {
-    /// Whether every member is to learn of the change soon: the region's range or members are others now, or the region is frozen and
-    /// each member's store has to do with that.
+    /// Whether every member is to learn of the change soon: the region's range or members are others now, or the region
+    /// is frozen and each member's store has to do with that.
     pub fn concerns_all_members(&self) -> bool {
         matches!(self, Self::Split { .. } | Self::Members { .. } | Self::Frozen { .. } | Self::Absorbed { .. })
     }

@@ -33,7 +33,8 @@ pub trait Disk: Send + Sync + 'static {
     /// When there is no space for it, or the file system cannot do so. Then there is no reserve.
     fn reserve(&self, bytes: u64) -> io::Result<()>;
 
-    /// Keeps the store from starting on this disk, until people remove the mark (U3). A disk without files keeps no mark.
+    /// Keeps the store from starting on this disk, until people remove the mark (U3). A disk without files keeps no
+    /// mark.
     ///
     /// # Errors
     /// The file system's.
@@ -87,8 +88,8 @@ impl Reserve {
         }
     }
 
-    /// How many of the `free` bytes a member may fill with entries that it has missed. It must not [spend](DiskUsage::Spent) the
-    /// usual bytes, and must leave the whole backlog of compactions free beside them.
+    /// How many of the `free` bytes a member may fill with entries that it has missed. It must not
+    /// [spend](DiskUsage::Spent) the usual bytes, and must leave the whole backlog of compactions free beside them.
     pub fn for_entries(&self, capacity: u64, free: u64, compaction_bytes: u64) -> u64 {
         free.saturating_sub(spent_below(self.of(capacity))).saturating_sub(compaction_bytes)
     }
@@ -117,8 +118,8 @@ const fn spent_below(kept_back: u64) -> u64 {
 }
 
 impl DiskUsage {
-    /// What it is when so many bytes are free, those that are reserved included, and so many are to be kept back. A disk is
-    /// full until there is a quarter more than that: a compaction may take as much, and gives it back.
+    /// What it is when so many bytes are free, those that are reserved included, and so many are to be kept back. A
+    /// disk is full until there is a quarter more than that: a compaction may take as much, and gives it back.
     #[must_use]
     pub const fn next(self, free: u64, kept_back: u64) -> Self {
         let enough = match self {
@@ -135,8 +136,8 @@ impl DiskUsage {
     }
 }
 
-/// Gives the reserve up when less than its size is free beside it: a start may need as much. To be called before the engines
-/// are opened. Returns whether it was given up.
+/// Gives the reserve up when less than its size is free beside it: a start may need as much. To be called before the
+/// engines are opened. Returns whether it was given up.
 ///
 /// # Errors
 /// The disk's.

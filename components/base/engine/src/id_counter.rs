@@ -29,8 +29,8 @@ impl IdCounter {
     }
 }
 
-/// What stands in the counter's place once the members have asked for a hosted coordinator: the system region at its birth (C3). It
-/// is version 2 of the counter's record, so no release takes ids from it.
+/// What stands in the counter's place once the members have asked for a hosted coordinator: the system region at its
+/// birth (C3). It is version 2 of the counter's record, so no release takes ids from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClosedCounter {
     /// The system region with its first voters.

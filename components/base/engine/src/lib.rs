@@ -8,7 +8,8 @@
 //! The engines hide their own keys and file formats. [`meta`] and [`log`] have the records that several crates use;
 //! `docs/internals/format.md` describes them byte by byte.
 //!
-//! This crate must never know RocksDB. `docs/internals/design/durability.md` has the rules `D1` to `D18` that the code cites.
+//! This crate must never know RocksDB. `docs/internals/design/durability.md` has the rules `D1` to `D18` that the code
+//! cites.
 //!
 //! Reading order: [`log`] with [`marker`], [`state`], [`disk`], [`meta`], [`id_counter`], [`change`], [`split`],
 //! [`polling`], then [`memory`], and `conformance` (behind the feature of this name) for what every engine must do.

@@ -112,8 +112,8 @@ pub struct Lifecycle {
 
 impl Lifecycle {
     /// The record's bytes: version, peer (0 for none), next peer, birth (1 Bootstrap, 2 Message, 3 Split with parent,
-    /// parent's peer and index; since version 2 also 4 Invited with the sender, its store and conf_ver), checksum. A birth
-    /// that version 1 knows is written as version 1.
+    /// parent's peer and index; since version 2 also 4 Invited with the sender, its store and conf_ver), checksum. A
+    /// birth that version 1 knows is written as version 1.
     pub fn encode(&self) -> Vec<u8> {
         let version = if matches!(self.birth, Birth::Invited(_)) { LIFECYCLE_VERSION } else { LOG_FORMAT_VERSION };
         let record = Writer::record(version).u64(self.peer.map_or(0, PeerId::get)).u64(self.next_peer.0);
@@ -152,7 +152,8 @@ impl Lifecycle {
     }
 }
 
-/// A store's identity, written at the end of its bootstrap (D14), and once more when its open cluster gets a kind (T21).
+/// A store's identity, written at the end of its bootstrap (D14), and once more when its open cluster gets a kind
+/// (T21).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreIdent {
     /// The cluster that the store belongs to.
@@ -250,8 +251,8 @@ pub enum LogOp {
         peer: PeerId,
         /// The entries; may be empty, then only the hard state is written.
         entries: Vec<Entry>,
-        /// The newest term and vote, not those of some ready. The commit index may be older (D1). An unchanged hard state costs
-        /// no record.
+        /// The newest term and vote, not those of some ready. The commit index may be older (D1). An unchanged hard
+        /// state costs no record.
         hard_state: HardState,
     },
     /// Deletes the entries below an index (D5). Has no effect if the log belongs to another peer by now, because
@@ -306,7 +307,8 @@ pub enum LogOp {
     },
     /// Replaces the last state from the coordinator.
     PutTold(HeartbeatAnswer),
-    /// Replaces the membership list (C7), whose bytes the engine does not interpret. Only after [`LogEngine::raise_format`].
+    /// Replaces the membership list (C7), whose bytes the engine does not interpret. Only after
+    /// [`LogEngine::raise_format`].
     PutMembershipList(Bytes),
 }
 
@@ -389,8 +391,8 @@ pub trait LogEngine: Send + Sync + 'static {
     /// The membership list; `None` unless the store's cluster has a hosted coordinator.
     fn membership_list(&self) -> Result<Option<Bytes>>;
 
-    /// Makes releases without system regions refuse the store, for ever. Durable when it returns; a repetition does nothing. It
-    /// must come before the first write of a membership list or a system peer, to either engine (C1).
+    /// Makes releases without system regions refuse the store, for ever. Durable when it returns; a repetition does
+    /// nothing. It must come before the first write of a membership list or a system peer, to either engine (C1).
     fn raise_format(&self) -> Result<()>;
 
     /// The markers of unfinished snapshots, ordered by region (D8, D10).
@@ -423,8 +425,8 @@ pub trait LogEngine: Send + Sync + 'static {
     /// wait for many of them.
     fn set_low_on_space(&self, _: bool) {}
 
-    /// Lets the engine move entries from memory to tables, if this is a cheap moment. The store calls it regularly, right after it
-    /// has deleted the entries that it can.
+    /// Lets the engine move entries from memory to tables, if this is a cheap moment. The store calls it regularly,
+    /// right after it has deleted the entries that it can.
     fn tidy(&self) -> Result<()> {
         Ok(())
     }
@@ -434,8 +436,8 @@ pub trait LogEngine: Send + Sync + 'static {
         u64::MAX
     }
 
-    /// Frees the space of deleted entries, if they are a large part of the engine. Blocks until that is done. An engine with
-    /// many writes frees the space by itself.
+    /// Frees the space of deleted entries, if they are a large part of the engine. Blocks until that is done. An engine
+    /// with many writes frees the space by itself.
     fn reclaim(&self) -> Result<()> {
         Ok(())
     }

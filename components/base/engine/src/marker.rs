@@ -8,8 +8,8 @@ use crate::log::LOG_FORMAT_VERSION;
 /// The newest version of the snapshot marker.
 pub const MARKER_VERSION: u8 = 2;
 
-/// A snapshot that takes the place of a region's log and state; in L from before the first key is cleared until everything
-/// that it brings is durable. A restart that finds one does it again from the clearing on (D8).
+/// A snapshot that takes the place of a region's log and state; in L from before the first key is cleared until
+/// everything that it brings is durable. A restart that finds one does it again from the clearing on (D8).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotMarker {
     /// This store's peer of the region.
@@ -37,8 +37,8 @@ impl SnapshotMarker {
     }
 
     /// The record's bytes: version, peer, index, term, number, descriptor, number of ranges and start and end of each,
-    /// number of absorbed regions and id and peer of each; since version 2 also the changes of range; checksum. A marker
-    /// without such changes is written as version 1.
+    /// number of absorbed regions and id and peer of each; since version 2 also the changes of range; checksum. A
+    /// marker without such changes is written as version 1.
     pub fn encode(&self) -> Vec<u8> {
         let has_changes = !self.range_changes.is_empty();
         let record = Writer::record(if has_changes { MARKER_VERSION } else { LOG_FORMAT_VERSION })

@@ -115,7 +115,8 @@ pub fn ttl_on_key() -> Bytes {
     Bytes::from_static(&[TTL_ON_TAG])
 }
 
-/// Recovery fences as a record: version, the number of ranges, then the recovery fence's version, start and end of each range, checksum.
+/// Recovery fences as a record: version, the number of ranges, then the recovery fence's version, start and end of each
+/// range, checksum.
 pub fn encode_recovery_fences(recovery_fences: &RecoveryFences) -> Bytes {
     let ranges = || recovery_fences.iter().flat_map(|(version, keys)| keys.ranges().map(move |range| (version, range)));
     let head = Writer::record(META_FORMAT_VERSION).u64(ranges().count() as u64);
@@ -200,7 +201,8 @@ pub fn decode_gap(bytes: &[u8]) -> std::result::Result<(u64, Gap), DecodeError> 
     Ok((version, gap))
 }
 
-/// An end as a record: version, region, its last index and term, the merge's version, heir, whether that is the target, checksum.
+/// An end as a record: version, region, its last index and term, the merge's version, heir, whether that is the target,
+/// checksum.
 pub fn encode_end(end: &End) -> Bytes {
     let EndedRegion { region, last, last_term, version } = end.ended;
     let record = Writer::record(META_FORMAT_VERSION).u64(region.0).u64(last.0).u64(last_term.0).u64(version);
@@ -530,8 +532,8 @@ pub fn read_range_changes(state: &dyn StateRead, region: RegionId) -> Result<Ran
     Ok(read_one(state, &range_changes_key(region), decode_range_changes)?.unwrap_or_default())
 }
 
-/// The gap of a region with these changes of range. `None` when the store has not applied the newest merge from the log, or did
-/// so with a release that kept no gap. Then [`RangeChanges::gap`] holds.
+/// The gap of a region with these changes of range. `None` when the store has not applied the newest merge from the
+/// log, or did so with a release that kept no gap. Then [`RangeChanges::gap`] holds.
 ///
 /// # Errors
 /// `Record` when the record does not read.

@@ -194,11 +194,12 @@ pub struct IterRange {
     /// Whether blocks that are read should stay out of the cache (long scans).
     pub skip_cache: bool,
     /// Most entries that one move passes over because they were deleted or overwritten: beyond, it fails with
-    /// [`EngineError::Unfinished`](crate::EngineError::Unfinished), and the iterator is of no use any more. Zero for any
-    /// number.
+    /// [`EngineError::Unfinished`](crate::EngineError::Unfinished), and the iterator is of no use any more. Zero for
+    /// any number.
     pub max_dead: u64,
-    /// Whether the range holds only keys of one length that differ in their last [`VERSION_BYTES`], and the iterator only seeks
-    /// such keys and moves forward. `seek_to_first` seeks the start of the range. The engine may then skip files by a filter.
+    /// Whether the range holds only keys of one length that differ in their last [`VERSION_BYTES`], and the iterator
+    /// only seeks such keys and moves forward. `seek_to_first` seeks the start of the range. The engine may then skip
+    /// files by a filter.
     pub is_one_row: bool,
 }
 
@@ -383,14 +384,15 @@ pub trait StateEngine: StateRead + 'static {
     /// moved or copied; their keys replace older values.
     fn ingest(&self, files: &[IngestFile]) -> Result<()>;
 
-    /// Whether so many small files wait for compactions that more of them might make every write wait. Who brings many, by
-    /// ingests and the flushes around them, lets the compactions catch up first.
+    /// Whether so many small files wait for compactions that more of them might make every write wait. Who brings many,
+    /// by ingests and the flushes around them, lets the compactions catch up first.
     fn is_crowded(&self) -> bool {
         false
     }
 
     /// Rewrites the files of a range so that what was overwritten or deleted gives its space back, as far as the engine
-    /// has such and can. Blocks until that is done, and changes nothing that can be read. The space of blobs may return later (D20).
+    /// has such and can. Blocks until that is done, and changes nothing that can be read. The space of blobs may return
+    /// later (D20).
     fn compact(&self, _: &KeyRange) {}
 
     /// Tells whether the disk is low on space. As long as it is, what was deleted and flushed gives its space back
@@ -400,12 +402,14 @@ pub trait StateEngine: StateRead + 'static {
     /// Lets the engine adapt to the amount of its data. The store calls it regularly.
     fn adapt(&self) {}
 
-    /// Whether the engine has [`Family::Expiry`] (X7). Otherwise that family reads as empty, ignores deletes, and refuses puts.
+    /// Whether the engine has [`Family::Expiry`] (X7). Otherwise that family reads as empty, ignores deletes, and
+    /// refuses puts.
     fn keeps_ends(&self) -> bool {
         false
     }
 
-    /// False if [`Family::Expiry`] is empty. True before a record of it can be read, and perhaps long after the last one. Cheap.
+    /// False if [`Family::Expiry`] is empty. True before a record of it can be read, and perhaps long after the last
+    /// one. Cheap.
     fn has_ends(&self) -> bool {
         false
     }
@@ -420,7 +424,8 @@ pub trait StateEngine: StateRead + 'static {
         None
     }
 
-    /// Ends the work that only a later [`adapt`](Self::adapt) would end (D20). A store that has failed calls this instead.
+    /// Ends the work that only a later [`adapt`](Self::adapt) would end (D20). A store that has failed calls this
+    /// instead.
     fn rest(&self) {}
 
     /// About how many bytes the compactions that wait may write before they delete anything (D18).
@@ -434,8 +439,8 @@ pub trait StateEngine: StateRead + 'static {
         0
     }
 
-    /// About how many bytes the keys of a range take in all column families of regions, memtables included. Deleted values count until a
-    /// compaction, except for blobs.
+    /// About how many bytes the keys of a range take in all column families of regions, memtables included. Deleted
+    /// values count until a compaction, except for blobs.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 
     /// The part of these bytes that lies in one column family. An engine that cannot tell gives all of them.

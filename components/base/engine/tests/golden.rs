@@ -1,7 +1,7 @@
 //! The records of format version 1, byte by byte, as `docs/internals/format.md` describes them.
 //!
-//! The files in `golden/` were made without this code and are never made anew: a record that no longer fits its file is a new
-//! version, with files of its own beside these. A `#` begins a comment.
+//! The files in `golden/` were made without this code and are never made anew: a record that no longer fits its file is
+//! a new version, with files of its own beside these. A `#` begins a comment.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

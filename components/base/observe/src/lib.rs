@@ -1,12 +1,13 @@
 //! Logs and the metric registry.
 //!
-//! - [`logging`] sets up a logger: one line per record, in TiKV's unified log format or as JSON. A separate thread writes the
-//!   lines from a bounded queue. A full queue drops lines, and the log says how many.
+//! - [`logging`] sets up a logger: one line per record, in TiKV's unified log format or as JSON. A separate thread
+//!   writes the lines from a bounded queue. A full queue drops lines, and the log says how many.
 //! - [`Registry`] collects metrics and renders them for Prometheus; the structs of [`metrics`] hold the handles.
 //!
 //! Invariants: nothing is global, because one process may hold several stores; every metric has a help text and a name
 //! that `promtool check metrics` accepts; handles of labelled metrics are made beforehand, so that counting an event is
-//! an atomic addition; logging and counting never wait for a disk or a socket, except in a [`closure_logger`]'s closure.
+//! an atomic addition; logging and counting never wait for a disk or a socket, except in a [`closure_logger`]'s
+//! closure.
 //!
 //! This crate must never start a thread other than the log writer's, or read a clock other than the time of day that
 //! stands in a log line: durations come from the caller.

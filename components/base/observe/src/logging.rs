@@ -156,11 +156,11 @@ pub fn parse_level(name: &str) -> Result<Level, LogError> {
     }
 }
 
-/// A logger that hands each line to a closure: its level, and the message with its fields behind, as `message [key=value]`. Lines
-/// less severe than `least` are left out.
+/// A logger that hands each line to a closure: its level, and the message with its fields behind, as
+/// `message [key=value]`. Lines less severe than `least` are left out.
 ///
-/// The closure runs on the thread that logs, which may be one that all regions wait for: it hands the line on, and must neither block nor
-/// panic.
+/// The closure runs on the thread that logs, which may be one that all regions wait for: it hands the line on, and must
+/// neither block nor panic.
 pub fn closure_logger(least: Level, tell: impl Fn(Level, &str) + Send + Sync + 'static) -> Logger {
     let level = LevelControl(Arc::new(AtomicUsize::new(least.as_usize())));
     Logger::root(Gate { level, inner: ClosureDrain(AssertUnwindSafe(tell)) }.ignore_res(), o!())

@@ -2,8 +2,9 @@
 
 /// Defines a struct of metrics, and its private function `register(scope, …)`.
 ///
-/// A row has the field, the method of [`Scope`](crate::Scope) that makes the metric, its name and its help text. The help text is also
-/// the field's documentation. The fields behind `with` are made by the caller, and are the further arguments of `register`.
+/// A row has the field, the method of [`Scope`](crate::Scope) that makes the metric, its name and its help text. The
+/// help text is also the field's documentation. The fields behind `with` are made by the caller, and are the further
+/// arguments of `register`.
 #[macro_export]
 macro_rules! metric_set {
     (

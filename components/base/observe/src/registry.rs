@@ -34,7 +34,8 @@ impl Registry {
         Self::default()
     }
 
-    /// The same registry, for metrics that all carry one label more. It tells stores of several clusters apart, whose ids may be the same.
+    /// The same registry, for metrics that all carry one label more. It tells stores of several clusters apart, whose
+    /// ids may be the same.
     #[must_use]
     pub fn with_label(&self, name: &'static str, value: impl Into<String>) -> Self {
         let labels = self.labels.iter().cloned().chain([(name, value.into())]).collect();
@@ -66,8 +67,8 @@ impl Registry {
         self.lock().remove(&self.key(part, labels));
     }
 
-    /// Every metric in Prometheus' text format, ordered by name. All names begin with `raftyard_`, except [adopted](Self::adopt) ones. So the
-    /// text may stand on one page with a program's own metrics.
+    /// Every metric in Prometheus' text format, ordered by name. All names begin with `raftyard_`, except
+    /// [adopted](Self::adopt) ones. So the text may stand on one page with a program's own metrics.
     pub fn gather_text(&self) -> String {
         let scopes: Vec<prometheus::Registry> = self.lock().values().cloned().collect();
         let mut families: BTreeMap<String, MetricFamily> = BTreeMap::new();

@@ -7,8 +7,8 @@
 //! Invariants: every `bytes` field is a [`bytes::Bytes`], decoded without copying; decoding what strangers send is
 //! limited in depth and gives an error, never a crash.
 //!
-//! The clients and servers of the services are behind the feature `services`, since they bring tonic. `make protocol` generates
-//! all of it anew.
+//! The clients and servers of the services are behind the feature `services`, since they bring tonic. `make protocol`
+//! generates all of it anew.
 //!
 //! This crate must never hold logic: beside generated code it has the conversions between messages and
 //! [`types`], in [`convert`], and one message that is written by hand, in [`scan`].

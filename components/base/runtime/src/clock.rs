@@ -20,7 +20,8 @@ pub trait Clock: Send + Sync + 'static {
         self.now()
     }
 
-    /// The time of day on the same machine, as a [`WallClock`] tells it. By default it follows [`now`](Self::now) from the year 2001.
+    /// The time of day on the same machine, as a [`WallClock`] tells it. By default it follows [`now`](Self::now) from
+    /// the year 2001.
     fn wall_ms(&self) -> u64 {
         1_000_000_000_000 + self.now().0 / 1_000_000
     }

@@ -17,7 +17,8 @@
 //!
 //! This crate must never know what a region is, wait by sleeping, or spin.
 //!
-//! Reading order: [`system`], then `mailbox`, [`wakes`], [`pool`], [`jobs`], and the interfaces [`spawn`] and [`clock`].
+//! Reading order: [`system`], then `mailbox`, [`wakes`], [`pool`], [`jobs`], and the interfaces [`spawn`] and
+//! [`clock`].
 
 pub mod clock;
 pub mod jobs;

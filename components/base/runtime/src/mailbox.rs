@@ -30,8 +30,8 @@ struct Inner<A: Actor> {
 
 /// An actor with the queue of messages that wait for it.
 ///
-/// State and queue change under one short lock, so that there is no race at the release: a message is either in the queue
-/// when the actor is given back, or its sender finds the actor idle.
+/// State and queue change under one short lock, so that there is no race at the release: a message is either in the
+/// queue when the actor is given back, or its sender finds the actor idle.
 ///
 /// Nothing that belongs to the user is dropped under the lock: a destructor may send.
 pub(crate) struct Mailbox<A: Actor> {

@@ -1,7 +1,7 @@
 //! Whether this machine can stand still without its clocks showing it, which leases cannot tolerate (P3).
 //!
-//! That holds for every virtual machine. The clock in use tells nothing: Linux prefers the processor's counter where the host
-//! offers it, and that counter also stands still between a snapshot and its restore.
+//! That holds for every virtual machine. The clock in use tells nothing: Linux prefers the processor's counter where
+//! the host offers it, and that counter also stands still between a snapshot and its restore.
 
 use std::fs::File;
 use std::io::Read;
@@ -9,8 +9,8 @@ use std::io::Read;
 /// How much of a file is read. `/proc/cpuinfo` repeats itself for each processor, and each part takes time.
 const MAX_BYTES: u64 = 16 << 10;
 
-/// Files of the system, each with the words that it has only in a virtual machine. Arm processors have no flag for that, so the
-/// firmware's names count too.
+/// Files of the system, each with the words that it has only in a virtual machine. Arm processors have no flag for
+/// that, so the firmware's names count too.
 const SIGNS: &[(&str, &[&str])] = &[
     ("/proc/cpuinfo", &["hypervisor"]),
     ("/sys/devices/system/clocksource/clocksource0/available_clocksource", &["kvm-clock", "xen", "hyperv"]),

@@ -30,8 +30,8 @@ pub trait Actor: Send + 'static {
         false
     }
 
-    /// Whether messages of [`System::send_lazily`] may wait for the actor's next round. The actor must be sure of such a round.
-    /// Asked at the end of each round.
+    /// Whether messages of [`System::send_lazily`] may wait for the actor's next round. The actor must be sure of such
+    /// a round. Asked at the end of each round.
     fn is_patient(&self) -> bool {
         false
     }
@@ -76,26 +76,30 @@ impl<M> fmt::Debug for SendError<M> {
 
 /// What a poller does with the actors of a round. Each poller has its own.
 ///
-/// A panic in here is the handler's business: catch it where the state that it leaves is known. One that gets out closes
-/// the actors of the round, and under [`System::run`] the whole system, so that no sender waits for an answer for ever.
+/// A panic in here is the handler's business: catch it where the state that it leaves is known. One that gets out
+/// closes the actors of the round, and under [`System::run`] the whole system, so that no sender waits for an answer
+/// for ever.
 pub trait Handler<A: Actor> {
     /// A round begins.
     fn begin(&mut self) {}
 
-    /// Handles messages of one actor, oldest first. Messages that stay in `inbox` return to the front of the actor's queue.
+    /// Handles messages of one actor, oldest first. Messages that stay in `inbox` return to the front of the actor's
+    /// queue.
     ///
-    /// Messages that the handler sends here wake their pollers [together](wakes::together), at the end of the pass over the actors.
+    /// Messages that the handler sends here wake their pollers [together](wakes::together), at the end of the pass over
+    /// the actors.
     fn handle(&mut self, actor: &mut A, inbox: &mut Vec<A::Message>);
 
-    /// A pass over the actors has ended. Returns whether the messages that came meanwhile shall join the round, to share an
-    /// expensive [`end`](Self::end). An actor may then be handled again. The round's bounds hold for all passes together.
+    /// A pass over the actors has ended. Returns whether the messages that came meanwhile shall join the round, to
+    /// share an expensive [`end`](Self::end). An actor may then be handled again. The round's bounds hold for all
+    /// passes together.
     fn wants_more(&mut self) -> bool {
         false
     }
 
     /// Ends the round, once for all of its actors, which stand in the order in which they were handled: the place for
-    /// IO. May step the actors again; must not change their places. An actor and the one that replaced it under the same
-    /// id can be in one round: tell them apart by their place, not by their id.
+    /// IO. May step the actors again; must not change their places. An actor and the one that replaced it under the
+    /// same id can be in one round: tell them apart by their place, not by their id.
     fn end(&mut self, actors: &mut [Box<A>]);
 }
 
@@ -196,8 +200,8 @@ impl<A: Actor> System<A> {
         self.deliver(id, message, Mailbox::send)
     }
 
-    /// Sends a message that must arrive, like the completion of something that the actor began: the mailbox's bound does
-    /// not hold, what the actor may begin must have its own.
+    /// Sends a message that must arrive, like the completion of something that the actor began: the mailbox's bound
+    /// does not hold, what the actor may begin must have its own.
     ///
     /// # Errors
     /// The message comes back with the reason, which is never [`SendError::Full`].
@@ -205,8 +209,8 @@ impl<A: Actor> System<A> {
         self.deliver(id, message, Mailbox::force_send)
     }
 
-    /// Like [`force_send`](Self::force_send), but the message causes no round of a [patient](Actor::is_patient) actor. The message
-    /// keeps its place in the queue.
+    /// Like [`force_send`](Self::force_send), but the message causes no round of a [patient](Actor::is_patient) actor.
+    /// The message keeps its place in the queue.
     ///
     /// # Errors
     /// As [`force_send`](Self::force_send).
@@ -240,8 +244,8 @@ impl<A: Actor> System<A> {
         Ok(())
     }
 
-    /// Sends each message to its actor, as [`force_send`](Self::force_send) does, but locks the run queue only once. Messages for
-    /// actors that are gone are dropped.
+    /// Sends each message to its actor, as [`force_send`](Self::force_send) does, but locks the run queue only once.
+    /// Messages for actors that are gone are dropped.
     pub fn force_send_all(&self, messages: impl IntoIterator<Item = (u64, A::Message)>) {
         let notify = |(id, message)| {
             let mailbox = self.mailboxes.read().by_id.get(&id).cloned()?;
@@ -327,8 +331,8 @@ impl<A: Actor> System<A> {
         }
     }
 
-    /// Stops the system for good: pollers leave after their round, every actor is dropped with its messages, and nothing
-    /// is accepted any more.
+    /// Stops the system for good: pollers leave after their round, every actor is dropped with its messages, and
+    /// nothing is accepted any more.
     pub fn stop(&self) {
         let mailboxes = {
             let mut mailboxes = self.mailboxes.write();

@@ -1,7 +1,7 @@
 //! Wakes a thread once for a whole batch of work.
 //!
-//! A thread that is woken for the first message of a batch often takes the sender's core. The thread then does a whole round,
-//! with its system calls, for this one message. So a sender holds its wake-ups back until the batch is complete.
+//! A thread that is woken for the first message of a batch often takes the sender's core. The thread then does a whole
+//! round, with its system calls, for this one message. So a sender holds its wake-ups back until the batch is complete.
 
 use std::cell::RefCell;
 use std::task::Waker;

@@ -1,8 +1,8 @@
 //! The bounds of the machines' lists, queues and batches.
 //!
-//! No operator sets them, and a store always runs with [`Capacities::DEFAULT`]. They are values and not constants for the sake of
-//! tests: a run of the simulator is too small to fill a list of 64 entries, so the simulator draws small bounds. A new bound of a
-//! machine belongs here, and into the simulator's draw.
+//! No operator sets them, and a store always runs with [`Capacities::DEFAULT`]. They are values and not constants for
+//! the sake of tests: a run of the simulator is too small to fill a list of 64 entries, so the simulator draws small
+//! bounds. A new bound of a machine belongs here, and into the simulator's draw.
 
 use crate::range_changes::{MAX_ENDED_REGIONS, MAX_RANGE_CHANGES};
 
@@ -19,11 +19,11 @@ pub struct Capacities {
     pub contacts: usize,
     /// Questions for a read index that a peer has on their way. Further reads gather into the next question.
     pub read_questions: usize,
-    /// Writes of a region that wait for the log engine. The region gathers what happens meanwhile into its next write. A store with
-    /// threads for the log lowers this bound to one (D19).
+    /// Writes of a region that wait for the log engine. The region gathers what happens meanwhile into its next write.
+    /// A store with threads for the log lowers this bound to one (D19).
     pub unwritten_readies: usize,
-    /// Entries by which the commit index moves until a write of entries records it again (D1). After a crash, a peer needs a leader
-    /// to apply them.
+    /// Entries by which the commit index moves until a write of entries records it again (D1). After a crash, a peer
+    /// needs a leader to apply them.
     pub unrecorded_commits: u64,
     /// Messages of a region that wait for the log engine. Further ones are dropped, and raft sends them again.
     pub held_messages: usize,
@@ -37,8 +37,8 @@ pub struct Capacities {
     pub deferred_entries: usize,
     /// Changes in a batch of apply. Changes cost memory even when their keys are short.
     pub batch_changes: usize,
-    /// Writes of regions that must wait for each further log writer that begins a batch (D19). RocksDB takes about as long to insert
-    /// so many as a quick disk takes for an fsync.
+    /// Writes of regions that must wait for each further log writer that begins a batch (D19). RocksDB takes about as
+    /// long to insert so many as a quick disk takes for an fsync.
     pub writer_backlog: usize,
     /// Messages for unknown peers that wait for the lifecycle. Further ones are dropped, and their senders repeat them.
     pub strangers: usize,
@@ -47,7 +47,8 @@ pub struct Capacities {
     /// Questions in one liveness heartbeat (Q4), at most as many as one may hold. The asker of a
     /// further one asks again.
     pub liveness_questions: usize,
-    /// Spare ticks fill the pollers' queue up to so many regions (Q5). So a request never waits behind a flood of elections.
+    /// Spare ticks fill the pollers' queue up to so many regions (Q5). So a request never waits behind a flood of
+    /// elections.
     pub spare_ticks: usize,
     /// Slow ticks in one tick of a store that writes. With more idle regions each one stays idle longer, and more
     /// likely gets its next write before it has paid for falling asleep.

@@ -1,7 +1,7 @@
 //! The byte layout of on-disk records: fixed-width integers in big-endian order, byte strings behind their length.
 //!
-//! A record is `version: u8 | fields… | crc32 of all before it: u32`; `docs/internals/format.md` lists them all. The checksum is
-//! computed by the caller's hash function, so that this crate needs none.
+//! A record is `version: u8 | fields… | crc32 of all before it: u32`; `docs/internals/format.md` lists them all. The
+//! checksum is computed by the caller's hash function, so that this crate needs none.
 
 use bytes::Bytes;
 
@@ -69,7 +69,8 @@ impl Writer {
         Self::with_capacity(48).u8(version)
     }
 
-    /// An empty writer for so many bytes. With the exact number, the result becomes a [`Bytes`] without a second allocation.
+    /// An empty writer for so many bytes. With the exact number, the result becomes a [`Bytes`] without a second
+    /// allocation.
     #[inline]
     pub fn with_capacity(bytes: usize) -> Self {
         Self(Vec::with_capacity(bytes))
@@ -124,8 +125,8 @@ impl Writer {
         region.peers.iter().fold(next, |next, peer| next.u64(peer.id.0).u64(peer.store_id.0).u8(peer.role as u8))
     }
 
-    /// Appends changes of range: how many, then index and term of each; how many ended regions, then id, last index, its term and the
-    /// version of each.
+    /// Appends changes of range: how many, then index and term of each; how many ended regions, then id, last index,
+    /// its term and the version of each.
     #[must_use]
     pub fn range_changes(self, changes: &RangeChanges) -> Self {
         let next = self.u32(changes.len() as u32);

@@ -2,8 +2,8 @@
 
 use crate::epoch::CommandKind;
 
-/// The version of most entries that this build writes. What an older build would silently skip, such as a new kind of command,
-/// must come with a new version: two replicas of different builds would apply it differently.
+/// The version of most entries that this build writes. What an older build would silently skip, such as a new kind of
+/// command, must come with a new version: two replicas of different builds would apply it differently.
 pub const ENTRY_VERSION: u32 = 2;
 
 /// The version of entries that freeze, thaw or absorb a region.

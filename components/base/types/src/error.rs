@@ -1,4 +1,5 @@
-//! Why a request was not served. The kinds follow the ecosystem's own (`errorpb`), so that every layer can pass them on.
+//! Why a request was not served. The kinds follow the ecosystem's own (`errorpb`), so that every layer can pass them
+//! on.
 
 use bytes::Bytes;
 
@@ -8,7 +9,8 @@ use crate::{KeyRange, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
 /// The words by which a coordinator tells a store of its ban (U11). TiKV's protocol has no type of error for that.
 pub const WAS_BANNED: &str = "was removed and banned by a recovery";
 
-/// A stable code for an error, for logs, metrics and tools; `RY-<area>-<number>`. `raftyard explain CODE` prints its cause and remedy.
+/// A stable code for an error, for logs, metrics and tools; `RY-<area>-<number>`. `raftyard explain CODE` prints its
+/// cause and remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ErrorCode(pub &'static str);
 

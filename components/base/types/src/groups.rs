@@ -11,7 +11,8 @@ use crate::seed::Seed;
 /// Most rules. Each split key is compared with all of them.
 const MAX_RULES: usize = 1024;
 
-/// Rules that make groups of keys. A group is all keys with one prefix, and no split parts it. Of nested groups the outer one counts.
+/// Rules that make groups of keys. A group is all keys with one prefix, and no split parts it. Of nested groups the
+/// outer one counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyGroups(BTreeSet<(Bytes, Option<u8>)>);
 
@@ -19,7 +20,8 @@ impl KeyGroups {
     /// No rules.
     pub const NONE: Self = Self(BTreeSet::new());
 
-    /// Makes one group of a prefix. With a separator, makes a group for each name between the prefix and the next separator.
+    /// Makes one group of a prefix. With a separator, makes a group for each name between the prefix and the next
+    /// separator.
     pub fn add(&mut self, prefix: impl AsRef<[u8]>, separator: Option<u8>) {
         self.0.insert((copied(prefix), separator));
     }
@@ -34,8 +36,8 @@ impl KeyGroups {
         lengths.min().filter(|length| *length < border.len()).map(|length| KeyRange::prefix(&border[..length]))
     }
 
-    /// A border near a key of a region that parts no group: the key, or the start of its group, or the end. `None` if none of them
-    /// lies inside the region.
+    /// A border near a key of a region that parts no group: the key, or the start of its group, or the end. `None` if
+    /// none of them lies inside the region.
     pub fn border_near(&self, key: Bytes, region: &KeyRange) -> Option<Bytes> {
         let borders = self.parted_by(&key).map_or_else(|| vec![key], |group| vec![group.start, group.end]);
         borders.into_iter().find(|border| *border > region.start && region.is_below_end(border))

@@ -4,8 +4,8 @@
 //! and depends on no other crate of the workspace.
 //!
 //! Reading order: [`id`], [`range`], [`descriptor`], [`epoch`] with [`split`], [`membership`] and [`merge`], which
-//! change it, [`range_changes`], [`request`], [`error`], [`reserved`], [`system`], [`store_state`] and [`bounds`], then the
-//! helpers.
+//! change it, [`range_changes`], [`request`], [`error`], [`reserved`], [`system`], [`store_state`] and [`bounds`], then
+//! the helpers.
 
 pub mod backoff;
 pub mod bounds;

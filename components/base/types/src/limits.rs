@@ -6,14 +6,15 @@ pub const MAX_KEY_BYTES: usize = 16 << 10;
 /// Largest raft entry, in bytes, unless a setting says otherwise.
 pub const MAX_ENTRY_BYTES: usize = 8 << 20;
 
-/// Most bytes of entries in one message between stores, under any settings. Every release carries messages of 32 MiB; the rest is for
-/// the message's addresses.
+/// Most bytes of entries in one message between stores, under any settings. Every release carries messages of 32 MiB;
+/// the rest is for the message's addresses.
 pub const MAX_APPEND_BYTES: usize = (32 << 20) - 1024;
 
 /// Largest value, in bytes: an entry has space for it beside a short key.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - 1024;
 
-/// Most operations in one batch. Some of TiKV's clients send all keys of a region at once, so usually the entry is full earlier.
+/// Most operations in one batch. Some of TiKV's clients send all keys of a region at once, so usually the entry is full
+/// earlier.
 pub const MAX_BATCH_OPERATIONS: usize = 512 << 10;
 
 /// Most guards of one batch. Each costs every replica a read, while other writes wait.

@@ -57,7 +57,8 @@ impl FrozenRegion {
 pub struct EndedRegion {
     /// The region.
     pub region: RegionId,
-    /// The last entry of the region's log in front of its freeze. Every member of the region had the log up to here on disk.
+    /// The last entry of the region's log in front of its freeze. Every member of the region had the log up to here on
+    /// disk.
     pub last: LogIndex,
     /// The term of that entry.
     pub last_term: Term,
@@ -72,8 +73,8 @@ pub struct End {
     pub ended: EndedRegion,
     /// A region that got its keys.
     pub heir: RegionId,
-    /// Whether the heir is known to be the merge's target. A list of ended regions does not say so: the keys may have come to
-    /// the heir through other regions.
+    /// Whether the heir is known to be the merge's target. A list of ended regions does not say so: the keys may have
+    /// come to the heir through other regions.
     pub is_direct: bool,
 }
 

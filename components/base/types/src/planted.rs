@@ -1,11 +1,12 @@
 //! Planted bugs, which prove that the tests would find them.
 //!
-//! A checker that finds nothing proves nothing. So a hook, [`planted!`](crate::planted!), breaks one rule at the place that keeps
-//! it, and a checker of the simulator must find the bug. A hook is one statement, and the rule reads whole without it.
+//! A checker that finds nothing proves nothing. So a hook, [`planted!`](crate::planted!), breaks one rule at the place
+//! that keeps it, and a checker of the simulator must find the bug. A hook is one statement, and the rule reads whole
+//! without it.
 //!
-//! A bug is planted for one thread, because a simulated cluster runs on one thread. Only builds with the feature `planted` have
-//! this switch. In other builds a hook is the constant `false`, and the compiler removes the code behind it. Only the simulator's
-//! tests may enable the feature; `tools/tests/layers.rs` checks this.
+//! A bug is planted for one thread, because a simulated cluster runs on one thread. Only builds with the feature
+//! `planted` have this switch. In other builds a hook is the constant `false`, and the compiler removes the code behind
+//! it. Only the simulator's tests may enable the feature; `tools/tests/layers.rs` checks this.
 
 use std::cell::Cell;
 

@@ -1,7 +1,7 @@
 //! Hints that let the processor load memory before it is needed. They change no result.
 //!
-//! The state of a thousand busy regions does not fit into the processor's caches. Without hints, a poller waits for one line of
-//! memory after the other, each time that it turns to another region.
+//! The state of a thousand busy regions does not fit into the processor's caches. Without hints, a poller waits for one
+//! line of memory after the other, each time that it turns to another region.
 
 use std::collections::VecDeque;
 
@@ -11,8 +11,8 @@ const LINE_BYTES: usize = 64;
 /// Most bytes of one value that are asked for. The processor follows a longer run by itself.
 const MOST_BYTES: usize = 4 << 10;
 
-/// How many pointers lie between an object and a part of its memory. A hint for one depth reads the pointers of the depth before, so
-/// the hints are given in this order, with other work between them.
+/// How many pointers lie between an object and a part of its memory. A hint for one depth reads the pointers of the
+/// depth before, so the hints are given in this order, with other work between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
     /// The object's own fields.
@@ -25,8 +25,8 @@ pub enum Depth {
     Three,
 }
 
-/// Gives hints for the objects that come next, in their order. Called before the work on each object, this takes every object through
-/// all depths.
+/// Gives hints for the objects that come next, in their order. Called before the work on each object, this takes every
+/// object through all depths.
 #[inline]
 pub fn upcoming<T>(objects: &[T], hint: impl Fn(&T, Depth)) {
     for (depth, object) in [Depth::Three, Depth::Two, Depth::One, Depth::Zero].into_iter().zip(objects) {
@@ -56,7 +56,8 @@ pub fn ends<T>(queue: &VecDeque<T>) {
 
 #[inline]
 fn line(_address: *const u8) {
-    // SAFETY: the instruction is a hint. It reads nothing into the program, and faults at no address. Every x86-64 has it.
+    // SAFETY: the instruction is a hint. It reads nothing into the program, and faults at no address. Every x86-64 has
+    // it.
     #[cfg(target_arch = "x86_64")]
     unsafe {
         std::arch::x86_64::_mm_prefetch(_address.cast(), std::arch::x86_64::_MM_HINT_T0);

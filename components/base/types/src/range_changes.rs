@@ -10,13 +10,14 @@ pub const MAX_RANGE_CHANGES: usize = 8;
 /// Most regions that are remembered as ended in another one.
 pub const MAX_ENDED_REGIONS: usize = 64;
 
-/// What changed a region's range last: index and term of each such entry, the newest last, and the regions that have ended in this one.
+/// What changed a region's range last: index and term of each such entry, the newest last, and the regions that have
+/// ended in this one.
 ///
 /// All of the entries are committed. A log with an entry of the same index and term is the same log up to there, so its
 /// peer knows by this list which entries it must apply before it takes a snapshot or goes (D9, D10).
 ///
-/// A peer that takes a snapshot passes over merges in the region's log. By the second list the peer's store learns which of its
-/// other peers have ended with them.
+/// A peer that takes a snapshot passes over merges in the region's log. By the second list the peer's store learns
+/// which of its other peers have ended with them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct RangeChanges {
     entries: Vec<(LogIndex, Term)>,
@@ -25,8 +26,8 @@ pub struct RangeChanges {
 }
 
 impl RangeChanges {
-    /// Lists that came from outside; `None` when no log could have led to them: they are too long or out of order, or something in them
-    /// has no index, no term or no region.
+    /// Lists that came from outside; `None` when no log could have led to them: they are too long or out of order, or
+    /// something in them has no index, no term or no region.
     pub fn checked(entries: Vec<(LogIndex, Term)>, ended: Vec<EndedRegion>) -> Option<Self> {
         let is_real = |(index, term): &(LogIndex, Term)| index.0 > 0 && term.0 > 0;
         let are_ordered = entries.windows(2).all(|pair| follows(pair[0], pair[1]));
@@ -53,7 +54,8 @@ impl RangeChanges {
         self.entries.push((index, term));
     }
 
-    /// Adds a region that ended in this one, and the regions that had ended in the former. The `most` newest versions stay.
+    /// Adds a region that ended in this one, and the regions that had ended in the former. The `most` newest versions
+    /// stay.
     pub fn push_ended(&mut self, ended: EndedRegion, before: &Self, most: usize) {
         self.ended.extend(before.ended.iter().copied().chain([ended]));
         self.ended.sort_by_key(|ended| ended.version);
@@ -100,9 +102,9 @@ impl RangeChanges {
 
 /// The versions up to which a store may have missed merges (D13).
 ///
-/// A peer that applies a merge from its log ends the source's peer on its store. So does a snapshot that lists the source. Only a
-/// snapshot with a full list leaves a gap: a region may have ended before the list begins, and still have its peer on this store.
-/// The gap is a fact about one store, and replicas differ in it.
+/// A peer that applies a merge from its log ends the source's peer on its store. So does a snapshot that lists the
+/// source. Only a snapshot with a full list leaves a gap: a region may have ended before the list begins, and still
+/// have its peer on this store. The gap is a fact about one store, and replicas differ in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
     /// For the merges in the region's own log; zero if the store has missed none.

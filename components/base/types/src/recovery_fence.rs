@@ -1,12 +1,14 @@
 //! The keys that a recovery has taken from their regions (U4).
 //!
-//! A recovery fence is not the flush fence of D4. A peer behind it is *recovery-fenced*; a *fenced* peer has lost its state (D10).
+//! A recovery fence is not the flush fence of D4. A peer behind it is *recovery-fenced*; a *fenced* peer has lost its
+//! state (D10).
 
 use std::collections::BTreeMap;
 
 use crate::{KeyRange, KeySet, RegionDescriptor};
 
-/// The version of each recovery fence is a multiple of this number, and at least so far above all versions that its driver has seen.
+/// The version of each recovery fence is a multiple of this number, and at least so far above all versions that its
+/// driver has seen.
 pub const RECOVERY_FENCE_STEP: u64 = 1_000_000;
 
 /// Sets of keys, each with the lowest version at which a region may have one of them.

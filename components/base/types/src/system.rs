@@ -13,8 +13,8 @@ pub type Records = Vec<(Bytes, Bytes)>;
 /// Changes of records, in order. A change without a value deletes its record.
 pub type RecordChanges = Vec<(Bytes, Option<Bytes>)>;
 
-/// The sum of [`record_bytes`] beyond which the writer must add no record. A snapshot carries all records in one message, and has
-/// space for a third more, so existing records may still get new values.
+/// The sum of [`record_bytes`] beyond which the writer must add no record. A snapshot carries all records in one
+/// message, and has space for a third more, so existing records may still get new values.
 pub const MAX_RECORDS_BYTES: usize = 3 << 20;
 
 /// Start and end of the system region's range.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// A size in bytes. A unit is a power of 1024, as in TiKV: `KB`, `KiB` and Kubernetes' `Ki` are the same. A number alone is in bytes.
+/// A size in bytes. A unit is a power of 1024, as in TiKV: `KB`, `KiB` and Kubernetes' `Ki` are the same. A number
+/// alone is in bytes.
 pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = Number::split(text.trim())?;
     let power = match unit.trim().to_ascii_lowercase().as_str() {
@@ -70,8 +71,8 @@ impl Number {
         Some((Self { digits: digits.parse().ok()?, decimals: u32::try_from(decimals.len()).ok()? }, behind))
     }
 
-    /// So many units, rounded down. `None` when a part of the smallest unit is asked for, and when something would become nothing:
-    /// zero often means "never".
+    /// So many units, rounded down. `None` when a part of the smallest unit is asked for, and when something would
+    /// become nothing: zero often means "never".
     fn times(&self, unit: u64) -> Option<u64> {
         let product = self.digits.checked_mul(unit.into())?;
         let parts = 10_u128.checked_pow(self.decimals)?;

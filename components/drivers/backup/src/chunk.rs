@@ -65,7 +65,8 @@ impl ChunkWriter {
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
         let used = self.plain.len();
         let needed = LENGTH_BYTES + key.len() + value.len();
-        // The last pair must not double a full buffer. Only a restore goes on beyond that size, and must not copy for each pair.
+        // The last pair must not double a full buffer. Only a restore goes on beyond that size, and must not copy for
+        // each pair.
         if used < FULL_BYTES && used + needed > self.plain.capacity() {
             self.plain.reserve_exact(needed.max(used.min(FULL_BYTES - used)));
         }

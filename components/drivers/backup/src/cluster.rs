@@ -84,8 +84,8 @@ pub trait Regions: Send + Sync {
     /// The first pairs of a range, a few megabytes of them, and the rest of the range.
     fn scan(&self, family: ColumnFamily, range: KeyRange) -> Served<'_, (Vec<Pair>, Option<KeyRange>)>;
 
-    /// Writes the first pair and those that share its region, and gives the range of that region. A write with an unknown outcome is
-    /// never sent again.
+    /// Writes the first pair and those that share its region, and gives the range of that region. A write with an
+    /// unknown outcome is never sent again.
     fn write<'a>(&'a self, batch: Batch<'a>) -> Served<'a, KeyRange>;
 
     /// Fails unless the leader of a key takes keys that expire (X7).
@@ -209,7 +209,8 @@ impl ClusterAccess {
         }
     }
 
-    /// The first pairs of `default` that have not expired. `None` from a store that knows no ends, and so has none (X8).
+    /// The first pairs of `default` that have not expired. `None` from a store that knows no ends, and so has none
+    /// (X8).
     async fn scan_with_ends(&self, range: &KeyRange) -> Result<Option<Found>> {
         let KeyRange { start, end } = range.clone();
         let column_family = ColumnFamily::Default as u32;

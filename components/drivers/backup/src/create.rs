@@ -69,7 +69,8 @@ pub struct Run {
 /// Copies a cluster's pairs into an empty folder, and reads them back.
 ///
 /// # Errors
-/// After any error the folder has no manifest, and so no backup; only an `Io` error of the manifest itself leaves that open.
+/// After any error the folder has no manifest, and so no backup; only an `Io` error of the manifest itself leaves that
+/// open.
 pub async fn create<'a>(
     cluster: &ClusterAccess,
     folder: &'a dyn Folder,

@@ -1,4 +1,5 @@
-//! Keeps a backup close behind its cluster: goes on with the newest generation, begins new ones, and removes old ones (K12).
+//! Keeps a backup close behind its cluster: goes on with the newest generation, begins new ones, and removes old ones
+//! (K12).
 //!
 //! All that a follower knows is in its folder. So after an error it begins again as after a crash.
 
@@ -30,12 +31,13 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(600);
 /// One file of another follower may be the late write of an earlier run. Two within this time are not.
 const COLLISION_TIME: Duration = Duration::from_secs(600);
 
-/// Keeps the backup in a folder close behind a transactional cluster. With [`once`](FollowOptions::once) it returns the timestamp up to
-/// which the backup can be restored. Otherwise it runs until it is dropped, which is safe at any moment.
+/// Keeps the backup in a folder close behind a transactional cluster. With [`once`](FollowOptions::once) it returns the
+/// timestamp up to which the backup can be restored. Otherwise it runs until it is dropped, which is safe at any
+/// moment.
 ///
 /// # Errors
-/// `Usage`, `NotEmpty`, `Key`, `Newer` and `OtherFollower`. Without `once`, a folder or a cluster that refuses is an error only at the
-/// start, and a cluster that does not answer is none.
+/// `Usage`, `NotEmpty`, `Key`, `Newer` and `OtherFollower`. Without `once`, a folder or a cluster that refuses is an
+/// error only at the start, and a cluster that does not answer is none.
 pub fn follow<'a>(
     cluster: &'a ClusterAccess,
     id: ClusterId,
@@ -111,7 +113,8 @@ impl<'a> Follower<'a> {
                 None => self.begin(hold).await?,
             };
             let renewal = earliest_renewal.max(options.renewal(chain.base.expect("the base is whole")));
-            // First up to the present: a new generation takes the hold and the next run, so the old one could not catch up later.
+            // First up to the present: a new generation takes the hold and the next run, so the old one could not catch
+            // up later.
             let goal = if options.once { called } else { called.max(renewal) };
             let first = chain.last.number;
             let (followed, ()) = join(self.follow_alone(&mut chain, goal), self.remove_old()).await;
@@ -132,7 +135,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Two followers of one generation meet at the next segment. This finds a follower that has begun a later generation.
+    /// Two followers of one generation meet at the next segment. This finds a follower that has begun a later
+    /// generation.
     async fn follow_alone(&self, chain: &mut Chain<'a>, goal: Timestamp) -> std::result::Result<(), Stop> {
         let own = chain.number;
         let other = async {
@@ -199,7 +203,8 @@ impl<'a> Follower<'a> {
         Ok(Some(chain))
     }
 
-    /// Begins the next generation. The old one goes on until it has reached the new base, so no time lies between the two.
+    /// Begins the next generation. The old one goes on until it has reached the new base, so no time lies between the
+    /// two.
     async fn renew(&self, old: &mut Chain<'a>) -> Result<Option<Chain<'a>>> {
         let options = self.followed.options;
         let end = OnceLock::new();
@@ -223,7 +228,8 @@ impl<'a> Follower<'a> {
                 Ok(Some(next))
             }
             (Err(error), Ok(())) if !options.once => {
-                // The base may be whole in spite of the error. The old generation would take it for that of another follower.
+                // The base may be whole in spite of the error. The old generation would take it for that of another
+                // follower.
                 let whole = generation::whole_behind(self.folder, old.number).await?;
                 if whole.is_some() {
                     return Err(error);
@@ -238,7 +244,8 @@ impl<'a> Follower<'a> {
 
     /// Makes a generation with a whole base.
     async fn begin(&self, hold: u64) -> Result<Chain<'a>> {
-        // Before the watch: the barrier keeps the history until the hold does. It goes soon after a crash, and a hold would not.
+        // Before the watch: the barrier keeps the history until the hold does. It goes soon after a crash, and a hold
+        // would not.
         let barrier = retry(|| LongRead::begin(self.followed.client)).await?;
         let chain = self.begin_behind_barrier(hold).await;
         barrier.end().await;

@@ -16,7 +16,8 @@ const MAX_SEGMENTS: u32 = 100_000;
 /// The choices of a follower. Write `..Default::default()` behind the fields that you set.
 #[derive(Clone)]
 pub struct FollowOptions {
-    /// The range, and how each base is made. Without `allow_range_deletes`, all stores must keep range deletes as versions.
+    /// The range, and how each base is made. Without `allow_range_deletes`, all stores must keep range deletes as
+    /// versions.
     pub base: BackupOptions,
     /// Whether the follower ends when it has saved all commits that came before its call.
     pub once: bool,
@@ -26,7 +27,8 @@ pub struct FollowOptions {
     pub renew: Duration,
     /// A generation is removed when its end is so old, unless it is the newest. `None` by default, which keeps all.
     pub keep: Option<Duration>,
-    /// How long the cluster keeps its history for a follower that has stopped, from a minute to 30 days; a day by default.
+    /// How long the cluster keeps its history for a follower that has stopped, from a minute to 30 days; a day by
+    /// default.
     pub hold: Duration,
     /// Gets the follower's news. It must not block.
     pub events: Option<OnEvent>,

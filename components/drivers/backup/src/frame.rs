@@ -1,4 +1,5 @@
-//! What all manifests share: a first line with the format, lines of JSON, and a last line with the hash of the others (K5).
+//! What all manifests share: a first line with the format, lines of JSON, and a last line with the hash of the others
+//! (K5).
 
 use std::fmt::Write;
 

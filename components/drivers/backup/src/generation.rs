@@ -33,7 +33,8 @@ impl Generation {
         span(self.base.as_ref()?, self.last.as_ref())
     }
 
-    /// The names of the folder's hold: for a follower that stays, and for single runs. `None` for a backup without a follower.
+    /// The names of the folder's hold: for a follower that stays, and for single runs. `None` for a backup without a
+    /// follower.
     pub fn holds(&self) -> Option<[String; 2]> {
         let id = self.last.as_ref()?.origin.hold;
         Some([false, true].map(|once| segment::hold_name(id, once)))
@@ -136,7 +137,8 @@ pub(crate) async fn segment_numbers(folder: &dyn Folder) -> Result<BTreeSet<u64>
     Ok(names(folder).await?.iter().filter_map(|file| segment::number_of(file)).collect())
 }
 
-/// The generations that a follower has written into a folder, the oldest first. The folder of one backup or generation gives this one.
+/// The generations that a follower has written into a folder, the oldest first. The folder of one backup or generation
+/// gives this one.
 ///
 /// # Errors
 /// `NoBackup` if there is none; `Key`, `Newer` or `Io`.

@@ -1,7 +1,7 @@
 //! Backup, restore, import and export, for `raftyard ctl` and for embedded stores.
 //!
-//! The program that asks moves the data between a [`ClusterAccess`] and a [`Folder`], so stores need no credentials. A backup is a manifest
-//! and chunks of sorted pairs, and a follower adds segments with the later changes.
+//! The program that asks moves the data between a [`ClusterAccess`] and a [`Folder`], so stores need no credentials. A
+//! backup is a manifest and chunks of sorted pairs, and a follower adds segments with the later changes.
 //! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K16.
 //!
 //! Invariants:
@@ -13,8 +13,8 @@
 //!
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!
-//! Reading order: `chunk`, `frame`, `manifest`, `segment`, `generation`, `reader`; then `cluster`, `source`, `create`, `chain`, `follow`;
-//! then `loader`, `replay`, `restore`; then `transfer` and `text`.
+//! Reading order: `chunk`, `frame`, `manifest`, `segment`, `generation`, `reader`; then `cluster`, `source`, `create`,
+//! `chain`, `follow`; then `loader`, `replay`, `restore`; then `transfer` and `text`.
 
 mod chain;
 mod chunk;

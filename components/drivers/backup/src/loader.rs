@@ -102,12 +102,13 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Ends the version under which a region had this range, by a split. Apply then refuses every write that carries the
-    /// version (K8). False if the range has room for only one key, or one group of keys.
+    /// Ends the version under which a region had this range, by a split. Apply then refuses every write that carries
+    /// the version (K8). False if the range has room for only one key, or one group of keys.
     pub(crate) async fn fence(&self, region: &KeyRange, pairs: &[Pair]) -> Result<bool> {
         let middle = pairs.get(pairs.len() / 2).map(|(key, _)| key.clone());
         let start = &region.start;
-        // A border next to the start parts no keys that a program writes in one batch. Each zero leaves room for one more split.
+        // A border next to the start parts no keys that a program writes in one batch. Each zero leaves room for one
+        // more split.
         let longer = (1..=MAX_UNKNOWN).rev().map(|zeros| Bytes::from([start, &[0; MAX_UNKNOWN][..zeros]].concat()));
         // No longer key is allowed behind a start of the greatest length.
         let raised = [KeyRange::prefix(start).end];

@@ -82,8 +82,8 @@ struct EntryLine {
 }
 
 impl Header {
-    /// The keys that a restore of `wanted` writes. An empty bound stands for the backup's bound. `None` if another bound lies outside of
-    /// the backup's range.
+    /// The keys that a restore of `wanted` writes. An empty bound stands for the backup's bound. `None` if another
+    /// bound lies outside of the backup's range.
     pub fn part(&self, wanted: &KeyRange) -> Option<KeyRange> {
         let start = if wanted.start.is_empty() { &self.range.start } else { &wanted.start };
         let end = if wanted.end.is_empty() { &self.range.end } else { &wanted.end };

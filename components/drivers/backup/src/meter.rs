@@ -23,7 +23,8 @@ pub enum Stage {
     Writing,
     /// The cluster is read back, and compared with the backup.
     Comparing,
-    /// The reading waits for a running transaction, which has this start timestamp. The other figures are those of the reading.
+    /// The reading waits for a running transaction, which has this start timestamp. The other figures are those of the
+    /// reading.
     Waiting(Timestamp),
 }
 

@@ -33,7 +33,8 @@ impl<'a> Backup<'a> {
         Self::open_at(folder, None).await
     }
 
-    /// The same for the generation that has a timestamp. The segments behind the timestamp are not read, and may be damaged.
+    /// The same for the generation that has a timestamp. The segments behind the timestamp are not read, and may be
+    /// damaged.
     ///
     /// # Errors
     /// Also `NotCovered`.

@@ -21,14 +21,15 @@ use crate::replay::{ChangeSet, Replay, SET_BYTES};
 /// A new region is made for about so many bytes. That is below the size at which stores split by default.
 const REGION_BYTES: u64 = 48 << 20;
 
-/// A key that ends within so many milliseconds may be missing at the comparison: the leader that has expired it may be another one (X8).
+/// A key that ends within so many milliseconds may be missing at the comparison: the leader that has expired it may be
+/// another one (X8).
 const EXPIRES_SOON_MS: u64 = 60_000;
 
 /// The choices of a restore. Write `..Default::default()` behind the fields that you set.
 #[derive(Clone, Default)]
 pub struct RestoreOptions {
-    /// The keys; all of the backup by default. An empty bound stands for the backup's bound, also one that was empty by mistake. Any
-    /// other bound must lie within the backup's range.
+    /// The keys; all of the backup by default. An empty bound stands for the backup's bound, also one that was empty by
+    /// mistake. Any other bound must lie within the backup's range.
     pub range: KeyRange,
     /// Whether the cluster may have data in the range. They are deleted, unless they equal the backup.
     pub replace: bool,
@@ -43,11 +44,12 @@ pub struct RestoreOptions {
     pub set_bytes: Option<usize>,
 }
 
-/// Gives a range of a cluster the pairs of a backup, and returns their amount. Not atomic: clients must stay away until the end.
+/// Gives a range of a cluster the pairs of a backup, and returns their amount. Not atomic: clients must stay away until
+/// the end.
 ///
 /// # Errors
-/// `WrongKind`, `NotCovered` and `HasData` change nothing. `Damaged` and `Key` change nothing either, unless the files change during the
-/// restore. After any other error, a restore with `replace` goes on.
+/// `WrongKind`, `NotCovered` and `HasData` change nothing. `Damaged` and `Key` change nothing either, unless the files
+/// change during the restore. After any other error, a restore with `replace` goes on.
 pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
     let header = backup.header();
     let progress = options.progress.as_ref();
@@ -196,7 +198,8 @@ impl Restore<'_> {
                 Some(region) => region,
                 None => {
                     let region = cluster.range_at(&range.start).await?;
-                    // A region of one key or group stays as it is. To refuse it would bar every restore until it has merged.
+                    // A region of one key or group stays as it is. To refuse it would bar every restore until it has
+                    // merged.
                     self.loader.fence(&region, &[]).await?;
                     // The region may have merged with fenced ones, which must not hide it.
                     fenced.retain(|start, _| !region.contains(start));

@@ -21,7 +21,8 @@ pub(crate) struct Source<'a> {
 pub(crate) enum Scanned {
     /// The first pairs of the range.
     Page(Found),
-    /// A running transaction with this start timestamp has a lock in the way. The read has waited for seconds, and may be repeated.
+    /// A running transaction with this start timestamp has a lock in the way. The read has waited for seconds, and may
+    /// be repeated.
     Locked(Timestamp),
 }
 

@@ -18,12 +18,12 @@ const RUN_BYTES: usize = 32 << 20;
 /// The memory of a record beside its key and value.
 const RECORD_BYTES: usize = 192;
 
-/// Writes records in any order into a cluster, over the values that it has. The last record of a key wins. `total` is the bytes of all
-/// keys and values for the progress, or zero.
+/// Writes records in any order into a cluster, over the values that it has. The last record of a key wins. `total` is
+/// the bytes of all keys and values for the progress, or zero.
 ///
 /// # Errors
-/// The first error of `records`, a record past the limits, or the cluster's error. Some earlier records may be written then. The
-/// same import may be repeated.
+/// The first error of `records`, a record past the limits, or the cluster's error. Some earlier records may be written
+/// then. The same import may be repeated.
 pub async fn import(
     cluster: &ClusterAccess,
     records: &mut (dyn Iterator<Item = Result<Row>> + Send),
@@ -88,8 +88,9 @@ pub struct ExportOptions {
     pub progress: Option<OnProgress>,
 }
 
-/// Writes the pairs of a range as JSON lines, by column family and key. A transactional cluster is read at one timestamp. In a raw
-/// cluster each page has its own moment. If `out` blocks, the cluster's tasks need another thread, because one renews the barrier.
+/// Writes the pairs of a range as JSON lines, by column family and key. A transactional cluster is read at one
+/// timestamp. In a raw cluster each page has its own moment. If `out` blocks, the cluster's tasks need another thread,
+/// because one renews the barrier.
 ///
 /// # Errors
 /// The cluster's error, or `Io` for `out`.

@@ -1,12 +1,14 @@
-//! Runs the coordinator: drives the machine of the crate [`metadata`], and lets the stores of a cluster find its leader.
+//! Runs the coordinator: drives the machine of the crate [`metadata`], and lets the stores of a cluster find its
+//! leader.
 //!
-//! [`Coordinator`] drives the machine on a [`Journal`]. The *single* coordinator has a store of its own, and a [`StoreJournal`].
-//! A *hosted* coordinator runs beside the leader of the system region, on a [`SystemJournal`]. The gRPC services are in `server`.
+//! [`Coordinator`] drives the machine on a [`Journal`]. The *single* coordinator has a store of its own, and a
+//! [`StoreJournal`]. A *hosted* coordinator runs beside the leader of the system region, on a [`SystemJournal`]. The
+//! gRPC services are in `server`.
 //!
 //! Invariants:
 //! - Clocks, tasks and the network come from the caller. So the simulator runs the same code.
-//! - **C5.** A hosted coordinator answers only after its leadership was confirmed. So a leader that does not know its successor
-//!   gives no timestamp below the successor's.
+//! - **C5.** A hosted coordinator answers only after its leadership was confirmed. So a leader that does not know its
+//!   successor gives no timestamp below the successor's.
 //!
 //! Each part imports only parts below it in this table, and begins with its own invariants.
 //!

@@ -1,4 +1,5 @@
-//! Before a front serves, it makes sure that the stored revisions are those of this cluster (E9). It also keeps the list of fronts.
+//! Before a front serves, it makes sure that the stored revisions are those of this cluster (E9). It also keeps the
+//! list of fronts.
 
 use bytes::Bytes;
 use txn::{Client, Transaction};
@@ -66,8 +67,8 @@ pub async fn members(present: &txn::Snapshot) -> Result<Vec<(StoreId, String)>, 
     Ok(present.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await?.into_iter().filter_map(member).collect())
 }
 
-/// Has the next front that starts treat the keys as a copy: it revokes all leases, and compacts to the present. For keys that a restore
-/// has written in their own cluster. No front may run. False if no front has ever run here.
+/// Has the next front that starts treat the keys as a copy: it revokes all leases, and compacts to the present. For
+/// keys that a restore has written in their own cluster. No front may run. False if no front has ever run here.
 ///
 /// # Errors
 /// Those of a transaction. The call may be repeated.

@@ -1,4 +1,5 @@
-//! The checks of a request that need no data. They come in etcd's order, so that a request with two faults gets etcd's error.
+//! The checks of a request that need no data. They come in etcd's order, so that a request with two faults gets etcd's
+//! error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,8 +81,8 @@ struct Writes<'a> {
 }
 
 impl<'a> Writes<'a> {
-    /// Refuses a key that is put twice, or put and deleted. Like etcd it overlooks a delete without an end, and a delete in a
-    /// later nested Txn. Those operations run in their order.
+    /// Refuses a key that is put twice, or put and deleted. Like etcd it overlooks a delete without an end, and a
+    /// delete in a later nested Txn. Those operations run in their order.
     fn of(operations: &'a [RequestOp]) -> Result<Self, Error> {
         let requests = || operations.iter().filter_map(|operation| operation.request.as_ref());
         let mut writes = Self::default();

@@ -134,8 +134,8 @@ impl Context {
         Ok(records::compacted(present.get(COMPACTED).await?))
     }
 
-    /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older revision
-    /// is as good as that moment.
+    /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older
+    /// revision is as good as that moment.
     pub async fn timestamp_of(&self, revision: i64) -> Result<Timestamp, Error> {
         Ok(revision::timestamp(revision.max(self.ready().await?)))
     }

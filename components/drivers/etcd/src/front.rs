@@ -39,8 +39,8 @@ const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
 
 /// Serves etcd's API from a transactional cluster. Cheap to clone; its tasks end with the last clone.
 ///
-/// Each call may fail with [`Error::Timeout`], with [`Error::NoLeader`] before the front has reached the cluster once, and with the
-/// errors that etcd has for the call. A [`Budget`] bounds the memory of an answer.
+/// Each call may fail with [`Error::Timeout`], with [`Error::NoLeader`] before the front has reached the cluster once,
+/// and with the errors that etcd has for the call. A [`Budget`] bounds the memory of an answer.
 #[derive(Clone)]
 pub struct Front {
     context: Arc<Context>,
@@ -187,7 +187,8 @@ impl Front {
         Ok(CompactionResponse { header: self.context.newest_header() })
     }
 
-    /// `Watch.Watch`. A stream that `requires_leader` ends with [`Error::NoLeader`] when the front's watches stand still.
+    /// `Watch.Watch`. A stream that `requires_leader` ends with [`Error::NoLeader`] when the front's watches stand
+    /// still.
     pub fn watch(&self, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> WatchStream {
         WatchStream::new(Arc::clone(&self.hub), requests, requires_leader)
     }
@@ -234,7 +235,8 @@ impl Front {
         Ok(MemberListResponse { header: self.context.newest_header(), members: members.collect() })
     }
 
-    /// `Maintenance.Status`, without sizes. Each front names itself as the leader, because none passes requests on to another.
+    /// `Maintenance.Status`, without sizes. Each front names itself as the leader, because none passes requests on to
+    /// another.
     pub async fn status(&self) -> Result<StatusResponse, Error> {
         let revision = revision::of(self.context.present().await?.timestamp());
         Ok(StatusResponse {

@@ -1,7 +1,7 @@
 //! etcd's keys, watches and leases, as futures over transactions.
 //!
-//! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the fronts of a
-//! cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E10.
+//! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
+//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E10.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
@@ -10,8 +10,8 @@
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
-//! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `write`; `leases`, `adoption`,
-//! `watch`, `front`.
+//! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `write`; `leases`,
+//! `adoption`, `watch`, `front`.
 
 mod adoption;
 mod check;

@@ -58,7 +58,8 @@ pub fn encode(pair: &KeyValue) -> Vec<u8> {
     bytes
 }
 
-/// The pair of a stored version. A value of another writer counts as a new key's value, so that a client can see and delete it.
+/// The pair of a stored version. A value of another writer counts as a new key's value, so that a client can see and
+/// delete it.
 pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
     let ([created, version, lease], value) = decode_numbers(&value).unwrap_or(([0, 1, 0], value));
     let mod_revision = revision::of(commit);

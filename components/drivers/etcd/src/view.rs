@@ -92,7 +92,8 @@ impl View {
         self.own.insert(key, pair);
     }
 
-    /// A Txn keeps each pair until its end, so the room counts the pair. A Range has only one, and its answer counts that.
+    /// A Txn keeps each pair until its end, so the room counts the pair. A Range has only one, and its answer counts
+    /// that.
     pub(crate) async fn get(&mut self, key: &Bytes, room: &mut Room<'_>) -> Result<Option<KeyValue>, Stop> {
         if let Some(known) = self.own.get(key).or_else(|| self.read.get(key)) {
             return Ok(known.clone());
@@ -142,7 +143,8 @@ impl View {
         Pages { rest, is_backward, length: FIRST_PAGE_PAIRS }
     }
 
-    /// The next pairs of a walk, as a rule at most `limit`; `None` at its end. With `keys_only` all other fields are without meaning.
+    /// The next pairs of a walk, as a rule at most `limit`; `None` at its end. With `keys_only` all other fields are
+    /// without meaning.
     pub async fn next(
         &self,
         pages: &mut Pages,

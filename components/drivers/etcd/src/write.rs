@@ -1,4 +1,5 @@
-//! Txn, and with it Put and DeleteRange: one serializable transaction, which runs again after a conflict (E5). Also Compact (E8).
+//! Txn, and with it Put and DeleteRange: one serializable transaction, which runs again after a conflict (E5). Also
+//! Compact (E8).
 
 use std::cmp::Ordering;
 
@@ -53,8 +54,8 @@ pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -
     }
 }
 
-/// The start of the first range that a Txn reads if its compares hold. Each caller of etcd's mutex puts its own key into one range,
-/// and reads that range. Side by side, all of them would fail at each other's locks (E5).
+/// The start of the first range that a Txn reads if its compares hold. Each caller of etcd's mutex puts its own key
+/// into one range, and reads that range. Side by side, all of them would fail at each other's locks (E5).
 fn first_range(request: &TxnRequest) -> Option<&Bytes> {
     request.success.iter().find_map(|operation| match &operation.request {
         Some(Request::RequestRange(range)) if !range.range_end.is_empty() => Some(&range.key),
@@ -237,7 +238,8 @@ fn single_key(operation: &RequestOp) -> Option<&Bytes> {
     }
 }
 
-/// An absent key has zero in each number, and no value to compare. An operand of another target counts as zero, as in etcd.
+/// An absent key has zero in each number, and no value to compare. An operand of another target counts as zero, as in
+/// etcd.
 fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
     let absent = KeyValue::default();
     let found = pair.unwrap_or(&absent);

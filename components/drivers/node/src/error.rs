@@ -20,8 +20,8 @@ pub enum Error {
          if this store has lost its disk, replace it under a new store id"
     )]
     NotBootstrapped(String),
-    /// Another member has met this one with another disk, or its cluster began long before this disk was made: what the store
-    /// has promised is lost with its old disk, and the other members ignore it (D14).
+    /// Another member has met this one with another disk, or its cluster began long before this disk was made: what the
+    /// store has promised is lost with its old disk, and the other members ignore it (D14).
     #[error(
         "store {store} is refused by store {known_by}: its disk is not the one that voted under this id; if there still is \
          that disk, put it back, else leave store {store} out for good: the others go on while they are a majority"
@@ -32,8 +32,8 @@ pub enum Error {
         /// A member that knows the other disk.
         known_by: u64,
     },
-    /// The store and another member were created with different cluster ids, layers, members or split keys. Together they would lose
-    /// writes.
+    /// The store and another member were created with different cluster ids, layers, members or split keys. Together
+    /// they would lose writes.
     #[error(
         "store {store} and store {other} disagree on {difference}; in a new cluster, correct the configuration, remove the data \
          directory of the wrong member, and open the members again; in a cluster that has served, replace the wrong member"

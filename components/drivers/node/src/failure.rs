@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use types::ErrorCode;
 
-/// Why a store has stopped by itself: its disk failed, it met damaged data, or the other members refuse its disk or its first
-/// layout. Written out, it is one sentence that says what to do.
+/// Why a store has stopped by itself: its disk failed, it met damaged data, or the other members refuse its disk or its
+/// first layout. Written out, it is one sentence that says what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFailure {
     code: ErrorCode,

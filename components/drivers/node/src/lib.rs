@@ -8,8 +8,8 @@
 //! - [`layers`] gives a member's layer its host: the way to the leaders, and tasks.
 //! - [`StaticNode`] opens a member of a static cluster from these parts.
 //!
-//! This crate must never choose an engine, read a real clock, draw random numbers or start a thread. Its caller gives it the
-//! engines, a clock and a network, so the simulator runs the same code as production.
+//! This crate must never choose an engine, read a real clock, draw random numbers or start a thread. Its caller gives
+//! it the engines, a clock and a network, so the simulator runs the same code as production.
 //!
 //! Each module imports only modules that stand before it in the list.
 

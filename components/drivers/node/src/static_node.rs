@@ -69,8 +69,8 @@ pub struct StaticNode {
 }
 
 impl StaticNode {
-    /// Opens a member, creates its store first if `config` allows that, and joins the network. `drive` starts the store, on
-    /// threads or stepped; its result is returned beside the node.
+    /// Opens a member, creates its store first if `config` allows that, and joins the network. `drive` starts the
+    /// store, on threads or stepped; its result is returned beside the node.
     ///
     /// # Errors
     /// A wrong configuration, engines of another member, damaged data, or a refusal by the other members.
@@ -177,13 +177,15 @@ impl StaticNode {
         Self { reader, replica, writer: Writer::new(&routing), routing, host: None, tasks: None, coordination: None }
     }
 
-    /// Gives the store of an [attached](Self::attach) node its layer, once. `seed` decides the random numbers of the layer's host.
+    /// Gives the store of an [attached](Self::attach) node its layer, once. `seed` decides the random numbers of the
+    /// layer's host.
     pub fn attach_layer(&mut self, layer: &AnyLayer, seed: u64) {
         let (executor, tasks) = executor(self.routing.timers.clone(), seed);
         (self.host, self.tasks) = (Some(layer.attach(&self.routing, executor)), Some(tasks));
     }
 
-    /// The tasks of the member's layer and of its `replicas`, for the driver to run. `None` without both, and at a second call.
+    /// The tasks of the member's layer and of its `replicas`, for the driver to run. `None` without both, and at a
+    /// second call.
     pub fn take_tasks(&mut self) -> Option<Tasks> {
         self.tasks.take()
     }
@@ -248,7 +250,8 @@ impl StaticNode {
         self.routing.status.watch(on_failure)
     }
 
-    /// Takes the members that earlier runs have seen with version 0.2 or later, and has all changes of that list recorded.
+    /// Takes the members that earlier runs have seen with version 0.2 or later, and has all changes of that list
+    /// recorded.
     pub fn keep_upgrades(&self, recorded: &BTreeSet<StoreId>, record: RecordUpgrade) {
         if let Some(upgrades) = self.routing.status.upgrades() {
             upgrades.keep(recorded, record);
@@ -293,8 +296,8 @@ impl StoreObserver for Observer {
 
 /// The region with the highest id that this store has ever had, with the ids that its peers have in a first layout.
 ///
-/// The counter of ids must begin above the first layout. The configuration may name fewer split keys by now, and the last of the
-/// first regions may have ended in a merge. But the log engine keeps a record of every region (D7).
+/// The counter of ids must begin above the first layout. The configuration may name fewer split keys by now, and the
+/// last of the first regions may have ended in a merge. But the log engine keeps a record of every region (D7).
 fn last_region(store: &StoreHandle) -> Result<Option<RegionDescriptor>, Error> {
     let last = store.engines().log.regions()?.iter().map(|log| log.region).max();
     Ok(last.map(|id| {

@@ -7,7 +7,8 @@ use std::fmt;
 pub enum RefusalKind {
     /// Not now: a bound is reached, or the disk is full. The same snapshot may be offered again later.
     Later,
-    /// Not at all: the receiver has no use for a snapshot of this region, or not for this one. Raft decides what is next.
+    /// Not at all: the receiver has no use for a snapshot of this region, or not for this one. Raft decides what is
+    /// next.
     Unwanted,
     /// What came is damaged or makes no sense: this snapshot must not be offered again, another may.
     Damaged,

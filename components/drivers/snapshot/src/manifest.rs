@@ -88,7 +88,8 @@ pub struct Manifest {
     pub term: Term,
     /// The data.
     pub content: Content,
-    /// Whether only a store with the family `expiry` may take the snapshot (X7). Earlier releases cannot read such a manifest.
+    /// Whether only a store with the family `expiry` may take the snapshot (X7). Earlier releases cannot read such a
+    /// manifest.
     pub needs_expiry: bool,
 }
 

@@ -26,8 +26,8 @@ pub struct ReceiveConfig {
     pub max_file_bytes: u64,
     /// Largest snapshot that is taken, in bytes of its files.
     pub max_snapshot_bytes: u64,
-    /// How many chunks may come damaged, at one offset of a file, before the snapshot is given up. All that are under way at
-    /// a time count as one offset, so that this is more than a window holds.
+    /// How many chunks may come damaged, at one offset of a file, before the snapshot is given up. All that are under
+    /// way at a time count as one offset, so that this is more than a window holds.
     pub max_repeats: u32,
 }
 
@@ -233,8 +233,8 @@ impl Receiver {
         check_announced(&self.manifest, announced)
     }
 
-    /// Whether its files fit into so many bytes. A disk that is found to be full half-way would be filled again by the next
-    /// try.
+    /// Whether its files fit into so many bytes. A disk that is found to be full half-way would be filled again by the
+    /// next try.
     pub(crate) fn check_space(&self, free_bytes: u64) -> Result<(), ReceiveError> {
         let bytes = self.manifest.file_bytes();
         if bytes > free_bytes { Err(ReceiveError::DiskFull { bytes, free_bytes }) } else { Ok(()) }
@@ -275,8 +275,8 @@ impl Receiver {
     /// Takes a chunk, and returns what to say to it.
     ///
     /// # Errors
-    /// After an error nothing more can be taken: tell the sender the error's [`refusal`](ReceiveError::refusal) and drop
-    /// the receiver.
+    /// After an error nothing more can be taken: tell the sender the error's [`refusal`](ReceiveError::refusal) and
+    /// drop the receiver.
     pub fn take(&mut self, chunk: &Chunk) -> Result<Option<Answer>, ReceiveError> {
         if !chunk.is_intact() {
             return self.ask_again(chunk).map(Some);

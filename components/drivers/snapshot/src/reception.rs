@@ -207,8 +207,9 @@ pub struct Taken {
 pub enum ReceptionStep {
     /// There is more to look through.
     More,
-    /// It is whole, verified and durable: [`Answer::Received`] may be said. Its permit comes with it, for the installation
-    /// (D10), and is given back by [`Transfer::finish`] with [`SnapshotOutcome::Received`](observe::metrics::SnapshotOutcome).
+    /// It is whole, verified and durable: [`Answer::Received`] may be said. Its permit comes with it, for the
+    /// installation (D10), and is given back by [`Transfer::finish`] with
+    /// [`SnapshotOutcome::Received`](observe::metrics::SnapshotOutcome).
     Received(Received, Transfer),
 }
 

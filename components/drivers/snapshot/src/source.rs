@@ -69,8 +69,8 @@ impl SourceError {
 }
 
 impl SnapshotSource {
-    /// Reads what the moment says of a region. `data` is [`StateEngine::snapshot`](engine::StateEngine::snapshot), taken
-    /// when no batch of the region is being put together, such as between two rounds of its apply poller.
+    /// Reads what the moment says of a region. `data` is [`StateEngine::snapshot`](engine::StateEngine::snapshot),
+    /// taken when no batch of the region is being put together, such as between two rounds of its apply poller.
     pub fn read(region: RegionId, data: Arc<dyn StateRead>) -> Result<Self, SourceError> {
         let get = |key: bytes::Bytes, what| data.get(Family::Meta, &key)?.ok_or(SourceError::Absent { region, what });
         let unreadable = |source| SourceError::Record { region, source };

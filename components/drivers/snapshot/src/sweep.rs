@@ -18,9 +18,9 @@ pub struct Swept {
     pub next_number: u64,
 }
 
-/// Removes the files of all snapshots but those in `needed`: called at each start, before anything is built or received,
-/// with the keys that the snapshot markers in L still name (D10). Of those it keeps manifest and sorted files, and removes
-/// second names and drafts, which are made again.
+/// Removes the files of all snapshots but those in `needed`: called at each start, before anything is built or
+/// received, with the keys that the snapshot markers in L still name (D10). Of those it keeps manifest and sorted
+/// files, and removes second names and drafts, which are made again.
 ///
 /// Nothing outgoing is ever needed after a start: raft asks again.
 pub fn sweep(files: &dyn SnapshotFiles, needed: &BTreeSet<SnapshotKey>) -> Result<Swept> {

@@ -214,8 +214,8 @@ fn random_chunks_and_answers_never_panic() {
 
 #[test]
 fn a_manifest_of_another_range_gives_no_way_out_of_it() {
-    // The region's range is in the manifest, which is what D10 clears and reserves: a file outside of it is refused even
-    // where the manifest's own list contradicts itself.
+    // The region's range is in the manifest, which is what D10 clears and reserves: a file outside of it is refused
+    // even where the manifest's own list contradicts itself.
     let to = Host::memory();
     let bytes = file(&to, &["c", "d"]);
     let mut narrow = manifest(vec![entry(&bytes, "c", "d", 2)]);

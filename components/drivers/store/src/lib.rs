@@ -4,8 +4,8 @@
 //! - **Raft pollers** step a batch of regions, write their entries and hard states in one synced batch of the log
 //!   engine, and then send the messages that waited for the write (D1).
 //! - **Apply pollers** execute the committed entries of a batch of regions in one batch of the state engine (D2).
-//! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2). They
-//!   also evaluate the requests of a layer (T6).
+//! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2).
+//!   They also evaluate the requests of a layer (T6).
 //! - **The ticker** sends liveness heartbeats to the other stores, and ticks to the regions that are awake (P1, Q1).
 //! - **The split checker** splits regions that are too large or too busy, if the store leads them. It also frees the
 //!   space of deleted data and log entries.
@@ -21,8 +21,8 @@
 //!
 //! # The parts
 //!
-//! A module imports only from the modules above it in this table. Each part keeps its state in one type with private fields, and
-//! states its invariants at its top. A worker holds the parts that it uses.
+//! A module imports only from the modules above it in this table. Each part keeps its state in one type with private
+//! fields, and states its invariants at its top. A worker holds the parts that it uses.
 //!
 //! | module | state | job | effects that it carries out |
 //! |---|---|---|---|
@@ -47,7 +47,8 @@
 //! | [`split`] | | automatic splits and merges; space of deleted data | |
 //! | [`drive`] | | opens the store, and runs its workers | |
 //!
-//! Reading order, along a write: [`handle`], `peer`, `pollers`. Then [`drive`] with `restart`, [`reads`], and `lifecycle`.
+//! Reading order, along a write: [`handle`], `peer`, `pollers`. Then [`drive`] with `restart`, [`reads`], and
+//! `lifecycle`.
 
 #[macro_use(fail_point)]
 extern crate engine;

@@ -1,7 +1,7 @@
 //! Deletes the expired keys that no client reads (X6).
 //!
-//! Each tick looks at the bounds of a few regions, in memory. A region that is led here and may have a due key gets a *pass* over its
-//! ends. A pass runs in steps on the long read workers, and holds no snapshot between two steps.
+//! Each tick looks at the bounds of a few regions, in memory. A region that is led here and may have a due key gets a
+//! *pass* over its ends. A pass runs in steps on the long read workers, and holds no snapshot between two steps.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

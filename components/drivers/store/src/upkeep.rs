@@ -1,5 +1,5 @@
-//! Upkeep: forces flushes, and deletes the log entries that the flush watermark has passed (D3, D5). On a full disk, entries are
-//! deleted sooner.
+//! Upkeep: forces flushes, and deletes the log entries that the flush watermark has passed (D3, D5). On a full disk,
+//! entries are deleted sooner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +20,8 @@ use crate::reads::Reads;
 use crate::regions::Regions;
 use crate::snapshots::Snapshots;
 
-/// While the disk is full, a flush is forced at this age of the oldest unflushed round. A delete frees no space before it is
-/// flushed, and neither does its log.
+/// While the disk is full, a flush is forced at this age of the oldest unflushed round. A delete frees no space before
+/// it is flushed, and neither does its log.
 const MAX_AGE_ON_FULL_DISK: Duration = Duration::from_secs(5);
 
 /// The periodic work on the engines and the gauges.

@@ -108,8 +108,8 @@ fn logs_are_compacted_behind_the_flush_watermark_alone() {
     assert_eq!(cluster.get("key0000").unwrap().unwrap(), "59-0");
 }
 
-/// One of three members is away while 80 values of 4 KiB are written to one key: how long the leader's log is then. Before that
-/// something befalls the leader's store.
+/// One of three members is away while 80 values of 4 KiB are written to one key: how long the leader's log is then.
+/// Before that something befalls the leader's store.
 fn log_kept_for_one_away(config: StoreConfig, befall: impl Fn(&mut crate::support::Node)) -> u64 {
     let mut cluster = Cluster::with_config(3, 1, config);
     cluster.elect_all();

@@ -1,4 +1,5 @@
-//! A region compacts its log before it falls asleep, and costs nothing afterwards. Busy regions share the space for logs.
+//! A region compacts its log before it falls asleep, and costs nothing afterwards. Busy regions share the space for
+//! logs.
 
 use store::{Stepper, StoreConfig};
 

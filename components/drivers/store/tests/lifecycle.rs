@@ -207,7 +207,8 @@ fn a_peer_that_goes_behind_a_split_of_which_it_never_heard_leaves_its_child_alon
     }
 }
 
-/// No child makes the removal wait for the split's round. A floor behind the removal would pass to the region's next peer (D7).
+/// No child makes the removal wait for the split's round. A floor behind the removal would pass to the region's next
+/// peer (D7).
 #[test]
 fn a_split_without_a_child_here_writes_nothing_behind_the_removal_of_its_parent() {
     let mut cluster = Cluster::with_config(1, 2, config().with_cores(8));
@@ -311,8 +312,8 @@ fn check_forgotten(cluster: &Cluster, region: RegionId) {
     assert!(cluster.content(3).is_empty() && cluster.handle(3).counts().peers == 0);
 }
 
-/// Its files could not be read at one start, so that it was fenced, and told to go. At the next one they read well, and the
-/// removal is half done.
+/// Its files could not be read at one start, so that it was fenced, and told to go. At the next one they read well, and
+/// the removal is half done.
 #[test]
 fn a_peer_that_goes_gets_no_snapshot_installed_any_more() {
     let (mut cluster, region) = marked();

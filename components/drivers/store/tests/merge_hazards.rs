@@ -62,8 +62,8 @@ fn replace(cluster: &mut Cluster, key: &str, from: u64, to: u64, new: u64) {
     wait(cluster, 40);
 }
 
-/// The left region splits a child off, and then ends in the right one. The third store has the split in its log, and is cut off
-/// before it hears of the commit. The right region goes on until that store needs a snapshot.
+/// The left region splits a child off, and then ends in the right one. The third store has the split in its log, and is
+/// cut off before it hears of the commit. The right region goes on until that store needs a snapshot.
 fn split_and_merge_behind_the_third_store(config: StoreConfig) -> Cluster {
     let mut cluster = cluster(2, 0, config);
     let parent = cluster.region_of(LEFT).clone();
@@ -221,8 +221,8 @@ fn quiet_regions_leave_none_frozen() {
     assert_eq!(frozen(&mut cluster), [""; 0], "of {} regions", ids(&cluster, 0).len());
 }
 
-/// The first store leads the source, and the third one the target. The wire between the two breaks, and a merge is ordered a moment
-/// later. The second store reaches both, so both regions have their leaders and their majorities.
+/// The first store leads the source, and the third one the target. The wire between the two breaks, and a merge is
+/// ordered a moment later. The second store reaches both, so both regions have their leaders and their majorities.
 fn merge_across_a_cut_wire() -> (Cluster, RegionId) {
     let mut cluster = cluster(2, 1, StoreConfig::default());
     let (source, target) = (cluster.region_of(RIGHT).id, cluster.region_of(LEFT).id);
@@ -256,8 +256,8 @@ fn a_source_thaws_although_the_target_has_left_its_leaders_store() {
     assert!(is_writable(&mut cluster, RIGHT), "the source is frozen ten minutes after the last fault");
 }
 
-/// The third store dies, and the right region ends in the middle one a moment later. The middle region replaces the dead
-/// member, and ends in the left region, which has no member on the third store. The third store returns.
+/// The third store dies, and the right region ends in the middle one a moment later. The middle region replaces the
+/// dead member, and ends in the left region, which has no member on the third store. The third store returns.
 #[test]
 fn a_store_that_was_replaced_forgets_the_regions_that_have_ended() {
     let mut cluster = cluster(3, 1, config());
@@ -272,7 +272,8 @@ fn a_store_that_was_replaced_forgets_the_regions_that_have_ended() {
     assert_eq!(ids(&cluster, 2), [0_u64; 0], "ten minutes later the store has {} keys", cluster.content(2).len());
 }
 
-/// The third store's disk is full, so it gets no writes of the first region. Its other regions are idle, and end in the first one.
+/// The third store's disk is full, so it gets no writes of the first region. Its other regions are idle, and end in the
+/// first one.
 #[test]
 fn a_store_catches_up_after_many_merges() {
     for sources in [64, 65] {
@@ -350,8 +351,8 @@ fn restart(cluster: &mut Cluster, at: usize) {
     cluster.open(at).unwrap();
 }
 
-/// The right region is frozen for the middle one, and has no leader. The middle one has absorbed the left one with its full
-/// list, or has ended in it. All stores have just started.
+/// The right region is frozen for the middle one, and has no leader. The middle one has absorbed the left one with its
+/// full list, or has ended in it. All stores have just started.
 fn loser_after_a_restart(has_target_ended: bool, keeps_records: bool) -> Cluster {
     let mut cluster = cluster(6, 0, short_lists());
     ["key2000", "key4000", "key6000"].into_iter().for_each(|key| merge(&mut cluster, key, LEFT));

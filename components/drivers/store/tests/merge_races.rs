@@ -1,5 +1,5 @@
-//! What may come between a merge and its end, each thing at every moment: in the end every key is served once, and no region
-//! waits for ever.
+//! What may come between a merge and its end, each thing at every moment: in the end every key is served once, and no
+//! region waits for ever.
 
 use std::collections::BTreeSet;
 
@@ -202,8 +202,8 @@ fn a_snapshot_comes_while_a_store_waits_for_the_source() {
     });
 }
 
-/// The merged region is cut where the two met before one store has merged them. The region that holds the old one's keys now
-/// waits there for its place.
+/// The merged region is cut where the two met before one store has merged them. The region that holds the old one's
+/// keys now waits there for its place.
 #[test]
 fn the_keys_of_a_merged_region_are_split_off_at_once() {
     let mut early = 0;

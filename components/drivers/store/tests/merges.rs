@@ -108,7 +108,8 @@ fn crossed_merges_end_in_one_region_or_none() {
     assert!(matches!(cluster.regions.len(), 1 | 2));
 }
 
-/// One replica of the region that ends has other data than the two others. Its store serves nothing from them afterwards.
+/// One replica of the region that ends has other data than the two others. Its store serves nothing from them
+/// afterwards.
 #[test]
 fn wrong_data_are_not_trusted_after_a_merge() {
     let mut cluster = cluster_of_neighbours(2, 0);
@@ -244,7 +245,8 @@ fn a_snapshot_ends_the_peers_of_regions_that_are_merged() {
     assert!(missed > 0, "the store never missed the merge alone");
 }
 
-/// The merged region is split again where the two met, so that its snapshot is of other keys than those that the old peer keeps.
+/// The merged region is split again where the two met, so that its snapshot is of other keys than those that the old
+/// peer keeps.
 #[test]
 fn a_snapshot_of_less_ends_them_as_well() {
     having_missed_a_merge(|mut cluster, source, target, moment| {

@@ -26,8 +26,8 @@ fn deliver(cluster: &Cluster, message: RegionMessage) {
     }
 }
 
-/// Lets ten election timeouts pass in which only liveness heartbeats and urgent messages arrive. Returns the other messages, in
-/// order.
+/// Lets ten election timeouts pass in which only liveness heartbeats and urgent messages arrive. Returns the other
+/// messages, in order.
 fn congest(cluster: &mut Cluster) -> Vec<RegionMessage> {
     let mut queued = Vec::new();
     for _ in 0..10 * cluster.config.region.election_ticks {

@@ -1,5 +1,5 @@
-//! Reads between their confirmation and the engine: what may happen to the region meanwhile, their bounds, and long ones beside
-//! short ones.
+//! Reads between their confirmation and the engine: what may happen to the region meanwhile, their bounds, and long
+//! ones beside short ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! A region's peer begins anew while its store runs: nothing is lost, nothing is answered twice, and what its old `RawNode`
-//! had begun is waited for.
+//! A region's peer begins anew while its store runs: nothing is lost, nothing is answered twice, and what its old
+//! `RawNode` had begun is waited for.
 
 use std::sync::{Arc, Mutex};
 

@@ -11,7 +11,8 @@ use crate::support::{Cluster, pairs};
 /// The region sleeps, so its leader knows of its members only by their stores' promises.
 #[test]
 fn a_change_of_voters_needs_answers_from_after_the_order() {
-    // The voters, the stores that die, and the changes by store: `+` votes, `~` learns, `-` leaves. The next store has a learner.
+    // The voters, the stores that die, and the changes by store: `+` votes, `~` learns, `-` leaves. The next store has
+    // a learner.
     let cases: [(u64, &[usize], &[&str]); 5] = [
         (5, &[4, 5], &["~2"]),
         (5, &[4, 5], &["-2"]),

@@ -33,8 +33,8 @@ fn cluster(spare: u64, max_apply_bytes: u64) -> Cluster {
     cluster
 }
 
-/// Stores 2 and 3 have acknowledged a split and apply slowly: neither has applied the split. The child's own messages get
-/// lost, as if its snapshots had to wait.
+/// Stores 2 and 3 have acknowledged a split and apply slowly: neither has applied the split. The child's own messages
+/// get lost, as if its snapshots had to wait.
 fn with_slow_apply(spare: u64) -> Cluster {
     // One entry at a time is on its way through apply. With the defaults it is 4 MiB of them.
     let mut cluster = cluster(spare, 1);

@@ -1,5 +1,5 @@
-//! Splits of which a store hears late: when the child asks for its vote already, when the parent's log is gone, when members have
-//! changed since.
+//! Splits of which a store hears late: when the child asks for its vote already, when the parent's log is gone, when
+//! members have changed since.
 
 use engine::memory::CrashPoint;
 use engine::{ApplyState, Birth, Durability, HardState, Invitation, Lifecycle, LogBatch, LogOp, StateBatch, meta};
@@ -36,8 +36,8 @@ fn equal(cluster: &mut Cluster, stores: &[usize]) {
     });
 }
 
-/// The child's candidate needs the vote of a store that has not made its peer when it is asked. Were the question lost, the
-/// child would be without a leader for an election timeout.
+/// The child's candidate needs the vote of a store that has not made its peer when it is asked. Were the question lost,
+/// the child would be without a leader for an election timeout.
 #[test]
 fn a_question_for_a_vote_waits_for_the_split() {
     let mut cluster = cluster(0);
@@ -47,8 +47,8 @@ fn a_question_for_a_vote_waits_for_the_split() {
     check_values(&mut cluster, "before");
 }
 
-/// Messages of the child reach a store where the parent still owns the range. They make no peer there, so no peer believes
-/// that it needs a snapshot.
+/// Messages of the child reach a store where the parent still owns the range. They make no peer there, so no peer
+/// believes that it needs a snapshot.
 #[test]
 fn a_slow_split_causes_no_snapshot() {
     let mut cluster = cluster(0);

@@ -79,8 +79,8 @@ fn everything_acknowledged_survives_a_crash_of_all() {
     }
 }
 
-/// A leader's appends leave while its own write waits for the log writer; a crash there loses the write, and nothing that
-/// was promised.
+/// A leader's appends leave while its own write waits for the log writer; a crash there loses the write, and nothing
+/// that was promised.
 #[test]
 fn the_log_writer_is_stepped_apart_from_the_pollers() {
     let config = StoreConfig { log_writer_thread: true, raft_pollers: 2, apply_pollers: 2, ..StoreConfig::default() };
@@ -267,8 +267,8 @@ fn another_life_of_a_store_is_refused() {
     assert_eq!(cluster.handle(0).remember_instance(store, first).unwrap(), first);
 }
 
-/// What apply says about a region's log counts for clean-up only once the region has heard it: until then it may read what
-/// lies before (D5).
+/// What apply says about a region's log counts for clean-up only once the region has heard it: until then it may read
+/// what lies before (D5).
 #[test]
 fn a_log_is_deleted_only_when_its_region_knows_where_it_begins() {
     let mut config = StoreConfig::default();

@@ -1,5 +1,5 @@
-//! Leases and sleep as readable logs. Each file of `transcripts/` holds commands (`> …`), comments (`# …`), and all that the
-//! commands cause. `UPDATE_TRANSCRIPTS=1` writes the files anew.
+//! Leases and sleep as readable logs. Each file of `transcripts/` holds commands (`> …`), comments (`# …`), and all
+//! that the commands cause. `UPDATE_TRANSCRIPTS=1` writes the files anew.
 //!
 //! There are three stores and one region. Numbers are stores. Messages take no time, and liveness heartbeats
 //! are not shown. "Fortifies" marks an answer with which a member promises to help no other candidate.

@@ -23,7 +23,8 @@ use crate::transaction::{Isolation, Transaction, TxnOptions};
 /// Most keys that one transaction of a range's deletion removes: as many as fit one request (T22).
 const DELETES_AT_ONCE: usize = 512;
 
-/// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of regions.
+/// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of
+/// regions.
 ///
 /// All keys and ranges are plain. An empty end of a range means "no end".
 #[derive(Clone)]
@@ -48,15 +49,16 @@ impl Client {
         Self { cluster: ClusterSession::new(host, oracle) }
     }
 
-    /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the time in which
-    /// [`transact`](Self::transact) begins new runs. An operation that makes progress, such as a large commit, may take longer.
+    /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the
+    /// time in which [`transact`](Self::transact) begins new runs. An operation that makes progress, such as a large
+    /// commit, may take longer.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { cluster: self.cluster.with_timeout(timeout) }
     }
 
-    /// The same client, whose commits never share a timestamp with each other (E1). It takes no async commit, and a one-phase commit
-    /// becomes a two-phase commit if a newer read has reached the region first.
+    /// The same client, whose commits never share a timestamp with each other (E1). It takes no async commit, and a
+    /// one-phase commit becomes a two-phase commit if a newer read has reached the region first.
     #[must_use]
     pub fn with_unique_commits(&self) -> Self {
         let mut cluster = self.cluster.clone();
@@ -93,14 +95,15 @@ impl Client {
         self.cluster.safe_points().await
     }
 
-    /// The data at a timestamp that the oracle has given (T11). At [`Timestamp::MAX`] each key shows its newest value: that saves
-    /// the question to the oracle, but several keys may show a part of a transaction.
+    /// The data at a timestamp that the oracle has given (T11). At [`Timestamp::MAX`] each key shows its newest value:
+    /// that saves the question to the oracle, but several keys may show a part of a transaction.
     pub fn snapshot(&self, timestamp: Timestamp) -> Snapshot {
         Snapshot::new(self.cluster.clone(), timestamp)
     }
 
-    /// A snapshot that reads at the nearest replica, and has each commit that has returned more than `max_age` before this call.
-    /// Calls share a timestamp while it is young enough, so most of them ask neither the oracle nor a leader.
+    /// A snapshot that reads at the nearest replica, and has each commit that has returned more than `max_age` before
+    /// this call. Calls share a timestamp while it is young enough, so most of them ask neither the oracle nor a
+    /// leader.
     ///
     /// # Errors
     /// When a new timestamp is needed, and the oracle gives none within the timeout.
@@ -118,11 +121,12 @@ impl Client {
         Ok(Transaction::new(self.cluster.clone(), options, Some(start_ts)))
     }
 
-    /// Runs `body` in a serializable transaction, and commits the transaction if `body` succeeds. After a conflict or a deadlock
-    /// `body` runs again in a new transaction, so it should have no other effect.
+    /// Runs `body` in a serializable transaction, and commits the transaction if `body` succeeds. After a conflict or a
+    /// deadlock `body` runs again in a new transaction, so it should have no other effect.
     ///
     /// # Errors
-    /// The error of `body` or of the commit; a conflict only after the timeout. Only [`Error::Undetermined`] may have had an effect.
+    /// The error of `body` or of the commit; a conflict only after the timeout. Only [`Error::Undetermined`] may have
+    /// had an effect.
     pub async fn transact<T, E, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
@@ -155,8 +159,8 @@ impl Client {
         }
     }
 
-    /// Deletes the keys of a range in transactions of at most 512 deletes, so snapshots keep the keys and watches show the deletes
-    /// (W16). A key that is written meanwhile may stay.
+    /// Deletes the keys of a range in transactions of at most 512 deletes, so snapshots keep the keys and watches show
+    /// the deletes (W16). A key that is written meanwhile may stay.
     ///
     /// # Errors
     /// When a transaction does not commit within the timeout. A part of the range may be gone then; call again.
@@ -186,8 +190,8 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes all versions and locks of a range, region by region (T15). This is no transaction: snapshots lose the keys too, and a
-    /// transaction whose primary key is destroyed loses its unresolved writes elsewhere.
+    /// Deletes all versions and locks of a range, region by region (T15). This is no transaction: snapshots lose the
+    /// keys too, and a transaction whose primary key is destroyed loses its unresolved writes elsewhere.
     ///
     /// # Errors
     /// When a region does not answer within the timeout. A part of the range may be gone then; call again.
@@ -199,7 +203,8 @@ impl Client {
         self.cluster.call_each_region::<DeleteRangeRequest>(range, &request, check).await
     }
 
-    /// The first `limit` locks of a range whose transactions are at least `min_age` old, in the order of their keys. Wakes no region.
+    /// The first `limit` locks of a range whose transactions are at least `min_age` old, in the order of their keys.
+    /// Wakes no region.
     ///
     /// # Errors
     /// When a region or the oracle does not answer within the timeout.
@@ -223,8 +228,8 @@ impl Client {
         Ok(locks.into_iter().map(held).collect())
     }
 
-    /// Gives up the versions that were overwritten at or before a timestamp, as far as barriers allow, and ends the transactions
-    /// that began by then (T19). Returns the present safe points. The stores delete the versions later.
+    /// Gives up the versions that were overwritten at or before a timestamp, as far as barriers allow, and ends the
+    /// transactions that began by then (T19). Returns the present safe points. The stores delete the versions later.
     ///
     /// # Errors
     /// When a region or the oracle does not answer within the timeout, or the oracle refuses a timestamp in the future.

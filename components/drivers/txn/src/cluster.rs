@@ -1,7 +1,7 @@
 //! Sends commands to the regions of plain keys and ranges, in bounded batches.
 //!
-//! Every command of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must know of such a
-//! try pass an [`UndeterminedFlag`].
+//! Every command of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must
+//! know of such a try pass an [`UndeterminedFlag`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -156,8 +156,8 @@ impl ClusterSession {
         Ok((region, response::<C>(answer)?))
     }
 
-    /// Sends a command for the first of the sorted keys, and those that share its region. `build` gets their number, and may decline.
-    /// Returns that number too.
+    /// Sends a command for the first of the sorted keys, and those that share its region. `build` gets their number,
+    /// and may decline. Returns that number too.
     pub async fn call_first<C: Command>(
         &self,
         keys: &[Bytes],
@@ -198,7 +198,8 @@ impl ClusterSession {
         Ok(responses)
     }
 
-    /// Sends a command for one region's part of a plain range that is not empty. Returns the rest of the range too, if there is any.
+    /// Sends a command for one region's part of a plain range that is not empty. Returns the rest of the range too, if
+    /// there is any.
     pub async fn call_range<C: Command>(
         &self,
         range: &KeyRange,
@@ -237,7 +238,8 @@ impl ClusterSession {
         Ok(())
     }
 
-    /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the key at an index.
+    /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the
+    /// key at an index.
     pub async fn batches(&self, keys: &[Bytes], bytes: Build<'_, usize, usize>) -> Result<Vec<Range<usize>>, Error> {
         let mut batches = Vec::new();
         let mut start = 0;

@@ -11,12 +11,12 @@ use crate::lease_records::LeaseId;
 /// The protocol's words for a pessimistic lock that has expired, or was lost with its leader.
 const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
 
-/// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the transaction
-/// is not committed and never will be.
+/// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the
+/// transaction is not committed and never will be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Another transaction has written or locked a key that this one needs, or has rolled this one back after its locks expired.
-    /// That includes a key of `get_for_update` whose lock was lost with its region's leader.
+    /// Another transaction has written or locked a key that this one needs, or has rolled this one back after its locks
+    /// expired. That includes a key of `get_for_update` whose lock was lost with its region's leader.
     #[error("another transaction came first at key {}: run the transaction again", ReadableKey(.key))]
     Conflict {
         /// The key.
@@ -148,8 +148,8 @@ impl Error {
         }
     }
 
-    /// The store aborts a transaction that has lost a pessimistic lock, and only the text says so. For the caller that is a conflict:
-    /// a new run may succeed. `keys` are those of the request, which has at least one.
+    /// The store aborts a transaction that has lost a pessimistic lock, and only the text says so. For the caller that
+    /// is a conflict: a new run may succeed. `keys` are those of the request, which has at least one.
     pub(crate) fn or_lost_lock(self, keys: &[Bytes]) -> Self {
         let is_lost = |reason: &str| LOST_LOCK.iter().any(|word| reason.contains(word));
         match self {

@@ -10,8 +10,8 @@ use types::{Instant, RequestError, Responder, Timestamp};
 use crate::client::Client;
 use crate::cluster::ClusterSession;
 
-/// How far a timestamp may lie ahead of the estimate, because the oracle's answers take time. A client that uses the slack delays the
-/// commits of other clients by so much.
+/// How far a timestamp may lie ahead of the estimate, because the oracle's answers take time. A client that uses the
+/// slack delays the commits of other clients by so much.
 const SLACK: Duration = Duration::from_millis(10);
 /// A request waits at most so long for the oracle to reach its timestamp.
 const MAX_AHEAD: Duration = Duration::from_secs(10);
@@ -21,8 +21,8 @@ const MANY_COMMITS: usize = 8;
 const UNCONFIRMED: RequestError =
     RequestError::Undetermined { reason: "the coordinator has not confirmed the commit timestamp in time" };
 
-/// Judges the timestamps of requests from outside, and of their answers. A read in the future moves all later commits in its region
-/// there, and no new transaction sees such a commit before the oracle gets there too.
+/// Judges the timestamps of requests from outside, and of their answers. A read in the future moves all later commits
+/// in its region there, and no new transaction sees such a commit before the oracle gets there too.
 #[derive(Clone)]
 pub struct Gate {
     cluster: ClusterSession,
@@ -74,8 +74,8 @@ impl Gate {
         self.reach(request.newest_timestamp(), deadline).await
     }
 
-    /// The responder for an admitted request. It holds an answer that tells of a commit, until each new timestamp of the oracle shows
-    /// that commit. If the deadline comes first, the outcome is unknown.
+    /// The responder for an admitted request. It holds an answer that tells of a commit, until each new timestamp of
+    /// the oracle shows that commit. If the deadline comes first, the outcome is unknown.
     pub fn hold(
         &self,
         request: &Request,
@@ -89,8 +89,9 @@ impl Gate {
             _ => return responder,
         };
         let others = self.commits.fetch_add(commits.into(), Ordering::Relaxed);
-        // The question travels while the region writes, so as a rule the answer does not wait. Among many commits, questions would
-        // follow each other without a pause. There, the question of one answer serves all commits that have arrived before it.
+        // The question travels while the region writes, so as a rule the answer does not wait. Among many commits,
+        // questions would follow each other without a pause. There, the question of one answer serves all commits that
+        // have arrived before it.
         let asks_early = commits && others < MANY_COMMITS && !self.has_reached(request.newest_timestamp());
         let early = asks_early.then(|| self.cluster.oracle().ask());
         let gate = self.clone();
@@ -137,7 +138,8 @@ impl Gate {
     }
 }
 
-/// The timestamp of a stale read comes from the client's clock, so an estimate of the oracle's time is not enough (T12).
+/// The timestamp of a stale read comes from the client's clock, so an estimate of the oracle's time is not enough
+/// (T12).
 fn is_stale_read(request: &Request) -> bool {
     let context = match request {
         Request::Get(get) => &get.context,

@@ -143,7 +143,8 @@ pub struct Countdown {
     pub ttl: Duration,
     /// What was left when this record was written. Zero if the lease has ended, and some of its keys remain.
     pub left: Duration,
-    /// The start timestamp of the grant or of the last renewal. It only names that renewal, and is never read as a time.
+    /// The start timestamp of the grant or of the last renewal. It only names that renewal, and is never read as a
+    /// time.
     pub renewal: Timestamp,
     /// The start timestamp of this record's transaction. Only estimates use it.
     pub written: Timestamp,

@@ -1,19 +1,22 @@
 //! Transactions as futures: reads, commits, the resolution of locks, and the collection of old versions.
 //!
-//! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the [`Oracle`].
-//! A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its [`Gate`] keeps invented timestamps away from the store.
-//! [`Leases`] are keys that expire, with locks and elections on top. [Tables](table) give types to keys and values.
-//! `docs/internals/design/transactions.md` has the rules T9 to T26, and `queues.md` beside it T32 to T36.
+//! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the
+//! [`Oracle`]. A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its
+//! [`Gate`] keeps invented timestamps away from the store. [`Leases`] are keys that expire, with locks and elections on
+//! top. [Tables](table) give types to keys and values. `docs/internals/design/transactions.md` has the rules T9 to T26,
+//! and `queues.md` beside it T32 to T36.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).
 //! - A commit ends in one of three ways: committed, certainly not committed, or [`Error::Undetermined`] (T23).
-//! - Every timestamp that this crate sends to a store comes from the oracle, or follows such a timestamp directly (T11).
+//! - Every timestamp that this crate sends to a store comes from the oracle, or follows such a timestamp directly
+//!   (T11).
 //!
-//! This crate must never know the store, raft or a socket, read a clock or start a thread. A `layer::Host` gives it time, tasks and
-//! the way to the regions, so the same code runs in servers, in tools and in the simulator.
+//! This crate must never know the store, raft or a socket, read a clock or start a thread. A `layer::Host` gives it
+//! time, tasks and the way to the regions, so the same code runs in servers, in tools and in the simulator.
 //!
-//! Reading order: `client`, `transaction`, `snapshot`, `resolver`, `tasks`; then `scan`, `table`, `consumer`; below them `cluster` and `oracle`.
+//! Reading order: `client`, `transaction`, `snapshot`, `resolver`, `tasks`; then `scan`, `table`, `consumer`; below
+//! them `cluster` and `oracle`.
 
 mod client;
 mod cluster;

@@ -1,4 +1,5 @@
-//! Protects the timestamp of a backup or an export: from the collection (K9), and from range deletes that pass unseen (K10).
+//! Protects the timestamp of a backup or an export: from the collection (K9), and from range deletes that pass unseen
+//! (K10).
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 /// The timeout of a look for locks. It follows reads that have used up their own timeouts.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A timestamp with a barrier of its own. A task renews the barrier, also while the reader waits, until this value ends or is dropped.
+/// A timestamp with a barrier of its own. A task renews the barrier, also while the reader waits, until this value ends
+/// or is dropped.
 pub struct LongRead {
     cluster: ClusterSession,
     timestamp: Timestamp,
@@ -56,8 +58,9 @@ impl LongRead {
         self.timestamp
     }
 
-    /// Asks the leaders of a range whether a range delete has removed keys since the timestamp. They are sure to notice the deletes
-    /// that follow this call. So call it for the whole range at the start, and for each page after its read.
+    /// Asks the leaders of a range whether a range delete has removed keys since the timestamp. They are sure to notice
+    /// the deletes that follow this call. So call it for the whole range at the start, and for each page after its
+    /// read.
     ///
     /// # Errors
     /// `Aborted` after such a delete; `Request` when a region does not answer within the timeout.
@@ -73,8 +76,8 @@ impl LongRead {
         self.cluster.call_each_region::<ScanRequest>(range, &request, |response| Error::check(response.error)).await
     }
 
-    /// The transaction of the first lock in a range that may block the reads. A store shows no lock to the reads of a read-only
-    /// certificate: they only time out.
+    /// The transaction of the first lock in a range that may block the reads. A store shows no lock to the reads of a
+    /// read-only certificate: they only time out.
     ///
     /// # Errors
     /// `Request` when the lock could not be resolved anyway, because a needed region or the oracle does not answer.
@@ -91,7 +94,8 @@ impl LongRead {
         Ok(None)
     }
 
-    /// Asks the transaction that has locked a key to commit above the timestamp. Its store agrees when the read has waited long (K2).
+    /// Asks the transaction that has locked a key to commit above the timestamp. Its store agrees when the read has
+    /// waited long (K2).
     ///
     /// # Errors
     /// `Request` when a region or the oracle does not answer.

@@ -22,10 +22,11 @@ const SILENT: RequestError = RequestError::ServerIsBusy { reason: "the coordinat
 
 /// The source of timestamps and safe points: our coordinator, or pd-server.
 ///
-/// Each call sends one new question, and the answers are linearizable (T17). This crate shares questions among callers, sets
-/// deadlines, and asks again after every error but `Invalid`.
+/// Each call sends one new question, and the answers are linearizable (T17). This crate shares questions among callers,
+/// sets deadlines, and asks again after every error but `Invalid`.
 pub trait Oracle: Send + Sync + 'static {
-    /// The last of `count` consecutive timestamps, all above every timestamp that was given before. `count` is 1 to 1,024.
+    /// The last of `count` consecutive timestamps, all above every timestamp that was given before. `count` is 1 to
+    /// 1,024.
     fn timestamps(&self, count: u32) -> Reply<Timestamp>;
 
     /// The cluster's safe points.
@@ -34,8 +35,8 @@ pub trait Oracle: Send + Sync + 'static {
     /// Raises each safe point that is lower than in `to`, and answers with the present ones. Barriers limit `txn`.
     fn advance(&self, to: SafePoints) -> Reply<SafePoints>;
 
-    /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays where it is.
-    /// A time of zero removes the barrier.
+    /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays
+    /// where it is. A time of zero removes the barrier.
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
 }
 
@@ -55,7 +56,8 @@ pub struct SharedOracle {
 /// The callers that wait for the next question. `None` while no task asks.
 type Queue<T> = Mutex<Option<VecDeque<oneshot::Sender<Result<T, RequestError>>>>>;
 
-/// Belongs to the task that asks. An executor drops its tasks when its store closes, and the callers then need a final error.
+/// Belongs to the task that asks. An executor drops its tasks when its store closes, and the callers then need a final
+/// error.
 struct Asker {
     shared: Arc<SharedOracle>,
     on_drop: Option<fn(&SharedOracle)>,
@@ -129,8 +131,8 @@ impl SharedOracle {
         self.retry(deadline, &|| self.join()).await
     }
 
-    /// A timestamp from a question that has left at most `max_age` ago. Callers get the same one for as long as possible, because each
-    /// newer one costs a follower a question to its leader (V10).
+    /// A timestamp from a question that has left at most `max_age` ago. Callers get the same one for as long as
+    /// possible, because each newer one costs a follower a question to its leader (V10).
     pub async fn stale(self: &Arc<Self>, max_age: Duration, deadline: Instant) -> Result<Timestamp, RequestError> {
         let now = self.host.now();
         let known = *self.stale.lock();
@@ -168,7 +170,8 @@ impl SharedOracle {
         Some(Timestamp(self.last.load(Ordering::Acquire))).filter(|last| *last != Timestamp::ZERO)
     }
 
-    /// About the oracle's time: its last answer plus the time since. The estimate must never become a request's timestamp (T11).
+    /// About the oracle's time: its last answer plus the time since. The estimate must never become a request's
+    /// timestamp (T11).
     pub fn estimate(&self) -> Option<Timestamp> {
         let timestamp = self.last()?;
         let came = Instant(self.last_came.load(Ordering::Relaxed));

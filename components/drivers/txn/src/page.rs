@@ -14,7 +14,8 @@ pub const GROWTH: usize = 32;
 /// A refused page is followed by one that is so many times shorter.
 const SHRINKAGE: usize = 16;
 
-/// The length of the next page. A store fills each page, so the client must bound its bytes: by the sizes in the last page.
+/// The length of the next page. A store fills each page, so the client must bound its bytes: by the sizes in the last
+/// page.
 pub struct PageSize(usize);
 
 impl PageSize {
@@ -35,7 +36,8 @@ impl PageSize {
         }
     }
 
-    /// The answer to a request for `asked` entries. `None` if the store has refused it as too large: the next page is shorter.
+    /// The answer to a request for `asked` entries. `None` if the store has refused it as too large: the next page is
+    /// shorter.
     pub fn accept<T>(&mut self, asked: usize, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
             Err(Error::Request(RequestError::Invalid { .. })) if asked > 1 => {

@@ -1,7 +1,8 @@
 //! Finds out how another transaction has ended, ends it if its client is gone, and removes its locks (T14).
 //!
-//! Only the primary key says how a transaction has ended. The keys of an async commit say how it *should* end, and the resolver then
-//! asks the primary key to end so. Readers, writers, GC, a client with an undetermined commit and the store's tasks all use this one resolver.
+//! Only the primary key says how a transaction has ended. The keys of an async commit say how it *should* end, and the
+//! resolver then asks the primary key to end so. Readers, writers, GC, a client with an undetermined commit and the
+//! store's tasks all use this one resolver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +40,8 @@ enum Status {
         /// The `min_commit_ts` of the primary lock, if that lies above the reader's timestamp.
         pushed_to: Option<Timestamp>,
     },
-    /// The primary key has no pessimistic lock, so the other pessimistic locks may go. The transaction may still prewrite.
+    /// The primary key has no pessimistic lock, so the other pessimistic locks may go. The transaction may still
+    /// prewrite.
     Unlocked,
 }
 
@@ -50,8 +52,8 @@ pub struct TxnResolver<'a> {
     pub start_ts: Timestamp,
 }
 
-/// Removes those of the locks whose transactions have ended or expired. Returns one lock for each transaction that still runs.
-/// `reader` is the timestamp of a read that wants to pass such locks, or zero.
+/// Removes those of the locks whose transactions have ended or expired. Returns one lock for each transaction that
+/// still runs. `reader` is the timestamp of a read that wants to pass such locks, or zero.
 pub async fn resolve(
     cluster: &ClusterSession,
     locks: Vec<LockInfo>,
@@ -107,8 +109,8 @@ pub enum Cleared {
     Stays,
 }
 
-/// Takes prewritten locks of one transaction out of a watch's way (W7). If the transaction has ended, *all* its locks in the regions
-/// of these locks go: a watch hears of one lock in each region, and a large transaction has millions.
+/// Takes prewritten locks of one transaction out of a watch's way (W7). If the transaction has ended, *all* its locks
+/// in the regions of these locks go: a watch hears of one lock in each region, and a large transaction has millions.
 pub async fn clear_regions(
     cluster: &ClusterSession,
     locks: &[LockInfo],
@@ -181,7 +183,8 @@ impl<'a> LockResolver<'a> {
             list.push(lock.lock_version);
         }
         let (staying, cleared): (Vec<_>, Vec<_>) = met.iter().partition(|lock| blocking.contains(&lock.lock_version));
-        // A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries would never end.
+        // A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries
+        // would never end.
         let first = cleared.iter().map(|lock| (lock.key.clone(), lock.lock_version)).min();
         if first.is_some() && first != self.cleared {
             self.cleared = first;
@@ -206,7 +209,8 @@ pub fn has_expired(lock: &LockInfo, now: Timestamp) -> bool {
 }
 
 impl TxnResolver<'_> {
-    /// Ends the transaction now. An async commit with all its locks is committed, and any other running transaction is rolled back.
+    /// Ends the transaction now. An async commit with all its locks is committed, and any other running transaction is
+    /// rolled back.
     pub async fn decide(&self) -> Result<Outcome, Error> {
         self.outcome(self.ask(self.last_question()).await?)
     }
@@ -217,8 +221,9 @@ impl TxnResolver<'_> {
         Box::pin(async move { self.outcome(self.ask(question).await?) })
     }
 
-    /// Ends an async commit by the locks of its sorted keys, at `floor` or later. A key without a lock gets a rollback, so a late
-    /// prewrite cannot change the result. `None` if a lock is not async: then the transaction commits in two phases.
+    /// Ends an async commit by the locks of its sorted keys, at `floor` or later. A key without a lock gets a rollback,
+    /// so a late prewrite cannot change the result. `None` if a lock is not async: then the transaction commits in two
+    /// phases.
     pub async fn decide_by(&self, keys: &[Bytes], floor: Timestamp) -> Result<Option<Outcome>, Error> {
         let start_version = self.start_ts.get();
         let check = |keys: Vec<Bytes>| CheckSecondaryLocksRequest { keys, start_version, ..Default::default() };
@@ -235,7 +240,8 @@ impl TxnResolver<'_> {
             None if locks.iter().any(|lock| !lock.use_async_commit) => return Ok(None),
             None => locks.iter().map(|lock| Timestamp(lock.min_commit_ts)).fold(floor, Timestamp::max),
         };
-        // A client with an undetermined commit may roll the primary key back at this moment. So that key comes first, and its answer counts.
+        // A client with an undetermined commit may roll the primary key back at this moment. So that key comes first,
+        // and its answer counts.
         match self.cluster.call(self.primary, self.commit(vec![self.primary.clone()], commit_ts)).await?.error {
             None => Ok(Some(Outcome::Committed(commit_ts))),
             Some(_) => self.roll_back().await.map(Some),
@@ -315,7 +321,8 @@ impl TxnResolver<'_> {
                     Some(error) if error.primary_mismatch.is_some() && question.resolving_pessimistic_lock => {
                         return Ok(Status::Unlocked);
                     }
-                    // The named primary has a lock of another primary, and so never commits this one. Only a faulty client leaves such locks.
+                    // The named primary has a lock of another primary, and so never commits this one. Only a faulty
+                    // client leaves such locks.
                     Some(error) if error.primary_mismatch.is_some() && question.rollback_if_not_exist => {
                         return Ok(Status::Ended(Outcome::RolledBack));
                     }

@@ -15,7 +15,8 @@ use crate::snapshot::Snapshot;
 use crate::transaction::{Cursor, Isolation, Plan, Transaction, TxnOptions};
 use crate::typed::{Codec, IntoRange, TypedRange};
 
-/// Where a [table](crate::table::Table) can be read: in a transaction, in a snapshot, or in a store, which gives the newest data.
+/// Where a [table](crate::table::Table) can be read: in a transaction, in a snapshot, or in a store, which gives the
+/// newest data.
 pub trait Readable {
     #[doc(hidden)]
     const CAN_LOCK: bool = false;
@@ -60,8 +61,8 @@ fn only_reads() -> TxnOptions {
 }
 
 impl Transaction {
-    /// A scan of a [range](IntoRange) of bytes, or of a table. It sees the transaction's own writes, also those that are made during
-    /// the scan. The commit checks only the part of the range that the scan has given out.
+    /// A scan of a [range](IntoRange) of bytes, or of a table. It sees the transaction's own writes, also those that
+    /// are made during the scan. The commit checks only the part of the range that the scan has given out.
     pub fn range<R: IntoRange>(&self, range: R) -> Scan<R::Key, R::Value> {
         Scan::new(self, range)
     }
@@ -103,13 +104,16 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         Scan { txn: self.txn, can_lock: self.can_lock, plan: Plan { keys_only: true, ..self.plan }, codec }
     }
 
-    /// Locks each key that the scan gives, and skips the keys that other transactions hold: SQL's `FOR UPDATE SKIP LOCKED`.
+    /// Locks each key that the scan gives, and skips the keys that other transactions hold: SQL's
+    /// `FOR UPDATE SKIP LOCKED`.
     ///
-    /// Each key comes with its *newest* value, as from [`get_for_update`](Transaction::get_for_update), and has the same guarantees.
-    /// The range does not count as read: keys that were skipped, or that are put later, cause no conflict. So an empty result does not
-    /// prove an empty range. A [`Consumer`](crate::Consumer) waits until it can lock a key.
+    /// Each key comes with its *newest* value, as from [`get_for_update`](Transaction::get_for_update), and has the
+    /// same guarantees. The range does not count as read: keys that were skipped, or that are put later, cause no
+    /// conflict. So an empty result does not prove an empty range. A [`Consumer`](crate::Consumer) waits until it can
+    /// lock a key.
     ///
-    /// Outside of a transaction the scan fails. A failed lock ends the transaction, and so does a scan that is dropped during a lock.
+    /// Outside of a transaction the scan fails. A failed lock ends the transaction, and so does a scan that is dropped
+    /// during a lock.
     pub fn skip_locked(mut self) -> Self {
         self.plan.skips_locked = true;
         if !self.can_lock {
@@ -162,7 +166,8 @@ pub struct ScanStream<K = Bytes, V = Bytes> {
 }
 
 impl<K, V> ScanStream<K, V> {
-    /// The next key and its value; `None` after the last one, and after an error. A future that is dropped loses no item.
+    /// The next key and its value; `None` after the last one, and after an error. A future that is dropped loses no
+    /// item.
     pub async fn next(&mut self) -> Option<Result<(K, V), Error>> {
         StreamExt::next(self).await
     }

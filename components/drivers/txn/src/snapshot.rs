@@ -18,10 +18,11 @@ pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 /// Pairs, and the rest of their range.
 type Page<P> = (Vec<P>, Option<KeyRange>);
 
-/// The cluster's data at one timestamp. A read that meets a lock passes it, resolves it, or waits for it until the timeout.
+/// The cluster's data at one timestamp. A read that meets a lock passes it, resolves it, or waits for it until the
+/// timeout.
 ///
-/// Old versions stay while a snapshot is read at least once in each life time, for at most a day (T19). After that, reads fail with
-/// [`Error::Aborted`].
+/// Old versions stay while a snapshot is read at least once in each life time, for at most a day (T19). After that,
+/// reads fail with [`Error::Aborted`].
 #[derive(Clone)]
 pub struct Snapshot {
     pub(crate) cluster: ClusterSession,
@@ -119,7 +120,8 @@ impl Snapshot {
     /// The value of a key.
     ///
     /// # Errors
-    /// `Locked` or `Request` after the timeout; `Aborted` if the snapshot is older than the safe point. The same holds for all reads.
+    /// `Locked` or `Request` after the timeout; `Aborted` if the snapshot is older than the safe point. The same holds
+    /// for all reads.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
         self.read(key.into()).await
     }
@@ -168,7 +170,8 @@ impl Snapshot {
         self.read_pages(range, Limits { first_page: pairs, pairs, bytes: PAGE_BYTES, keys_only }, direction).await
     }
 
-    /// One page of the keys that have a value or a lock, with empty values, and the rest of the range. Waits for no lock (T34).
+    /// One page of the keys that have a value or a lock, with empty values, and the rest of the range. Waits for no
+    /// lock (T34).
     pub(crate) async fn read_candidates(
         &self,
         range: KeyRange,
@@ -201,7 +204,8 @@ impl Snapshot {
         found.map(|(value, commit_ts)| Versioned::of(KvPair { key, value, commit_ts, error: None })).transpose()
     }
 
-    /// The first pairs of a range with their commit timestamps, as a rule a few megabytes of them at most, and the rest of the range.
+    /// The first pairs of a range with their commit timestamps, as a rule a few megabytes of them at most, and the rest
+    /// of the range.
     pub async fn scan_versioned(
         &self,
         range: KeyRange,

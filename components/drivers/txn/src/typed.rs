@@ -5,8 +5,9 @@ use types::KeyRange;
 
 use crate::error::Error;
 
-/// A range of keys. Plain bytes take `"a".."b"`, `"a"..="b"`, `"a"..`, `.."b"`, `..` or a [`KeyRange`], such as [`KeyRange::prefix`].
-/// A [table](crate::table::Table) stands for all of its keys; its `prefix` and `range` give parts of it.
+/// A range of keys. Plain bytes take `"a".."b"`, `"a"..="b"`, `"a"..`, `.."b"`, `..` or a [`KeyRange`], such as
+/// [`KeyRange::prefix`]. A [table](crate::table::Table) stands for all of its keys; its `prefix` and `range` give parts
+/// of it.
 pub trait IntoRange {
     /// The type of the keys.
     type Key: Send + 'static;

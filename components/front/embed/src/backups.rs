@@ -1,4 +1,5 @@
-//! Backup, restore and import at an embedded store. The member that is asked moves the data, from and to all regions of its cluster.
+//! Backup, restore and import at an embedded store. The member that is asked moves the data, from and to all regions of
+//! its cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,15 +24,15 @@ use crate::store::Store;
 /// The most pairs of one scan. The store bounds its bytes.
 const SCAN_PAIRS: usize = 16 << 10;
 
-/// A backup, a restore or an import: a future, with [`wait`](Pending::wait) for blocking callers. Its task packs and hashes chunks,
-/// which takes some ten milliseconds at a time.
+/// A backup, a restore or an import: a future, with [`wait`](Pending::wait) for blocking callers. Its task packs and
+/// hashes chunks, which takes some ten milliseconds at a time.
 pub type BackupOperation<'a, T> = Pending<dyn Future<Output = Result<T, BackupError>> + Send + 'a>;
 
 impl Store {
     /// Copies the cluster's pairs into an empty folder, and reads them back.
     ///
-    /// A transactional backup is one timestamp. A raw backup has each region at one moment, and every write that was acknowledged
-    /// before the call.
+    /// A transactional backup is one timestamp. A raw backup has each region at one moment, and every write that was
+    /// acknowledged before the call.
     ///
     /// ```no_run
     /// # fn example(store: &embed::Store, other: &embed::Store) -> Result<(), embed::backup::BackupError> {
@@ -49,9 +50,9 @@ impl Store {
         operation(async move { backup::create(&cluster?, folder, &options, run).await })
     }
 
-    /// Keeps the backup in a folder close behind this transactional cluster, so that it can be restored [at](RestoreOptions::at) any
-    /// time. One member follows, until the operation is dropped. With [`once`](FollowOptions::once) the operation ends, and gives the
-    /// timestamp up to which the backup reaches.
+    /// Keeps the backup in a folder close behind this transactional cluster, so that it can be restored
+    /// [at](RestoreOptions::at) any time. One member follows, until the operation is dropped. With
+    /// [`once`](FollowOptions::once) the operation ends, and gives the timestamp up to which the backup reaches.
     ///
     /// ```no_run
     /// use embed::backup::{Directory, Encrypted, FollowOptions, Key, RestoreOptions};
@@ -73,7 +74,8 @@ impl Store {
         operation(async move { backup::follow(&cluster?, id, folder, &options, run).await })
     }
 
-    /// Writes a backup into this cluster, which may have any size, and compares the result. Keep all other writers away until the end.
+    /// Writes a backup into this cluster, which may have any size, and compares the result. Keep all other writers away
+    /// until the end.
     ///
     /// # Errors
     /// See [`BackupError`]. After an interruption, a restore with [`replace`](RestoreOptions::replace) goes on.
@@ -101,7 +103,8 @@ impl Store {
         if self.0.timer.is_some() {
             return Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
         }
-        // The driver of an attached store may be a simulation, which has neither the machine's chance nor its time of day.
+        // The driver of an attached store may be a simulation, which has neither the machine's chance nor its time of
+        // day.
         let age = self.handle().now().since(Instant::ORIGIN);
         let id = Seed(self.handle().ident().store.0).hash(&[age.as_nanos() as u64]);
         Run { id, began_ms: age.as_millis() as u64 }

@@ -93,37 +93,40 @@ impl Config {
         self
     }
 
-    /// Where the key space is cut into regions: ascending, without the empty key. The keys count only when the store is created.
+    /// Where the key space is cut into regions: ascending, without the empty key. The keys count only when the store is
+    /// created.
     #[must_use]
     pub fn split_keys<K: Into<Bytes>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.member.split_keys = keys.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Keeps all keys with this prefix in one region, so that a batch of such keys works at any size of the data. Call it once for each
-    /// prefix. The region grows beyond [`Settings::region_bytes`] if it must, and one leader serves it.
+    /// Keeps all keys with this prefix in one region, so that a batch of such keys works at any size of the data. Call
+    /// it once for each prefix. The region grows beyond [`Settings::region_bytes`] if it must, and one leader serves
+    /// it.
     ///
-    /// Give the same rules to all members, at each start, and before the data grow: a rule prevents splits, and undoes none.
+    /// Give the same rules to all members, at each start, and before the data grow: a rule prevents splits, and undoes
+    /// none.
     #[must_use]
     pub fn keep_together(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.groups.add(prefix, None);
         self
     }
 
-    /// [`keep_together`](Self::keep_together) for each name between the prefix and the next separator. With `("shop/", b'/')` the keys
-    /// of `shop/ann/` share a region, and those of `shop/bob/` may share another.
+    /// [`keep_together`](Self::keep_together) for each name between the prefix and the next separator. With
+    /// `("shop/", b'/')` the keys of `shop/ann/` share a region, and those of `shop/bob/` may share another.
     #[must_use]
     pub fn keep_each_together(mut self, prefix: impl AsRef<[u8]>, separator: u8) -> Self {
         self.groups.add(prefix, Some(separator));
         self
     }
 
-    /// Keeps each region on so many members, 1 to 7, and lets the cluster grow, shrink and balance itself. Without this, each member
-    /// holds every region.
+    /// Keeps each region on so many members, 1 to 7, and lets the cluster grow, shrink and balance itself. Without
+    /// this, each member holds every region.
     ///
-    /// When all members of a new or static cluster run with `replicas`, they begin to host a coordinator. That cannot be undone, and
-    /// earlier releases cannot open the data afterwards. The number counts only at that moment, the largest if the members differ;
-    /// [`set`](crate::ClusterHandle::set) changes `replication.max-replicas` later.
+    /// When all members of a new or static cluster run with `replicas`, they begin to host a coordinator. That cannot
+    /// be undone, and earlier releases cannot open the data afterwards. The number counts only at that moment, the
+    /// largest if the members differ; [`set`](crate::ClusterHandle::set) changes `replication.max-replicas` later.
     #[must_use]
     pub fn replicas(mut self, replicas: usize) -> Self {
         self.replicas = Some(replicas);
@@ -131,16 +134,16 @@ impl Config {
     }
 
     /// Has a [layer](crate::layer) serve all requests, for the life of the cluster. The store then refuses
-    /// [raw operations](crate::Store::raw), and each [split key](Self::split_keys) must be a row. Each store that is opened with this
-    /// configuration gets a clone of the layer.
+    /// [raw operations](crate::Store::raw), and each [split key](Self::split_keys) must be a row. Each store that is
+    /// opened with this configuration gets a clone of the layer.
     #[must_use]
     pub fn layer<L: Layer + Clone>(mut self, layer: L) -> Self {
         self.member.layer = Some(AnyLayer::new(move || layer.clone()));
         self
     }
 
-    /// Makes the member ready for raw keys that expire: [`put_for`](crate::RawKv::put_for) works as soon as all members are. A cluster
-    /// with data can open its members with this one by one.
+    /// Makes the member ready for raw keys that expire: [`put_for`](crate::RawKv::put_for) works as soon as all members
+    /// are. A cluster with data can open its members with this one by one.
     ///
     /// That cannot be undone: the data directory stays ready, and earlier releases cannot open it.
     #[must_use]
@@ -152,20 +155,20 @@ impl Config {
     /// Whether the whole cluster starts for the first time. Only then is an empty data directory given a fresh store. A
     /// store that is there already is opened in any case.
     ///
-    /// Let the person who makes the cluster say it, once. A program that says it at every start makes a new store where a disk
-    /// was lost; the other members refuse that one, because it has forgotten its votes (D14).
+    /// Let the person who makes the cluster say it, once. A program that says it at every start makes a new store where
+    /// a disk was lost; the other members refuse that one, because it has forgotten its votes (D14).
     #[must_use]
     pub fn first_start(mut self, first: bool) -> Self {
         self.member.first_start = first;
         self
     }
 
-    /// Whether the member joins a cluster that has begun: an empty data directory is given a store without regions then, under an id that
-    /// the cluster has never had. Later starts may say it again.
+    /// Whether the member joins a cluster that has begun: an empty data directory is given a store without regions
+    /// then, under an id that the cluster has never had. Later starts may say it again.
     ///
-    /// With [`replicas`](Self::replicas), the other [members](Self::members) are *seeds*: one of them must run, and the coordinator
-    /// sends regions here. In a static cluster, the members are those that there shall be, and all of them must run. The new member
-    /// then stays empty until [`Store::replace`](crate::Store::replace).
+    /// With [`replicas`](Self::replicas), the other [members](Self::members) are *seeds*: one of them must run, and the
+    /// coordinator sends regions here. In a static cluster, the members are those that there shall be, and all of them
+    /// must run. The new member then stays empty until [`Store::replace`](crate::Store::replace).
     #[must_use]
     pub fn joins(mut self, joins: bool) -> Self {
         self.member.joins = joins;
@@ -179,26 +182,29 @@ impl Config {
         self
     }
 
-    /// How much of its disk the member keeps back for itself, for its log and for deletes: so many hundredths, and no more bytes
-    /// than these. Once the rest is taken, writes end with [`Error::DiskFull`](crate::Error::DiskFull). A tenth and 2 GiB by default.
+    /// How much of its disk the member keeps back for itself, for its log and for deletes: so many hundredths, and no
+    /// more bytes than these. Once the rest is taken, writes end with [`Error::DiskFull`](crate::Error::DiskFull). A
+    /// tenth and 2 GiB by default.
     #[must_use]
     pub fn reserve(mut self, percent: u64, max_bytes: u64) -> Self {
         self.store_config.reserve = Reserve { percent, max_bytes };
         self
     }
 
-    /// How long nothing must have happened in two small neighbouring regions before they become one. An hour by default; with `None`
-    /// regions stay as they were split. Members should agree: each looks at the regions that it leads.
+    /// How long nothing must have happened in two small neighbouring regions before they become one. An hour by
+    /// default; with `None` regions stay as they were split. Members should agree: each looks at the regions that it
+    /// leads.
     ///
-    /// With [`replicas`](Self::replicas) the coordinator merges, and this is the default of `schedule.split-merge-interval`.
+    /// With [`replicas`](Self::replicas) the coordinator merges, and this is the default of
+    /// `schedule.split-merge-interval`.
     #[must_use]
     pub fn merge_after(mut self, quiet: impl Into<Option<Duration>>) -> Self {
         self.merge_after = quiet.into();
         self
     }
 
-    /// The processor cores that the store plans its threads for. By default all cores that the process may use: give fewer when the
-    /// program needs them, or has several stores.
+    /// The processor cores that the store plans its threads for. By default all cores that the process may use: give
+    /// fewer when the program needs them, or has several stores.
     #[must_use]
     pub fn cores(mut self, cores: usize) -> Self {
         self.store_config = self.store_config.with_cores(cores);
@@ -213,9 +219,9 @@ impl Config {
         self
     }
 
-    /// Everything that can be set about the store's inner work, for experiments: fields come and go with versions, and not every value
-    /// works. Prefer [`settings`](Self::settings). Replaces what `settings`, [`cores`](Self::cores) and [`reserve`](Self::reserve) said
-    /// before, and the threads that follow the machine.
+    /// Everything that can be set about the store's inner work, for experiments: fields come and go with versions, and
+    /// not every value works. Prefer [`settings`](Self::settings). Replaces what `settings`, [`cores`](Self::cores) and
+    /// [`reserve`](Self::reserve) said before, and the threads that follow the machine.
     #[must_use]
     pub fn store_config(mut self, config: StoreConfig) -> Self {
         self.store_config = config;
@@ -229,24 +235,24 @@ impl Config {
         self
     }
 
-    /// Where the store logs. By default errors go to standard error, and all else nowhere. [`closure_logger`](observe::closure_logger)
-    /// makes a logger of a closure.
+    /// Where the store logs. By default errors go to standard error, and all else nowhere.
+    /// [`closure_logger`](observe::closure_logger) makes a logger of a closure.
     #[must_use]
     pub fn logger(mut self, logger: Logger) -> Self {
         (self.logger, self.engine_logger) = (logger.clone(), logger);
         self
     }
 
-    /// Where the store counts. Stores of one process may share a registry, which then shows all of them on one page. A registry of the
-    /// store's own by default.
+    /// Where the store counts. Stores of one process may share a registry, which then shows all of them on one page. A
+    /// registry of the store's own by default.
     #[must_use]
     pub fn metrics(mut self, registry: Registry) -> Self {
         self.metrics = registry;
         self
     }
 
-    /// Has the program told at once when the store has stopped by itself, which happens once at the most. A store that fails before
-    /// [`Store::open`](crate::Store::open) returns makes that fail instead.
+    /// Has the program told at once when the store has stopped by itself, which happens once at the most. A store that
+    /// fails before [`Store::open`](crate::Store::open) returns makes that fail instead.
     ///
     /// The closure runs on a thread of its own, and may open and close stores.
     #[must_use]

@@ -23,11 +23,12 @@ pub fn open(
     open_for(ClusterKind::Raw, false, data_dir, log, state, logger)
 }
 
-/// Opens the engines in the folders `log`, `state` and `snapshots` of a data directory, and makes them where there are none.
-/// Where the disk has no free space for that, the reserve is given up first.
+/// Opens the engines in the folders `log`, `state` and `snapshots` of a data directory, and makes them where there are
+/// none. Where the disk has no free space for that, the reserve is given up first.
 ///
-/// The state engine gets the filters for rows unless the store is raw. `kind_if_new` counts while the directory holds no store.
-/// `wants_expiry` raises the format for good (X7), so it does not count in a store with a layer, which has no raw keys.
+/// The state engine gets the filters for rows unless the store is raw. `kind_if_new` counts while the directory holds
+/// no store. `wants_expiry` raises the format for good (X7), so it does not count in a store with a layer, which has no
+/// raw keys.
 ///
 /// # Errors
 /// `Locked` when another process has them open; the engines' own otherwise.

@@ -1,4 +1,5 @@
-//! The cause and the remedy of each error code. [`explain`] gives them to a program, and `raftyard explain CODE` prints them.
+//! The cause and the remedy of each error code. [`explain`] gives them to a program, and `raftyard explain CODE` prints
+//! them.
 //!
 #![doc = include_str!("error_codes.md")]
 

@@ -23,7 +23,8 @@ impl Store {
         Kv(self.clone())
     }
 
-    /// The receiving end of a queue, whose jobs are the keys of a [range](IntoRange) or of a [table](crate::Table). Sends nothing.
+    /// The receiving end of a queue, whose jobs are the keys of a [range](IntoRange) or of a [table](crate::Table).
+    /// Sends nothing.
     ///
     /// # Errors
     /// `Request`, when the store has no [transactions](crate::Config::transactions).
@@ -32,8 +33,9 @@ impl Store {
     }
 }
 
-/// The keys of a transactional store. Each call is a transaction of its own, with the errors of [`Store::transact`], and sees all
-/// commits that have returned. Keys and values are any bytes, and are copied. Like a clone of the [`Store`], this keeps the member open.
+/// The keys of a transactional store. Each call is a transaction of its own, with the errors of [`Store::transact`],
+/// and sees all commits that have returned. Keys and values are any bytes, and are copied. Like a clone of the
+/// [`Store`], this keeps the member open.
 #[derive(Clone, Debug)]
 pub struct Kv(Store);
 

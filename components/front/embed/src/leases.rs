@@ -13,9 +13,11 @@ use crate::store::Store;
 
 impl Config {
     /// Lets the [transactions](Self::transactions) of this member use [leases](Store::lease), [locks](Store::lock) and
-    /// [`put_for`](crate::Transaction::put_for). Their records are ordinary keys below `prefix`, so write nothing else there.
+    /// [`put_for`](crate::Transaction::put_for). Their records are ordinary keys below `prefix`, so write nothing else
+    /// there.
     ///
-    /// Give all members the same prefix, of 1 to 256 bytes, at each start. Leases expire only while a member with their prefix runs.
+    /// Give all members the same prefix, of 1 to 256 bytes, at each start. Leases expire only while a member with their
+    /// prefix runs.
     #[must_use]
     pub fn leases(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.lease_prefix = Some(copied(prefix));
@@ -24,8 +26,9 @@ impl Config {
 }
 
 impl Store {
-    /// Grants a lease. Keys that are [put with it](crate::Transaction::put_leased) are deleted when the lease is revoked, or when it
-    /// was not renewed for `ttl`. That time is at least one second. An outage of the cluster does not count.
+    /// Grants a lease. Keys that are [put with it](crate::Transaction::put_leased) are deleted when the lease is
+    /// revoked, or when it was not renewed for `ttl`. That time is at least one second. An outage of the cluster does
+    /// not count.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -62,8 +65,8 @@ impl Store {
         Pending::new(async move { leases?.list(after, limit).await }.boxed())
     }
 
-    /// Waits until the lock with this name is free, and takes it. Contenders get it in the order of their arrival. A holder or a
-    /// waiter whose process has died loses its place after `ttl`.
+    /// Waits until the lock with this name is free, and takes it. Contenders get it in the order of their arrival. A
+    /// holder or a waiter whose process has died loses its place after `ttl`.
     ///
     /// The wait has no timeout, and lasts through outages. To give up, drop the future.
     ///
@@ -83,8 +86,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// Those of [`lease`](Self::lease), and `Request` for a name that is empty or longer than 1 KiB. After each error, also
-    /// `Undetermined`, the caller neither has the lock nor waits for it.
+    /// Those of [`lease`](Self::lease), and `Request` for a name that is empty or longer than 1 KiB. After each error,
+    /// also `Undetermined`, the caller neither has the lock nor waits for it.
     pub fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'static, Lock> {
         let leases = self.key_leases();
         let name = copied(name);

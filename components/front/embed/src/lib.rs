@@ -1,30 +1,31 @@
 //! A replicated multi-region store as a library, without any other process.
 //!
-//! In **static mode** a fixed set of members and a list of split keys are the whole layout. Each member opens a [`Store`] with
-//! the same [`Config`] and its own store id, and the regions elect their leaders. Every member accepts requests and forwards
-//! them to the leader of their region.
+//! In **static mode** a fixed set of members and a list of split keys are the whole layout. Each member opens a
+//! [`Store`] with the same [`Config`] and its own store id, and the regions elect their leaders. Every member accepts
+//! requests and forwards them to the leader of their region.
 //!
-//! With [`Config::replicas`], the members also host a coordinator. Each region then lies on some of the members, members join and
-//! leave, and the cluster balances itself. With [`Config::transactions`] such a cluster serves [`Store::transact`] and
-//! [`Store::kv`], for bytes and for [tables](Table).
+//! With [`Config::replicas`], the members also host a coordinator. Each region then lies on some of the members,
+//! members join and leave, and the cluster balances itself. With [`Config::transactions`] such a cluster serves
+//! [`Store::transact`] and [`Store::kv`], for bytes and for [tables](Table).
 //!
-//! In other clusters, [`Store::raw`] reads and writes keys. Every operation is an [`Operation`]: a future, with [`Operation::wait`] for blocking
-//! callers.
+//! In other clusters, [`Store::raw`] reads and writes keys. Every operation is an [`Operation`]: a future, with
+//! [`Operation::wait`] for blocking callers.
 //!
 //! Invariants:
 //! - A batch with its guards is atomic, within one region. Scans and delete-ranges cross regions piece by piece.
 //! - No split parts the keys of a prefix that all members [keep together](Config::keep_together).
 //! - Reads are linearizable.
 //! - An operation with an unknown outcome ends with [`Error::Undetermined`] and is never repeated automatically.
-//! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14), and continue
-//!   without it. [`Store::replace`] moves its regions to a new member.
+//! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14), and
+//!   continue without it. [`Store::replace`] moves its regions to a new member.
 //! - Members that were created with different cluster ids, layers, members or split keys do not form a cluster.
 //!
 //! This crate must never know gRPC: how members reach each other is a [`Network`].
 //!
 //! A store that stops by itself tells its program at once ([`Config::on_failure`]).
 //!
-//! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::member`]. This crate adds RocksDB, the real clock and threads.
+//! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::member`]. This crate adds RocksDB, the
+//! real clock and threads.
 //!
 //! Reading order: [`config`] with [`settings`], [`store`], [`RawKv`], [`network`], [`layer`](mod@crate::layer).
 
@@ -55,7 +56,8 @@ pub mod transactions;
 mod upgraded;
 pub mod watch;
 
-/// The folders, options and errors of [`Store::backup`], [`Store::follow_backup`], [`Store::restore`] and [`Store::import`].
+/// The folders, options and errors of [`Store::backup`], [`Store::follow_backup`], [`Store::restore`] and
+/// [`Store::import`].
 pub mod backup {
     pub use backup::{
         Backup, BackupError, BackupOptions, Contents, Folder, FollowEvent, FollowOptions, Generation, Header,

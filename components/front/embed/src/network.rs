@@ -24,7 +24,8 @@ pub struct LocalNetwork {
 #[derive(Default)]
 struct Inner {
     members: RwLock<BTreeMap<StoreId, Member>>,
-    /// Held while a member joins or leaves. Members that meet write to their disks, and a message must not wait for that.
+    /// Held while a member joins or leaves. Members that meet write to their disks, and a message must not wait for
+    /// that.
     changing: Mutex<()>,
     senders: SnapshotSenders,
 }
@@ -42,8 +43,8 @@ impl LocalNetwork {
         self.inner.members.read().get(&id).map(|member| member.store().clone())
     }
 
-    /// Opens what one member sends to another, at the one that it is for; `None` when one of them is not here, or they have
-    /// not met.
+    /// Opens what one member sends to another, at the one that it is for; `None` when one of them is not here, or they
+    /// have not met.
     pub(crate) fn open<T>(&self, to: StoreId, sent: Sealed<T>) -> Option<(StoreHandle, T)> {
         let store = {
             let members = self.inner.members.read();

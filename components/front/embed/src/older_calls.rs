@@ -1,5 +1,5 @@
-//! The calls of version 0.1, for owned keys. Released programs use them, so they stay; the documentation teaches `raw()` and `kv()`.
-//! At a transactional store, `get`, `put`, `delete` and `scan` are transactions.
+//! The calls of version 0.1, for owned keys. Released programs use them, so they stay; the documentation teaches
+//! `raw()` and `kv()`. At a transactional store, `get`, `put`, `delete` and `scan` are transactions.
 
 use bytes::Bytes;
 use node::Error;
@@ -61,8 +61,8 @@ impl Store {
         self.0.node.writer().compare_and_swap(key, expected, value)
     }
 
-    /// The first pairs of a range in order, region by region: each region's part is linearizable by itself. The result ends at the
-    /// limit of the options; [`RawKv::scan`](crate::RawKv::scan) goes on, or says that more follows.
+    /// The first pairs of a range in order, region by region: each region's part is linearizable by itself. The result
+    /// ends at the limit of the options; [`RawKv::scan`](crate::RawKv::scan) goes on, or says that more follows.
     #[doc(hidden)]
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
         if self.has_transactions() && options.family == ColumnFamily::Default {

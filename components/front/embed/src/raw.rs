@@ -1,7 +1,8 @@
 //! Raw operations with borrowed keys: reads of many keys, scans of any length, and guarded batches.
 //!
-//! The older methods of [`Store`] take `impl Into<Bytes>`, and released programs rely on that bound. One parameter cannot take all such types
-//! and a borrowed `&str` too, so the methods for `impl AsRef<[u8]>` have a type of their own.
+//! The older methods of [`Store`] take `impl Into<Bytes>`, and released programs rely on that bound. One parameter
+//! cannot take all such types and a borrowed `&str` too, so the methods for `impl AsRef<[u8]>` have a type of their
+//! own.
 
 use std::time::Duration;
 
@@ -25,8 +26,9 @@ impl Store {
     }
 }
 
-/// The raw keys of one column family. Keys and values are any bytes: `&str`, `&[u8]`, `b"key"`, `n.to_be_bytes()`, `String`. Each call
-/// copies them, so its operation borrows nothing. Like a clone of the [`Store`], this keeps the member open.
+/// The raw keys of one column family. Keys and values are any bytes: `&str`, `&[u8]`, `b"key"`, `n.to_be_bytes()`,
+/// `String`. Each call copies them, so its operation borrows nothing. Like a clone of the [`Store`], this keeps the
+/// member open.
 #[derive(Clone, Debug)]
 pub struct RawKv {
     store: Store,
@@ -52,10 +54,12 @@ impl RawKv {
         self.reader().get_from(self.family, copied(key))
     }
 
-    /// The values of up to 10,240 keys, in the order of the keys. Each region gets one request, and reads its keys at one moment.
+    /// The values of up to 10,240 keys, in the order of the keys. Each region gets one request, and reads its keys at
+    /// one moment.
     ///
     /// # Errors
-    /// [`Error::NeedsUpgrade`] beside a member of an earlier release. `Refused` for too many keys, or a very large answer.
+    /// [`Error::NeedsUpgrade`] beside a member of an earlier release. `Refused` for too many keys, or a very large
+    /// answer.
     pub fn get_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Operation<Vec<Option<Bytes>>> {
         self.reader().get_many(self.family, keys.into_iter().map(copied))
     }
@@ -74,10 +78,12 @@ impl RawKv {
         self.batch().put(key, value).commit()
     }
 
-    /// Sets a key's value, and has the key deleted after a time. The time is rounded up to milliseconds, and to one at least.
+    /// Sets a key's value, and has the key deleted after a time. The time is rounded up to milliseconds, and to one at
+    /// least.
     ///
     /// # Errors
-    /// `Refused` unless all members run with [`Config::expiry`](crate::Config::expiry), and in another family than `default`.
+    /// `Refused` unless all members run with [`Config::expiry`](crate::Config::expiry), and in another family than
+    /// `default`.
     pub fn put_for(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Operation<()> {
         self.batch().put_for(key, value, ttl).commit()
     }
@@ -104,10 +110,12 @@ impl RawKv {
         self.store.delete_range(self.family, range.into())
     }
 
-    /// Tells which keys of a range change, from any member. The first notice is a [`Rescan`](Notice::Rescan) of the whole range.
+    /// Tells which keys of a range change, from any member. The first notice is a [`Rescan`](Notice::Rescan) of the
+    /// whole range.
     ///
-    /// That is enough to keep a copy right: the last write of each key shows, and no value goes back. Values in between may be missing, and
-    /// keys come in any order. The watch runs only while it is read. It holds the store's files open, so drop it before the store opens again.
+    /// That is enough to keep a copy right: the last write of each key shows, and no value goes back. Values in between
+    /// may be missing, and keys come in any order. The watch runs only while it is read. It holds the store's files
+    /// open, so drop it before the store opens again.
     ///
     /// ```no_run
     /// # fn example(store: &embed::Store) -> Result<(), embed::Error> {
@@ -119,8 +127,9 @@ impl RawKv {
     /// ```
     ///
     /// # Errors
-    /// An error is the last item: `TimedOut` when a part of the range has had no leader for the [timeout](crate::Config::timeout), and
-    /// `Refused` for an empty range or a closed store. The copy may be stale from then on, until the rescan of a new watch.
+    /// An error is the last item: `TimedOut` when a part of the range has had no leader for the
+    /// [timeout](crate::Config::timeout), and `Refused` for an empty range or a closed store. The copy may be stale
+    /// from then on, until the rescan of a new watch.
     pub fn watch(&self, range: impl Into<KeyRange>) -> Feed<Result<Notice, Error>> {
         self.store.0.node.notices(self.family, range.into())
     }
@@ -141,8 +150,8 @@ impl RawKv {
     }
 }
 
-/// A scan across regions. It reads piece by piece, and each piece is linearizable by itself. A key that exists during the whole scan
-/// comes exactly once, also while regions split and merge.
+/// A scan across regions. It reads piece by piece, and each piece is linearizable by itself. A key that exists during
+/// the whole scan comes exactly once, also while regions split and merge.
 #[derive(Clone, Debug)]
 #[must_use = "a scan does nothing without `iter`, `stream` or `page`"]
 pub struct RawScan {
@@ -169,7 +178,8 @@ impl RawScan {
         self.stream().wait()
     }
 
-    /// All pairs, for an asynchronous task. An error is the last item. Each piece has the whole [timeout](crate::Config::timeout).
+    /// All pairs, for an asynchronous task. An error is the last item. Each piece has the whole
+    /// [timeout](crate::Config::timeout).
     pub fn stream(&self) -> Feed<Result<Pair, Error>> {
         self.kv.reader().stream(self.range.clone(), self.options)
     }
@@ -252,8 +262,9 @@ impl RawBatch {
     /// Applies the batch atomically.
     ///
     /// # Errors
-    /// [`Error::GuardFailed`], [`Error::AcrossRegions`], and `Refused` for a batch without a write or beyond a limit. With a guard,
-    /// [`Error::NeedsUpgrade`] beside a member of an earlier release. Only [`Error::Undetermined`] leaves the outcome open.
+    /// [`Error::GuardFailed`], [`Error::AcrossRegions`], and `Refused` for a batch without a write or beyond a limit.
+    /// With a guard, [`Error::NeedsUpgrade`] beside a member of an earlier release. Only [`Error::Undetermined`] leaves
+    /// the outcome open.
     pub fn commit(self) -> Operation<()> {
         self.store.0.node.writer().guarded(self.guards, self.operations, self.ttls_ms)
     }

@@ -22,8 +22,9 @@ impl Store {
         self.drive_recovery(failed.into_iter().collect(), None)
     }
 
-    /// Bans the `failed` members for ever, and serves each key again from the best replica of the others. Stops if a key would lose
-    /// more than `accept`. A person must decide this: if a failed member can still start, starting it loses nothing.
+    /// Bans the `failed` members for ever, and serves each key again from the best replica of the others. Stops if a
+    /// key would lose more than `accept`. A person must decide this: if a failed member can still start, starting it
+    /// loses nothing.
     ///
     /// ```no_run
     /// # fn example(store: &embed::Store) -> Result<(), embed::recovery::RecoverError> {

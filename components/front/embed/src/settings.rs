@@ -20,27 +20,30 @@ const MIB: u64 = 1 << 20;
 pub struct Settings {
     /// Memory for data that were read, in bytes: from 1 MiB. 64 MiB by default.
     pub cache_bytes: u64,
-    /// Memory for data that were written and are not in a file yet, in bytes: from 1 MiB to 4 GiB. 16 MiB by default. Each of the three
-    /// column families may take four times as much under a heavy load.
+    /// Memory for data that were written and are not in a file yet, in bytes: from 1 MiB to 4 GiB. 16 MiB by default.
+    /// Each of the three column families may take four times as much under a heavy load.
     pub write_buffer_bytes: u64,
     /// The same for the log. 64 MiB by default. A restart replays up to four times as many bytes.
     pub log_buffer_bytes: u64,
     /// Threads that write and tidy files: from 2 to 256. 4 by default. All stores of a process share them.
     pub file_threads: u32,
-    /// About how large a region is, in bytes: at half as much again the region is split. From 1 MiB; 256 MiB by default.
+    /// About how large a region is, in bytes: at half as much again the region is split. From 1 MiB; 256 MiB by
+    /// default.
     pub region_bytes: u64,
-    /// How long the others wait for a leader that is silent, before they elect another: up to twice this time. From 100 milliseconds; half a
-    /// second by default, for members in one data centre. All members should have the same, and warn when they do not.
+    /// How long the others wait for a leader that is silent, before they elect another: up to twice this time. From 100
+    /// milliseconds; half a second by default, for members in one data centre. All members should have the same, and
+    /// warn when they do not.
     pub election_timeout: Duration,
-    /// Bytes a second that copies of regions may take from the network in each direction; 0 for no bound. 100 MiB by default.
+    /// Bytes a second that copies of regions may take from the network in each direction; 0 for no bound. 100 MiB by
+    /// default.
     pub copy_bytes_per_second: u64,
-    /// Whether a leader serves reads under a lease, without a message. On by default. Turn it off on machines that can stand
-    /// still without their clocks showing it.
+    /// Whether a leader serves reads under a lease, without a message. On by default. Turn it off on machines that can
+    /// stand still without their clocks showing it.
     pub lease_reads: bool,
     /// Whether regions without work do without ticks and heartbeats. On by default.
     pub sleep: bool,
-    /// The format to which a start raises the store's data: 1 or 2. Format 2 writes values of 4 KiB and more only once. It ends an
-    /// upgrade: the format is never lowered, and version 0.2.0 refuses it. 1 by default.
+    /// The format to which a start raises the store's data: 1 or 2. Format 2 writes values of 4 KiB and more only once.
+    /// It ends an upgrade: the format is never lowered, and version 0.2.0 refuses it. 1 by default.
     pub format_version: u8,
 }
 

@@ -24,8 +24,8 @@ const VERIFY_BYTES: usize = 4 << 20;
 /// Longest pause for the sake of the bandwidth; after it the sender checks that both members are still there.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// Carry the members' snapshots to each other: each one's own, one after another, on a thread that is started with the first
-/// and ends when the member leaves.
+/// Carry the members' snapshots to each other: each one's own, one after another, on a thread that is started with the
+/// first and ends when the member leaves.
 #[derive(Default)]
 pub(crate) struct SnapshotSenders(Mutex<BTreeMap<StoreId, Sender<Job>>>);
 

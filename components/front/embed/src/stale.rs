@@ -12,17 +12,19 @@ use crate::store::Store;
 
 /// The data of a transactional cluster at one recent timestamp, from [`Store::stale_snapshot`].
 ///
-/// A read goes to the replica in this store, and to the leader only if there is no such replica, or if it cannot serve. Each result is
-/// a future, with [`wait`](Pending::wait) for blocking callers. The errors are those of a [`Transaction`]'s reads.
+/// A read goes to the replica in this store, and to the leader only if there is no such replica, or if it cannot serve.
+/// Each result is a future, with [`wait`](Pending::wait) for blocking callers. The errors are those of a
+/// [`Transaction`]'s reads.
 #[derive(Clone)]
 pub struct StaleSnapshot(txn::Snapshot);
 
 impl Store {
     /// A snapshot that may lack the commits of the last `max_age`, and no older one. It has whole transactions only.
     ///
-    /// Snapshots share their timestamp for `max_age`, but at most for half of the [life time](crate::Config::life_time). So the store
-    /// asks the coordinator once in that time, and the leader of each region that is read. All other reads send no message, unless they
-    /// meet a lock. With [`Duration::ZERO`] the snapshot has all commits that have returned.
+    /// Snapshots share their timestamp for `max_age`, but at most for half of the [life
+    /// time](crate::Config::life_time). So the store asks the coordinator once in that time, and the leader of each
+    /// region that is read. All other reads send no message, unless they meet a lock. With [`Duration::ZERO`] the
+    /// snapshot has all commits that have returned.
     ///
     /// ```no_run
     /// # fn example(store: &embed::Store) -> Result<(), embed::TxnError> {
@@ -33,7 +35,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// `Request`, when the store has no [transactions](crate::Config::transactions), or the coordinator gives no timestamp within the timeout.
+    /// `Request`, when the store has no [transactions](crate::Config::transactions), or the coordinator gives no
+    /// timestamp within the timeout.
     pub fn stale_snapshot(&self, max_age: Duration) -> TxnOperation<'static, StaleSnapshot> {
         let client = self.client();
         let max_age =

@@ -38,8 +38,8 @@ const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
 /// One member of a cluster. Clones are the same member. Dropping the last one stops the member as a crash would, which
 /// loses nothing that was acknowledged.
 ///
-/// With [transactions](Config::transactions), [`transact`](Self::transact) and [`kv`](Self::kv) read and write keys. A cluster without
-/// them has [`raw`](Self::raw) instead.
+/// With [transactions](Config::transactions), [`transact`](Self::transact) and [`kv`](Self::kv) read and write keys. A
+/// cluster without them has [`raw`](Self::raw) instead.
 ///
 /// ```
 /// use std::path::Path;
@@ -107,12 +107,12 @@ pub struct Attached {
 impl Store {
     /// Opens a member: creates it on the first start of its cluster, and goes on from its data directory later.
     ///
-    /// Returns when the member runs. A new cluster begins when all of its members have been opened; from then on a member
-    /// serves as soon as a majority of the members runs.
+    /// Returns when the member runs. A new cluster begins when all of its members have been opened; from then on a
+    /// member serves as soon as a majority of the members runs.
     ///
     /// # Errors
-    /// See [`Error`]: a wrong configuration, a directory that belongs to another member or is in use, damaged data, a disk
-    /// that is not the one which the other members know, a member that was created with other settings.
+    /// See [`Error`]: a wrong configuration, a directory that belongs to another member or is in use, damaged data, a
+    /// disk that is not the one which the other members know, a member that was created with other settings.
     pub fn open(mut config: Config) -> Result<Self, Error> {
         let unstarted = Unstarted::configure(&mut config)?;
         // Before the engines are opened: a wrong configuration creates no directory.
@@ -230,8 +230,8 @@ impl Store {
         &self.0.cluster
     }
 
-    /// The host of the store's [layer](Config::layer): it takes calls to the leaders of their regions, and runs tasks on a thread
-    /// of the store. The host does not keep the store open; after the store's end its calls fail.
+    /// The host of the store's [layer](Config::layer): it takes calls to the leaders of their regions, and runs tasks
+    /// on a thread of the store. The host does not keep the store open; after the store's end its calls fail.
     ///
     /// # Errors
     /// `Config`, when the store has another layer, or none.
@@ -239,37 +239,40 @@ impl Store {
         self.0.node.host()
     }
 
-    /// Reads that this member's own replicas serve, also where the member is a follower: `store.replica().snapshot(key)`. For keys,
-    /// use [`RawKv::replica`](crate::RawKv::replica).
+    /// Reads that this member's own replicas serve, also where the member is a follower:
+    /// `store.replica().snapshot(key)`. For keys, use [`RawKv::replica`](crate::RawKv::replica).
     ///
     /// They are linearizable like all other reads. A follower asks the leader only how far to apply, so the data do not
     /// travel, and a snapshot works in any process. A `get` or `scan` that the replica cannot serve goes to the leader.
     ///
-    /// With [`replicas`](Config::replicas), a member may lack the region. The leader serves then, and a `snapshot` is refused.
+    /// With [`replicas`](Config::replicas), a member may lack the region. The leader serves then, and a `snapshot` is
+    /// refused.
     pub fn replica(&self) -> &Reader {
         self.0.node.replica()
     }
 
     /// Cuts regions, so that one begins at each of the keys. Keys at which a region begins already count as done.
     ///
-    /// The new regions have the members of those that they are cut off from, and are led where those are led. Other members
-    /// see them as soon as they have applied the split. May be repeated when it fails: what was done stays done.
+    /// The new regions have the members of those that they are cut off from, and are led where those are led. Other
+    /// members see them as soon as they have applied the split. May be repeated when it fails: what was done stays
+    /// done.
     ///
     /// # Errors
-    /// `Refused` with `Invalid` when a key is longer than `types::limits::MAX_KEY_BYTES`, is no row of the store's layer, or would part
-    /// keys that are kept together. `Undetermined` when the time was over before the answer came.
+    /// `Refused` with `Invalid` when a key is longer than `types::limits::MAX_KEY_BYTES`, is no row of the store's
+    /// layer, or would part keys that are kept together. `Undetermined` when the time was over before the answer came.
     pub fn split<K: Into<Bytes>>(&self, keys: impl IntoIterator<Item = K>) -> Operation<()> {
         let stored = |key: K| if self.0.transactions.is_some() { border(key.into()) } else { key.into() };
         self.0.node.writer().split(keys.into_iter().map(stored))
     }
 
-    /// Has all regions live on store `to` instead of store `from`, whose disk is lost or which leaves. The new member was opened with
-    /// [`Config::joins`]. It gets data when it has met all other members.
+    /// Has all regions live on store `to` instead of store `from`, whose disk is lost or which leaves. The new member
+    /// was opened with [`Config::joins`]. It gets data when it has met all other members.
     ///
-    /// Data are copied meanwhile: each region has the whole [timeout](Config::timeout) of an operation. May be repeated when it fails:
-    /// what was done stays done.
+    /// Data are copied meanwhile: each region has the whole [timeout](Config::timeout) of an operation. May be repeated
+    /// when it fails: what was done stays done.
     ///
-    /// Once the cluster has a coordinator, this is [`ClusterHandle::remove`] of `from`, and the coordinator chooses the new places.
+    /// Once the cluster has a coordinator, this is [`ClusterHandle::remove`] of `from`, and the coordinator chooses the
+    /// new places.
     ///
     /// # Errors
     /// `TimedOut` or `Undetermined` when a region took longer, or too few of its members run.
@@ -290,13 +293,15 @@ impl Store {
         self.0.node.writer().transfer_leader(region, to)
     }
 
-    /// The regions that this member holds, ordered by start key: in a static cluster, all. [`ClusterHandle::routes`] lists all others too.
+    /// The regions that this member holds, ordered by start key: in a static cluster, all. [`ClusterHandle::routes`]
+    /// lists all others too.
     pub fn regions(&self) -> Vec<RegionView> {
         self.0.node.store().regions()
     }
 
-    /// The ranges and leaders of the regions that this member holds: first their present state, then each change. A slow reader
-    /// skips states in between, and always gets the newest. The feed ends when the store is closed or fails.
+    /// The ranges and leaders of the regions that this member holds: first their present state, then each change. A
+    /// slow reader skips states in between, and always gets the newest. The feed ends when the store is closed or
+    /// fails.
     ///
     /// An event is a hint and no lock: another member may lead before this one hears of it.
     pub fn events(&self) -> Feed<RegionEvent> {
@@ -314,8 +319,8 @@ impl Store {
         self.0.node.store().state()
     }
 
-    /// Why the store has stopped by itself, if it has: what [`Config::on_failure`] was told. Nothing for an [attached](Self::attach) store,
-    /// whose driver knows.
+    /// Why the store has stopped by itself, if it has: what [`Config::on_failure`] was told. Nothing for an
+    /// [attached](Self::attach) store, whose driver knows.
     pub fn failure(&self) -> Option<StoreFailure> {
         self.0.node.failure()
     }
@@ -326,7 +331,8 @@ impl Store {
     }
 
     /// Stops the member gracefully: hands its leaders over, executes what is committed, and makes it durable, so that
-    /// the next start has nothing to replay. An [attached](Self::attach) store only leaves the network: its driver stops it.
+    /// the next start has nothing to replay. An [attached](Self::attach) store only leaves the network: its driver
+    /// stops it.
     ///
     /// The operations of all clones fail afterwards. The data directory is free when the last clone is dropped.
     ///
@@ -342,7 +348,8 @@ impl Store {
         Ok(result?)
     }
 
-    /// [`close`](Self::close) as an operation: a thread of its own does the work, so an asynchronous caller does not block.
+    /// [`close`](Self::close) as an operation: a thread of its own does the work, so an asynchronous caller does not
+    /// block.
     pub fn shutdown(self) -> Operation<()> {
         Operation::new(async move {
             if self.0.timer.is_none() {

@@ -57,7 +57,8 @@ mod tests {
 
     use super::*;
 
-    /// Otherwise a program that begins an operation every millisecond keeps all retries and timeouts of its store waiting.
+    /// Otherwise a program that begins an operation every millisecond keeps all retries and timeouts of its store
+    /// waiting.
     #[test]
     fn later_operations_do_not_interrupt_the_pause_of_the_thread() {
         let (notify, notified) = unbounded();

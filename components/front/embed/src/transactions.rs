@@ -1,6 +1,8 @@
-//! Transactions at an embedded store: the layer `mvcc`, and a client of `txn` with the hosted coordinator as its oracle.
+//! Transactions at an embedded store: the layer `mvcc`, and a client of `txn` with the hosted coordinator as its
+//! oracle.
 //!
-//! Invariants: a program gives plain keys, and borders are encoded here (T7). A transaction does not keep its store open.
+//! Invariants: a program gives plain keys, and borders are encoded here (T7). A transaction does not keep its store
+//! open.
 
 use std::time::Duration;
 

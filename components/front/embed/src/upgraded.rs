@@ -1,6 +1,8 @@
-//! The folder `upgraded` of a data directory: an empty file for each member that was last seen with version 0.2 or later.
+//! The folder `upgraded` of a data directory: an empty file for each member that was last seen with version 0.2 or
+//! later.
 //!
-//! Earlier releases ignore the folder. A lost file harms no data: some operations are refused until the two members meet again.
+//! Earlier releases ignore the folder. A lost file harms no data: some operations are refused until the two members
+//! meet again.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

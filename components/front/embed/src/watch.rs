@@ -10,8 +10,9 @@ use types::{KeyRange, Timestamp};
 use crate::store::Store;
 
 impl Store {
-    /// Opens a watch of a range of [transactional](crate::Config::transactions) keys. The watch gives each put and delete exactly
-    /// once, in the order of the commits, whichever member has made them. It waits while a region or the coordinator is unavailable.
+    /// Opens a watch of a range of [transactional](crate::Config::transactions) keys. The watch gives each put and
+    /// delete exactly once, in the order of the commits, whichever member has made them. It waits while a region or the
+    /// coordinator is unavailable.
     ///
     /// ```no_run
     /// use embed::watch::{Start, WatchError, WatchOptions};
@@ -30,12 +31,14 @@ impl Store {
     /// # }
     /// ```
     ///
-    /// A thread writes `for batch in store.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails when it closes.
+    /// A thread writes `for batch in store.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails
+    /// when it closes.
     ///
     /// # Errors
-    /// [`HistoryGone`](WatchError::HistoryGone) for a start that is older than the [life time](crate::Config::life_time) and has no
-    /// [`Hold`]; `OtherCluster` and `Invalid` for a wrong cursor or range. `Failed` when the store has no transactions, or the
-    /// coordinator does not answer within the [timeout](crate::Config::timeout).
+    /// [`HistoryGone`](WatchError::HistoryGone) for a start that is older than the [life
+    /// time](crate::Config::life_time) and has no [`Hold`]; `OtherCluster` and `Invalid` for a wrong cursor or range.
+    /// `Failed` when the store has no transactions, or the coordinator does not answer within the
+    /// [timeout](crate::Config::timeout).
     pub fn watch(&self, range: impl Into<KeyRange>, start: Start, options: WatchOptions) -> WatchOperation<Watch> {
         let client = self.client();
         let cluster = self.handle().ident().cluster;
@@ -43,7 +46,8 @@ impl Store {
         Pending::new(futures::FutureExt::boxed(async move { client?.watch(cluster, range, start, options).await }))
     }
 
-    /// [`watch`](Self::watch) for a [table](crate::Table), or for a prefix or range of it. The changes have the table's types.
+    /// [`watch`](Self::watch) for a [table](crate::Table), or for a prefix or range of it. The changes have the table's
+    /// types.
     ///
     /// # Errors
     /// The same.
@@ -58,8 +62,8 @@ impl Store {
         Pending::new(futures::FutureExt::boxed(async move { Ok(TypedWatch::new(watch.await?, &range)) }))
     }
 
-    /// Sets or moves a hold. A cursor with this [timestamp](Cursor::timestamp) or a later one then resumes until the hold ends.
-    /// [`WatchOptions::hold`](field@WatchOptions::hold) does this for you.
+    /// Sets or moves a hold. A cursor with this [timestamp](Cursor::timestamp) or a later one then resumes until the
+    /// hold ends. [`WatchOptions::hold`](field@WatchOptions::hold) does this for you.
     ///
     /// # Errors
     /// `HistoryGone` if the hold comes too late; `Invalid`; `Failed` as for [`watch`](Self::watch).

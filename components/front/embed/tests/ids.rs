@@ -124,7 +124,8 @@ fn a_restart_and_users_who_delete_everything_change_nothing() {
     }
 }
 
-/// A recovery may lose the closed counter. After each start, a member uses this allocator until it has found its coordinator.
+/// A recovery may lose the closed counter. After each start, a member uses this allocator until it has found its
+/// coordinator.
 #[test]
 fn a_member_that_knows_a_coordinator_takes_no_ids_from_an_open_counter() {
     let members = Members::start(|config| config);

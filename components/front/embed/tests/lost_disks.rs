@@ -1,5 +1,5 @@
-//! A member that has lost its disk does not vote again under its old id (D14), although its program says at every start that
-//! it is the first.
+//! A member that has lost its disk does not vote again under its old id (D14), although its program says at every start
+//! that it is the first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ fn quick(config: Config) -> Config {
     config.timeout(SHORT).store_config(StoreConfig { tick: Duration::from_millis(10), ..StoreConfig::default() })
 }
 
-/// Members that have had a disk each, and are stopped. `early` is everywhere; `late` was acknowledged while store 3 was away.
+/// Members that have had a disk each, and are stopped. `early` is everywhere; `late` was acknowledged while store 3 was
+/// away.
 fn with_a_late_write() -> Members {
     let mut members = Members::start(quick);
     put(&members.stores[0], "early");

@@ -1,6 +1,8 @@
-//! The service `raftyard.feed.Notices`: a server runs the readers of its clients' watches of raw keys, for the whole cluster (W17).
+//! The service `raftyard.feed.Notices`: a server runs the readers of its clients' watches of raw keys, for the whole
+//! cluster (W17).
 //!
-//! A reader runs only while its stream has room. So a client that reads nothing keeps one answer of each store, and one read of values.
+//! A reader runs only while its stream has room. So a client that reads nothing keeps one answer of each store, and one
+//! read of values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

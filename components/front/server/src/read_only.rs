@@ -1,7 +1,9 @@
-//! The rights of a read-only certificate. Everything that these lists do not name is refused, so a new call is safe by default.
+//! The rights of a read-only certificate. Everything that these lists do not name is refused, so a new call is safe by
+//! default.
 //!
-//! A reader of transactions may not resolve locks: with those calls a client can commit or roll back a part of any transaction. The
-//! store resolves the locks for such a reader (`kv::txn::reader`). The connections of stores are refused at the [`net::Port`].
+//! A reader of transactions may not resolve locks: with those calls a client can commit or roll back a part of any
+//! transaction. The store resolves the locks for such a reader (`kv::txn::reader`). The connections of stores are
+//! refused at the [`net::Port`].
 
 use axum::Json;
 use axum::extract::Request;
@@ -14,7 +16,8 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use tonic::Status;
 use tonic::service::Routes;
 
-/// The services of gRPC, and their calls that change nothing. `BatchCommands` and `Call` carry requests that are judged one by one.
+/// The services of gRPC, and their calls that change nothing. `BatchCommands` and `Call` carry requests that are judged
+/// one by one.
 #[rustfmt::skip]
 const CALLS: &[(&str, &[&str])] = &[
     ("tikvpb.Tikv", &[
@@ -63,7 +66,8 @@ pub(crate) fn allows_request(request: &mvcc::Request) -> bool {
     matches!(request, Get(_) | BatchGet(_) | Scan(_) | ScanLock(_) | Waits(_) | News(_) | Poll(_) | Changes(_))
 }
 
-/// Puts the check before all routes of a main port. It comes before any forwarding, which uses the certificate of this process.
+/// Puts the check before all routes of a main port. It comes before any forwarding, which uses the certificate of this
+/// process.
 pub(crate) fn guard(routes: Routes, security: &Security) -> Routes {
     if security.is_encrypted() { routes.into_axum_router().layer(from_fn(check)).into() } else { routes }
 }

@@ -131,7 +131,8 @@ impl RemoteWatch {
         next
     }
 
-    /// One try to set or move a hold to a cursor, at the server of the last response. Without such a server it gives false.
+    /// One try to set or move a hold to a cursor, at the server of the last response. Without such a server it gives
+    /// false.
     ///
     /// # Errors
     /// See [`FeedError`].

@@ -101,8 +101,8 @@ impl From<DialError> for HttpError {
     }
 }
 
-/// Asks `address` (`host:port`, or a URL with nothing behind that) for `path`, which begins with a slash and is encoded as
-/// in URLs. A body is JSON. Waits at most for `wait` once it is connected, and no longer than that for a connection.
+/// Asks `address` (`host:port`, or a URL with nothing behind that) for `path`, which begins with a slash and is encoded
+/// as in URLs. A body is JSON. Waits at most for `wait` once it is connected, and no longer than that for a connection.
 ///
 /// # Errors
 /// [`HttpError`]. An answer is no error, even with a status of failure.

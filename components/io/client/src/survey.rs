@@ -10,11 +10,12 @@ use tonic::Status;
 
 use crate::MAX_ANSWER_BYTES;
 
-/// Asks the store that listens for clients at `address` (`host:port`), and waits at most for `wait` once it is connected.
+/// Asks the store that listens for clients at `address` (`host:port`), and waits at most for `wait` once it is
+/// connected.
 ///
 /// # Errors
-/// The store's refusal: `Unimplemented` from a release that does not know the question, `FailedPrecondition` where no store was
-/// made yet. `Unavailable` when no store answers, `InvalidArgument` when the address is none.
+/// The store's refusal: `Unimplemented` from a release that does not know the question, `FailedPrecondition` where no
+/// store was made yet. `Unavailable` when no store answers, `InvalidArgument` when the address is none.
 pub async fn store_report(address: &str, wait: Duration, security: &Security) -> Result<TestifyResponse, Status> {
     let connected = grpc::connect(address, limits::CONNECT_TIMEOUT, security).await;
     let channel = connected.map_err(|error| match error {

@@ -28,7 +28,8 @@ pub struct LogEngineConfig {
     /// Size of a memtable, in bytes. Entries that are compacted away before their memtable is flushed never reach a
     /// file; a restart replays up to [`MEMTABLES`] times as many bytes.
     pub memtable_bytes: u64,
-    /// Size up to which a memtable grows while it waits for the deletion of its entries. No effect up to `memtable_bytes`.
+    /// Size up to which a memtable grows while it waits for the deletion of its entries. No effect up to
+    /// `memtable_bytes`.
     pub max_memtable_bytes: u64,
     /// Size of the block cache, in bytes. The log is read at restarts and for followers that fell behind the entry
     /// cache; it needs little.
@@ -46,22 +47,25 @@ pub struct StateEngineConfig {
     /// Size of a memtable of each column family, in bytes. Small ones stay in the processor's caches: with sorted
     /// batches, 16 MiB took a tenth off the CPU of a write.
     pub memtable_bytes: u64,
-    /// Size of a memtable once a column family holds much data. The memtables of all families together have twice this size. No effect
-    /// up to `memtable_bytes`.
+    /// Size of a memtable once a column family holds much data. The memtables of all families together have twice this
+    /// size. No effect up to `memtable_bytes`.
     pub max_memtable_bytes: u64,
     /// Size of the block cache that all column families share, in bytes.
     pub block_cache_bytes: u64,
     /// Size of a block before compression, in bytes. Smaller ones read less for a point lookup and compress worse.
     pub block_bytes: u64,
-    /// Compression of the levels between the first two, which stay uncompressed, and the last. Also of blobs, and of locks.
+    /// Compression of the levels between the first two, which stay uncompressed, and the last. Also of blobs, and of
+    /// locks.
     pub compression: Compression,
     /// Compression of the last level, which holds most of the data.
     pub bottommost_compression: Compression,
     /// Threads for flushes and compactions; see [`LogEngineConfig::background_jobs`].
     pub background_jobs: u32,
-    /// Threads that share one compaction out of level 0, or one by hand. All but one are in addition to `background_jobs`.
+    /// Threads that share one compaction out of level 0, or one by hand. All but one are in addition to
+    /// `background_jobs`.
     pub subcompactions: u32,
-    /// The format to which a start raises the directory, for good: earlier releases then refuse it. Format 2 allows blob files.
+    /// The format to which a start raises the directory, for good: earlier releases then refuse it. Format 2 allows
+    /// blob files.
     pub format_version: u8,
     /// In format 2, values of `default` with at least so many bytes lie in blob files. Zero for none.
     pub min_blob_bytes: u64,
@@ -110,9 +114,9 @@ impl Default for StateEngineConfig {
 /// How many times the size of a memtable a compaction writes before it deletes anything, unless it has a backlog.
 pub(crate) const MEMTABLES_PER_COMPACTION: u64 = 12;
 
-/// Share of a disk that a memtable of the log engine may have at most, and one of the state engine. A compaction, and the flush
-/// of all memtables meanwhile, must fit into what a store [keeps back](engine::disk). So there is one compaction of each engine
-/// at a time, too.
+/// Share of a disk that a memtable of the log engine may have at most, and one of the state engine. A compaction, and
+/// the flush of all memtables meanwhile, must fit into what a store [keeps back](engine::disk). So there is one
+/// compaction of each engine at a time, too.
 const MEMTABLE_SHARES: (u64, u64) = (512, 1024);
 
 /// Compactions at a time for which the reserve has space.
@@ -166,8 +170,8 @@ impl StateEngineConfig {
         Self { format_version: if is_wanted { EXPIRY_FORMAT } else { self.format_version }, ..self.clone() }
     }
 
-    /// What the compactions of more than the usual jobs may write (D18). Subcompactions share the input of their compaction, but each
-    /// takes the space of a whole file in advance.
+    /// What the compactions of more than the usual jobs may write (D18). Subcompactions share the input of their
+    /// compaction, but each takes the space of a whole file in advance.
     pub(crate) fn further_compaction_bytes(&self) -> u64 {
         let compactions = self.background_jobs - self.background_jobs / 4;
         let further = u64::from(compactions.saturating_sub(USUAL_COMPACTIONS)) * MEMTABLES_PER_COMPACTION;

@@ -1,8 +1,9 @@
 //! An open database, which is not closed while the process exits.
 //!
-//! The exit destroys RocksDB's static objects, while other threads still run. A close on such a thread then locks a destroyed mutex,
-//! and aborts the process. Any thread may drop the last handle of an engine, also a thread of the embedding program. So the exit waits
-//! for the closes that have begun, and later ones are left out. For the data that is a crash, which loses no acknowledged write.
+//! The exit destroys RocksDB's static objects, while other threads still run. A close on such a thread then locks a
+//! destroyed mutex, and aborts the process. Any thread may drop the last handle of an engine, also a thread of the
+//! embedding program. So the exit waits for the closes that have begun, and later ones are left out. For the data that
+//! is a crash, which loses no acknowledged write.
 
 use std::ops::Deref;
 use std::sync::Once;

@@ -10,11 +10,12 @@ use types::codec::{DecodeError, Reader, Writer};
 
 use crate::error::Engine;
 
-/// The newest version of the log engine's keys and records that this build reads. Only a store with a membership list or a system peer
-/// has it (C1).
+/// The newest version of the log engine's keys and records that this build reads. Only a store with a membership list
+/// or a system peer has it (C1).
 pub const LOG_ENGINE_FORMAT: u8 = 2;
 
-/// The newest version of the state engine that users give as the [setting](crate::StateEngineConfig::format_version) (D20).
+/// The newest version of the state engine that users give as the [setting](crate::StateEngineConfig::format_version)
+/// (D20).
 pub const STATE_ENGINE_FORMAT: u8 = 2;
 
 /// The version of a state engine with the family `expiry` (X7), and the newest that this build reads.

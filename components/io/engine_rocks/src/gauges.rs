@@ -24,10 +24,11 @@ pub(crate) fn level0_files(db: &DB, family: &ColumnFamily) -> u64 {
     files.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-/// About how many bytes the next compaction out of level 0 may write in a column family. It takes all of level 0 and all of
-/// the level below, and no option bounds it. Under steady writes both levels grow far beyond their target sizes.
+/// About how many bytes the next compaction out of level 0 may write in a column family. It takes all of level 0 and
+/// all of the level below, and no option bounds it. Under steady writes both levels grow far beyond their target sizes.
 ///
-/// The reserve has room for the flushes of memtables of `memtable_bytes`. The excess of larger ones counts here too (D18).
+/// The reserve has room for the flushes of memtables of `memtable_bytes`. The excess of larger ones counts here too
+/// (D18).
 pub(crate) fn compaction_bytes(db: &DB, family: &ColumnFamily, memtable_bytes: u64) -> u64 {
     let of = |name| family_property(db, family, name);
     let excess = of(properties::CUR_SIZE_ALL_MEM_TABLES).saturating_sub(MEMTABLES as u64 * memtable_bytes);

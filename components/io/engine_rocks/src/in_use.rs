@@ -12,15 +12,16 @@ use slog::{Discard, Logger, o};
 use crate::error::Engine;
 use crate::options::info_logger;
 
-/// Makes sure that no process has the database open. A process that has it open writes and deletes files at any moment, so the log
-/// and the manifest may be read and repaired only behind this check. Their files then never change again: RocksDB begins new files
-/// each time it opens a database.
+/// Makes sure that no process has the database open. A process that has it open writes and deletes files at any moment,
+/// so the log and the manifest may be read and repaired only behind this check. Their files then never change again:
+/// RocksDB begins new files each time it opens a database.
 ///
 /// # Errors
 /// `Locked`.
 pub(crate) fn refuse(engine: Engine, directory: &Path) -> Result<()> {
     let mut options = Options::default();
-    // RocksDB takes its lock, finds a database, gives the lock back and refuses. It would log each refusal as a warning.
+    // RocksDB takes its lock, finds a database, gives the lock back and refuses. It would log each refusal as a
+    // warning.
     options.set_info_logger(info_logger(Logger::root(Discard, o!())));
     options.set_error_if_exists(true);
     let no_families: [ColumnFamilyDescriptor; 0] = [];
@@ -31,8 +32,8 @@ pub(crate) fn refuse(engine: Engine, directory: &Path) -> Result<()> {
     }
 }
 
-/// Whether another process has a database in this directory open. Changes nothing. Not for a process that has the database open itself:
-/// it would lose its own lock, as a process does when it closes any handle of a locked file.
+/// Whether another process has a database in this directory open. Changes nothing. Not for a process that has the
+/// database open itself: it would lose its own lock, as a process does when it closes any handle of a locked file.
 ///
 /// # Errors
 /// When the lock's file cannot be read.

@@ -2,8 +2,8 @@
 //!
 //! - [`RocksLogEngine`] has one column family and a write-ahead log, with one fsync for each synced batch. It is the
 //!   truth.
-//! - [`RocksStateEngine`] has four or five column families and no write-ahead log. A flush writes all families at the same
-//!   moment. A crash may undo recent writes. From format 2 on, large values lie in blob files (D20).
+//! - [`RocksStateEngine`] has four or five column families and no write-ahead log. A flush writes all families at the
+//!   same moment. A crash may undo recent writes. From format 2 on, large values lie in blob files (D20).
 //!
 //! Invariants:
 //! - A batch of the log engine is written completely or not at all. After a failed write the engine accepts no more

@@ -21,7 +21,8 @@ pub fn raise_limit() {
     }
 }
 
-/// How many tables an engine keeps open: a quarter of what the process may open. There are two engines, and connections.
+/// How many tables an engine keeps open: a quarter of what the process may open. There are two engines, and
+/// connections.
 pub(crate) fn tables() -> i32 {
     of_limit(getrlimit(Resource::Nofile).current)
 }

@@ -49,8 +49,8 @@ pub(crate) fn database(background_jobs: u32, file_system: FileSystem, logger: &L
 /// Files of the first level that are compacted together.
 pub(crate) const COMPACTION_TRIGGER: i32 = 4;
 
-/// The same while the disk is low on space. Each file is compacted at once: what it deletes then counts in the size of its level, and
-/// sinks until it has met what it hides.
+/// The same while the disk is low on space. Each file is compacted at once: what it deletes then counts in the size of
+/// its level, and sinks until it has met what it hides.
 pub(crate) const HURRIED_TRIGGER: i32 = 1;
 
 /// RocksDB's name of this number.
@@ -66,7 +66,8 @@ pub(crate) fn column_family(mut options: Options, memtable_bytes: u64, table: &B
     options.set_level_zero_file_num_compaction_trigger(COMPACTION_TRIGGER);
     options.set_max_bytes_for_level_base(4 * memtable_bytes);
     options.set_target_file_size_base(memtable_bytes.min(32 << 20));
-    // Bounds each step of a compaction below the first two levels, also of one by hand. The store counts the others (D18).
+    // Bounds each step of a compaction below the first two levels, also of one by hand. The store counts the others
+    // (D18).
     options.set_max_compaction_bytes(MEMTABLES_PER_COMPACTION * memtable_bytes);
     options.set_block_based_table_factory(table);
     options
@@ -77,8 +78,9 @@ pub(crate) fn with(mut options: Options, setting: &str) -> Options {
     options.get_options_from_string(setting).expect("RocksDB knows this option")
 }
 
-/// Options for keys that begin with a tag and a region's id. The memtable remembers the place of each region's last insert. The
-/// region's next key belongs beside that place, so the insert needs no search from the top of the skip list.
+/// Options for keys that begin with a tag and a region's id. The memtable remembers the place of each region's last
+/// insert. The region's next key belongs beside that place, so the insert needs no search from the top of the skip
+/// list.
 pub(crate) fn keyed_by_region() -> Options {
     with(Options::default(), "memtable_insert_with_hint_prefix_extractor=fixed:9")
 }

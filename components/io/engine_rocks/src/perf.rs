@@ -1,6 +1,7 @@
 //! RocksDB's performance counters of one thread.
 //!
-//! They are on in each new thread, and then count every comparison of two keys in thread-local memory. We read only one of them.
+//! They are on in each new thread, and then count every comparison of two keys in thread-local memory. We read only one
+//! of them.
 
 use std::cell::Cell;
 

@@ -36,8 +36,8 @@ impl Reach {
         Self::decode(&fs::read(note).ok()?).ok()
     }
 
-    /// Overwrites a note in place, which needs no space. The note may reach the disk at any moment from here on, so the bytes
-    /// that it counts must be there before.
+    /// Overwrites a note in place, which needs no space. The note may reach the disk at any moment from here on, so the
+    /// bytes that it counts must be there before.
     pub(crate) fn write(self, note: &Path) -> io::Result<()> {
         File::options().create(true).truncate(false).write(true).open(note)?.write_all_at(&self.encode(), 0)
     }

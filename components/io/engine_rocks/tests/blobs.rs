@@ -1,4 +1,5 @@
-//! Large values in blob files: when they begin, what they save, how they are measured, and how their space returns (D20).
+//! Large values in blob files: when they begin, what they save, how they are measured, and how their space returns
+//! (D20).
 
 use std::ops::Range;
 use std::path::Path;

@@ -11,8 +11,8 @@ use crate::common::{child_part, open_log, open_state, report, reports, spawn_chi
 /// More than a pipe holds.
 const BUFFER_BYTES: usize = 4 << 20;
 
-/// A pipe that gets its first byte in the last step of the exit, and holds the exit there until it is read. That step flushes the
-/// streams of C, after the end of all static objects.
+/// A pipe that gets its first byte in the last step of the exit, and holds the exit there until it is read. That step
+/// flushes the streams of C, after the end of all static objects.
 fn end_of_exit() -> PipeReader {
     let (reader, writer) = io::pipe().unwrap();
     let (buffer, bytes) = (vec![0_u8; BUFFER_BYTES].leak(), vec![0_u8; BUFFER_BYTES / 2]);

@@ -12,8 +12,8 @@ use crate::common::open_state;
 const THREADS: u16 = 4;
 const ROUNDS: u64 = 150;
 
-/// What was written before a flush began can be read as durable when it returns (D4), also beside other flushes. A store
-/// does so from two threads: for its watermark, and for its fences.
+/// What was written before a flush began can be read as durable when it returns (D4), also beside other flushes. A
+/// store does so from two threads: for its watermark, and for its fences.
 #[test]
 fn a_flush_shows_what_was_written_before_it() {
     let directory = tempfile::tempdir().unwrap();

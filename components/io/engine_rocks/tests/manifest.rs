@@ -1,4 +1,5 @@
-//! Damage to the manifests of both engines: a start refuses and changes nothing, or has all data. A power cut is no damage (D15).
+//! Damage to the manifests of both engines: a start refuses and changes nothing, or has all data. A power cut is no
+//! damage (D15).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -200,7 +201,8 @@ fn a_database_without_its_manifest_is_refused() {
     }
 }
 
-/// The directory is as `before`, with the new files of a flush. Each choice of sectors of the flush's changes is on disk.
+/// The directory is as `before`, with the new files of a flush. Each choice of sectors of the flush's changes is on
+/// disk.
 fn half_synced_changes_open(before: &Path, after: &Path, count: Count, possible: [u64; 2]) {
     let (synced, whole) = (fs::read(manifest(before)).unwrap().len(), fs::read(manifest(after)).unwrap());
     for (name, bytes) in files(after).into_iter().filter(|(name, _)| !before.join(name).exists()) {

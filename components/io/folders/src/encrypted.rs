@@ -52,7 +52,8 @@ impl Key {
 
     fn parse(content: &[u8]) -> Option<Self> {
         let text = str::from_utf8(content).ok().map(|text| text.trim_start_matches('\u{feff}').trim());
-        // Random bytes are as good as never printable. 32 letters are a password or half a key, and an editor would change them.
+        // Random bytes are as good as never printable. 32 letters are a password or half a key, and an editor would
+        // change them.
         match text.filter(|text| text.bytes().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace())) {
             Some(text) => types::hex::decode(text)?.try_into().ok().map(Self),
             None => content.try_into().ok().map(Self),
@@ -75,7 +76,8 @@ fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// Encrypts the files of another folder, for backups of all kinds. A file is read only whole, and a plain file is refused.
+/// Encrypts the files of another folder, for backups of all kinds. A file is read only whole, and a plain file is
+/// refused.
 pub struct Encrypted {
     folder: Box<dyn Folder>,
     key: Key,

@@ -1,4 +1,5 @@
-//! The places of backups: a [`Directory`], or with the feature `s3` a prefix in a bucket. [`Encrypted`] goes around either.
+//! The places of backups: a [`Directory`], or with the feature `s3` a prefix in a bucket. [`Encrypted`] goes around
+//! either.
 //!
 //! Invariants:
 //! - No file is ever replaced, and a written file is durable.

@@ -22,7 +22,8 @@ use crate::security::{Certificates, Security};
 pub type Preface = [u8; 8];
 
 /// Bytes in both directions. Its errors say what is wrong with certificates. A read or a write fails as
-/// [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the other side has refused this side's certificate, and so has taken no data.
+/// [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the other side has refused this side's certificate, and so
+/// has taken no data.
 pub struct Connection {
     io: Io,
     /// Explains what goes wrong.

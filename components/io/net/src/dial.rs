@@ -125,7 +125,8 @@ pub async fn connect(
     timeout_at(deadline, encrypt(stream, address, host, protocol, security)).await.map_err(silent)?
 }
 
-/// Tries the addresses in their order. A silent address does not hold up the next one: all have begun within half of `limit`.
+/// Tries the addresses in their order. A silent address does not hold up the next one: all have begun within half of
+/// `limit`.
 async fn first_to_answer(addresses: &[SocketAddr], limit: Duration) -> io::Result<TcpStream> {
     let delay = limits::ATTEMPT_DELAY.min(limit.div_f64(2.0 * addresses.len().max(1) as f64));
     let mut waiting = addresses.iter();

@@ -13,7 +13,8 @@
 //!
 //! This crate must never look at more than the first eight bytes of a connection's data.
 //!
-//! Reading order: [`limits`], [`security`], `tls`, `explain`, [`connection`], `caller`, `names`, [`mod@dial`], [`port`], [`grpc`].
+//! Reading order: [`limits`], [`security`], `tls`, `explain`, [`connection`], `caller`, `names`, [`mod@dial`],
+//! [`port`], [`grpc`].
 
 mod caller;
 pub mod connection;

@@ -1,7 +1,7 @@
 //! The addresses of host names.
 //!
-//! A lookup can take longer than a caller waits. So it runs on a thread of its own, one at a time for each host, and its result
-//! serves later callers. The last addresses of a host also serve while the name servers are slow or fail.
+//! A lookup can take longer than a caller waits. So it runs on a thread of its own, one at a time for each host, and
+//! its result serves later callers. The last addresses of a host also serve while the name servers are slow or fail.
 
 use std::collections::HashMap;
 use std::io;

@@ -26,16 +26,16 @@ use crate::{explain, limits};
 /// The first byte of an encrypted connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// How long, and how much, is read of what a refused client still says: the end of a connection with something unread would
-/// reach it before the reason does.
+/// How long, and how much, is read of what a refused client still says: the end of a connection with something unread
+/// would reach it before the reason does.
 const FAREWELL: Duration = Duration::from_secs(1);
 const FAREWELL_BYTES: u64 = 64 << 10;
 
 /// Pause when no connection can be accepted, for instance because the process has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
-/// Each reason for which strangers are refused is a warning this often, and so many of them. What comes in between is told at level
-/// `debug`.
+/// Each reason for which strangers are refused is a warning this often, and so many of them. What comes in between is
+/// told at level `debug`.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_WARNINGS: usize = 32;
 
@@ -48,7 +48,8 @@ pub const SPEAK_TLS: &str = "this port speaks TLS alone: connect with an authori
 /// What a port allows.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Most connections at a time. Further ones are closed at once: what waits to be accepted looks like a store that hangs.
+    /// Most connections at a time. Further ones are closed at once: what waits to be accepted looks like a store that
+    /// hangs.
     pub connections: usize,
     /// How long a new connection may take for its first bytes, its certificate included.
     pub first_silence: Duration,
@@ -76,7 +77,8 @@ impl Bounds {
 /// Takes a connection that begins with a certain preface, and serves it to its end.
 pub type Taker = Arc<dyn Fn(Connection, SocketAddr) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// Accepts connections within bounds. Dropping it ends those that are still being greeted, or were taken by their preface.
+/// Accepts connections within bounds. Dropping it ends those that are still being greeted, or were taken by their
+/// preface.
 pub struct Port {
     listener: TcpListener,
     slots: Arc<Semaphore>,
@@ -202,8 +204,9 @@ impl Greeter {
     /// Encrypts a connection and sees what it is for. `None` when the other side has left silently, as probes do.
     async fn begin(&self, stream: TcpStream, slot: Slot) -> Result<Option<(Connection, Option<Taker>)>, String> {
         let gone = |error: io::Error| error.to_string();
-        // Without this a stream that answers one small request after another waits for the peer's delayed acknowledgement
-        // each time: 40 ms on Linux. Where the socket does not take the option, the connection is about to end anyway.
+        // Without this a stream that answers one small request after another waits for the peer's delayed
+        // acknowledgement each time: 40 ms on Linux. Where the socket does not take the option, the connection is about
+        // to end anyway.
         let _ = stream.set_nodelay(true);
         let mut first = [0; 2];
         if stream.peek(&mut first).await.map_err(gone)? == 0 {

@@ -63,17 +63,19 @@ impl Security {
         Self::default()
     }
 
-    /// Mutual TLS: both sides show certificates, and take those of the authorities alone. When the files change, connections that
-    /// begin later go by the new ones; files that cannot be used change nothing, and the log says so, if there is one.
+    /// Mutual TLS: both sides show certificates, and take those of the authorities alone. When the files change,
+    /// connections that begin later go by the new ones; files that cannot be used change nothing, and the log says so,
+    /// if there is one.
     ///
     /// # Errors
-    /// When one of the files is missing or has the wrong content, or no server would take the certificate from a client.
+    /// When one of the files is missing or has the wrong content, or no server would take the certificate from a
+    /// client.
     pub fn open(files: CertificateFiles, logger: impl Into<Option<Logger>>) -> Result<Self, SecurityError> {
         Self::load(files, Vec::new(), None, logger.into().unwrap_or_else(discard_logger))
     }
 
-    /// The same files, for a process that others reach at `address`. The certificate must be one that these others take from a
-    /// server, now and at each renewal.
+    /// The same files, for a process that others reach at `address`. The certificate must be one that these others take
+    /// from a server, now and at each renewal.
     ///
     /// # Errors
     /// When the certificate is for clients alone, names another address, or is of none of the authorities.
@@ -111,8 +113,8 @@ impl Security {
         self.0.is_some()
     }
 
-    /// When the certificate in use ends, or one between it and its authority, or the authority: in seconds since the Unix epoch.
-    /// `None` without certificates.
+    /// When the certificate in use ends, or one between it and its authority, or the authority: in seconds since the
+    /// Unix epoch. `None` without certificates.
     pub fn expires_at(&self) -> Option<u64> {
         Some(self.certificates()?.configs().expires_at)
     }
@@ -196,7 +198,8 @@ impl Certificates {
     fn renew(&self, seen: &mut Seen) {
         let stamps = self.files.stamps();
         let has_changed = std::mem::replace(&mut seen.stamps, stamps) != stamps;
-        // Files that failed can become good without a change: a certificate's first second comes, or a directory is opened.
+        // Files that failed can become good without a change: a certificate's first second comes, or a directory is
+        // opened.
         if !has_changed && seen.failure.is_none() {
             return;
         }

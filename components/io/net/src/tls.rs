@@ -31,7 +31,8 @@ pub(crate) struct Configs {
     pub(crate) expires_at: u64,
 }
 
-/// Reads the files of a client, or of a process that is also a server at `host`. `readers` may connect beside the allowed names.
+/// Reads the files of a client, or of a process that is also a server at `host`. `readers` may connect beside the
+/// allowed names.
 pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&str>) -> Result<Configs, SecurityError> {
     let wrong = |path: &Path, problem: String| SecurityError::File { path: path.to_owned(), problem };
     let authorities = read_certificates(&files.ca)?;
@@ -109,7 +110,8 @@ fn verify_as_server(
     verify_server_name(&own, name)
 }
 
-/// The first end on the way from a certificate to its authority. rustls ignores the end of an authority, but other libraries do not.
+/// The first end on the way from a certificate to its authority. rustls ignores the end of an authority, but other
+/// libraries do not.
 fn expiry(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<u64> {
     let issuers: Vec<_> = chain[1..].iter().chain(authorities).filter_map(|issuer| Fields::of(issuer)).collect();
     let mut link = &Fields::of(&chain[0])?;
@@ -124,7 +126,8 @@ fn expiry(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> O
     Some(end)
 }
 
-/// The last second of the authority with this common name, since the Unix epoch. `None` if the file has no such authority.
+/// The last second of the authority with this common name, since the Unix epoch. `None` if the file has no such
+/// authority.
 ///
 /// # Errors
 /// When the file cannot be read, or holds no certificate.

@@ -1,6 +1,7 @@
 //! The fields of a certificate that rustls does not tell: the names of subject and issuer, and the last day.
 //!
-//! TiKV's setting `cert-allowed-cn` goes by the subject's common name, and the warning before a certificate's end by the date.
+//! TiKV's setting `cert-allowed-cn` goes by the subject's common name, and the warning before a certificate's end by
+//! the date.
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode, Tag, Tagged};

@@ -29,8 +29,8 @@ pub trait Receiver: Send + Sync + 'static {
     /// its region is the receiver's to judge.
     fn receive(&self, message: RegionMessage);
 
-    /// The kind of the cluster, as far as this store knows it. Streams with a store of another kind are refused; open fits
-    /// every kind (T21).
+    /// The kind of the cluster, as far as this store knows it. Streams with a store of another kind are refused; open
+    /// fits every kind (T21).
     fn kind(&self) -> ClusterKind {
         ClusterKind::Open
     }
@@ -42,7 +42,8 @@ pub trait Receiver: Send + Sync + 'static {
     /// answer drops the responder.
     fn call(&self, _from: StoreIdentity, _question: Bytes, _answer: Answer) {}
 
-    /// A store offers a snapshot: raft's message from that store to this one, and the manifest. The receiver judges both.
+    /// A store offers a snapshot: raft's message from that store to this one, and the manifest. The receiver judges
+    /// both.
     ///
     /// # Errors
     /// The answer for the sender, when the snapshot is not wanted, or not now.

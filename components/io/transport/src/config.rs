@@ -37,13 +37,13 @@ pub struct TransportConfig {
     pub backoff_max: Duration,
     /// Shortest time between two reports that the same store is unreachable.
     pub unreachable_interval: Duration,
-    /// Most snapshots that are sent at a time, and most that are received; more are refused. Above what the store permits
-    /// itself, so that it decides.
+    /// Most snapshots that are sent at a time, and most that are received; more are refused. Above what the store
+    /// permits itself, so that it decides.
     pub max_snapshots: usize,
     /// Attempts in a row that may bring a snapshot no further before it is given up.
     pub snapshot_attempts: u32,
-    /// Longest wait for the next piece of a snapshot that is being received: a sender that lost its power says no farewell. What
-    /// came so far waits for it to come back.
+    /// Longest wait for the next piece of a snapshot that is being received: a sender that lost its power says no
+    /// farewell. What came so far waits for it to come back.
     pub snapshot_silence: Duration,
     /// What is spoken with other stores.
     pub protocols: Protocols,

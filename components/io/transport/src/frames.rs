@@ -85,7 +85,8 @@ impl<M: Message + Default> Content for M {
 pub(crate) enum Purpose {
     /// Raft's messages: [`Frame`](proto::transport::Frame)s there, [`Welcome`](proto::transport::Welcome) back.
     Messages = 1,
-    /// One snapshot: [`SnapshotFrame`](proto::transport::SnapshotFrame)s there, [`SnapshotAnswer`](proto::transport::SnapshotAnswer)s back.
+    /// One snapshot: [`SnapshotFrame`](proto::transport::SnapshotFrame)s there,
+    /// [`SnapshotAnswer`](proto::transport::SnapshotAnswer)s back.
     Snapshot = 2,
     /// Questions and answers: [`Call`](proto::transport::Call)s in both directions.
     Calls = 3,
@@ -348,8 +349,8 @@ impl Frames {
                 }
             }
             written = poll_fn(|cx| outlet.with(|out| out.poll_write(cx))), if is_sending => {
-                // With more to send than the operating system holds, space for it is a sign of the other side: a large frame on a slow
-                // network may take longer than a probe, which waits behind it.
+                // With more to send than the operating system holds, space for it is a sign of the other side: a large
+                // frame on a slow network may take longer than a probe, which waits behind it.
                 if written.map_err(broken)? == Written::InPart
                     && let Some(probes) = probes
                 {
@@ -423,8 +424,8 @@ impl Outgoing {
         self.is_sending = true;
     }
 
-    /// Writes what can be written without waiting. False when something is left, or wrong: the connection's task is to go on, which is
-    /// not woken by itself.
+    /// Writes what can be written without waiting. False when something is left, or wrong: the connection's task is to
+    /// go on, which is not woken by itself.
     pub(crate) fn write_now(&mut self) -> bool {
         let mut unwoken = Context::from_waker(Waker::noop());
         loop {

@@ -49,8 +49,8 @@ impl Lane {
         self.outlet.lock().is_some()
     }
 
-    /// Pushes out what was queued; called once a round. What is short leaves on the calling thread, if the connection takes it without a
-    /// wait: to wake another for it would cost more than to write it.
+    /// Pushes out what was queued; called once a round. What is short leaves on the calling thread, if the connection
+    /// takes it without a wait: to wake another for it would cost more than to write it.
     pub(crate) fn flush(&self) {
         if self.queue.has_news() && !self.send_now() {
             self.queue.wake();

@@ -37,9 +37,9 @@
 //! This crate must never block a poller or decide what a region does, and reads only the type and the size
 //! of a raft message.
 //!
-//! Reading order: [`config`], [`collaborators`], `wire`, `packed`, `frames`, `queue`, `dial`, `lane` and `link` (the sending half),
-//! `handshake`, `inbound` and `stall` (the receiving half), [`transport`]; then `snapshots` and `calls`; last
-//! `local` and `members`.
+//! Reading order: [`config`], [`collaborators`], `wire`, `packed`, `frames`, `queue`, `dial`, `lane` and `link` (the
+//! sending half), `handshake`, `inbound` and `stall` (the receiving half), [`transport`]; then `snapshots` and `calls`;
+//! last `local` and `members`.
 
 pub mod collaborators;
 pub mod config;

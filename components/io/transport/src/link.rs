@@ -1,8 +1,9 @@
 //! The sending half: one task for each store that this one sends to.
 //!
 //! A link has two lanes. The stream carries messages in order, large entries among them. Liveness messages and
-//! [urgent](RegionMessage::is_urgent) messages use a second connection, where they wait behind no entry. This connection exists only
-//! while the stream is open, and only to a store that understands it. Without the connection they use the stream.
+//! [urgent](RegionMessage::is_urgent) messages use a second connection, where they wait behind no entry. This
+//! connection exists only while the stream is open, and only to a store that understands it. Without the connection
+//! they use the stream.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The messages of a round as one list of records, for a store that understands [packed frames](crate::wire::PACKED).
 //!
-//! A record is the [short form](RegionMessage::write_short) of a message. For any other message it is a zero, a varint with the
-//! length, and a [`RegionMessage`](proto::transport::RegionMessage).
+//! A record is the [short form](RegionMessage::write_short) of a message. For any other message it is a zero, a varint
+//! with the length, and a [`RegionMessage`](proto::transport::RegionMessage).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
@@ -23,7 +23,8 @@ pub(crate) fn encode(messages: &[RegionMessage], out: &mut BytesMut) {
     }
 }
 
-/// The messages of a frame that travelled from the store `from` to the store `to`. A record that cannot be read is the last one.
+/// The messages of a frame that travelled from the store `from` to the store `to`. A record that cannot be read is the
+/// last one.
 pub(crate) fn decode(
     mut records: Bytes,
     from: StoreId,

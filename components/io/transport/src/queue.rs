@@ -26,7 +26,8 @@ pub(crate) struct SendQueue {
 
 #[derive(Default)]
 struct Waiting {
-    /// The newest liveness heartbeat and the newest response. They leave with the next frame, however many messages wait.
+    /// The newest liveness heartbeat and the newest response. They leave with the next frame, however many messages
+    /// wait.
     signals: Option<Batch>,
     messages: VecDeque<(RegionMessage, usize)>,
     bytes: usize,

@@ -1,8 +1,8 @@
 //! Whether a store's stream still delivers, measured in the liveness heartbeats of the store's urgent connection (P9).
 //!
-//! A stream can hang while the urgent connection works: a firewall has forgotten one of the two, or a router loses large packets. The
-//! store's leaders could then commit nothing, and their liveness and raft heartbeats would keep all other peers from
-//! taking over.
+//! A stream can hang while the urgent connection works: a firewall has forgotten one of the two, or a router loses
+//! large packets. The store's leaders could then commit nothing, and their liveness and raft heartbeats would keep all
+//! other peers from taking over.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

@@ -124,8 +124,8 @@ impl Transport {
 
     /// Sends a snapshot to a store, on a connection of its own, and tells how that ended. Never blocks.
     ///
-    /// `done` is called once, on one of the runtime's threads, and must not block; it is dropped uncalled when the transport is
-    /// dropped first, or its runtime ends.
+    /// `done` is called once, on one of the runtime's threads, and must not block; it is dropped uncalled when the
+    /// transport is dropped first, or its runtime ends.
     pub fn send_snapshot(
         &self,
         store: StoreId,
@@ -148,8 +148,8 @@ impl Transport {
         snapshots.spawn_on(sending, &self.runtime);
     }
 
-    /// Asks a store something, and tells how that ended: at once or much later, on one of the runtime's threads or on this one. Never
-    /// blocks.
+    /// Asks a store something, and tells how that ended: at once or much later, on one of the runtime's threads or on
+    /// this one. Never blocks.
     pub fn call(&self, store: StoreId, question: Bytes, answered: Answered) {
         let mut callers = self.callers.lock();
         if callers.len() >= MAX_LINKS && !callers.contains_key(&store) {
@@ -232,7 +232,8 @@ impl Transport {
         self.context.blocked.write().remove(&store);
     }
 
-    /// Whether a store understands merges, as it said when a stream to it or from it began last. False before there was any.
+    /// Whether a store understands merges, as it said when a stream to it or from it began last. False before there was
+    /// any.
     pub fn understands_merges(&self, store: StoreId) -> bool {
         self.context.understands(store, wire::MERGES)
     }

@@ -1,4 +1,5 @@
-//! Frames at a store's port, written by hand: those of strangers, of damaged stores, and beside stores that know gRPC alone.
+//! Frames at a store's port, written by hand: those of strangers, of damaged stores, and beside stores that know gRPC
+//! alone.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

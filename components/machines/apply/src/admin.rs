@@ -123,8 +123,8 @@ impl ApplyRound {
         Ok(ChangeKind::Split { derived: self.replace(applier, derived), children: born, range_changes })
     }
 
-    /// Adds the entry to the region's last changes of range, by which others learn that it is committed (D9, D10), and the region that
-    /// ends by the entry.
+    /// Adds the entry to the region's last changes of range, by which others learn that it is committed (D9, D10), and
+    /// the region that ends by the entry.
     fn note_range_change(
         &mut self,
         region: RegionId,
@@ -169,8 +169,8 @@ impl ApplyRound {
         ChangeKind::Thawed { descriptor: self.replace(applier, applier.descriptor.thaw()) }
     }
 
-    /// The source's keys become this region's, in the batch that has this region's apply state: no cut of the state engine shows the
-    /// keys without a region, or in two regions. No key is touched.
+    /// The source's keys become this region's, in the batch that has this region's apply state: no cut of the state
+    /// engine shows the keys without a region, or in two regions. No key is touched.
     fn absorb(
         &mut self,
         applier: &mut RegionApplier,
@@ -207,8 +207,9 @@ impl ApplyRound {
         Ok(kept.unwrap_or_else(|| changes.gap(self.capacities.ended_regions)))
     }
 
-    /// What is to be noted of the source's peer here, or why the peer cannot end yet. The peer must have applied every entry in front of the freeze: the freeze itself
-    /// may be missing, because the target's log says as well that it was committed.
+    /// What is to be noted of the source's peer here, or why the peer cannot end yet. The peer must have applied every
+    /// entry in front of the freeze: the freeze itself may be missing, because the target's log says as well that it
+    /// was committed.
     fn end_source(
         &self,
         FrozenRegion { descriptor: source, freeze, .. }: &FrozenRegion,

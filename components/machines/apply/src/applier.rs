@@ -100,7 +100,8 @@ impl RegionApplier {
         Self { freeze, ..self }
     }
 
-    /// Whether an applied entry removed the peer. Then nothing more is applied: the peer only waits to be destroyed (D9).
+    /// Whether an applied entry removed the peer. Then nothing more is applied: the peer only waits to be destroyed
+    /// (D9).
     pub fn is_removed(&self) -> bool {
         self.descriptor.peer(self.peer).is_none()
     }

@@ -56,8 +56,8 @@ pub fn compare_and_swap(
     Command { kind: Some(command::Kind::CompareAndSwap(swap)) }
 }
 
-/// A batch or a swap whose puts live for so many milliseconds: one number for each put, and 0 for no end. Without any end it stays the
-/// plain write, which every release knows.
+/// A batch or a swap whose puts live for so many milliseconds: one number for each put, and 0 for no end. Without any
+/// end it stays the plain write, which every release knows.
 pub fn with_ttls(write: Command, ttls_ms: Vec<u64>) -> Command {
     if ttls_ms.iter().all(|ttl| *ttl == 0) {
         return write;

@@ -21,11 +21,12 @@ impl From<CommandError> for RequestError {
 ///
 /// Returns the smallest range that holds all of its keys, by which the region checks that they are its own. The end
 /// of a single key is the key with a zero byte behind it. A delete-range with an empty end makes the whole range
-/// unbounded: only the last region takes it as it is, so a caller that means "to the end of this region" says where that is.
+/// unbounded: only the last region takes it as it is, so a caller that means "to the end of this region" says where
+/// that is.
 ///
 /// # Errors
-/// When a key is the store's own, a key or value is too long, there are no operations or too many, a column family does not exist, a part of
-/// the command is missing, or a delete-range ends before it starts.
+/// When a key is the store's own, a key or value is too long, there are no operations or too many, a column family does
+/// not exist, a part of the command is missing, or a delete-range ends before it starts.
 pub fn check_command(command: &Command) -> Result<KeyRange, CommandError> {
     let mut keys = Enclosing::default();
     match &command.kind {

@@ -20,7 +20,8 @@ pub(crate) struct PendingEnds {
 }
 
 impl PendingEnds {
-    /// Replaces or removes the end of each key that the batch changes behind `start`. `ends_ms` has the ends of its puts.
+    /// Replaces or removes the end of each key that the batch changes behind `start`. `ends_ms` has the ends of its
+    /// puts.
     #[inline]
     pub fn follow(
         &mut self,

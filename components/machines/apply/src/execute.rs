@@ -9,7 +9,8 @@ use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RequestErro
 use crate::command::{check_order, empty_batch, empty_command, empty_operation, known_family, misplaced_records};
 use crate::pending::PendingBatch;
 
-/// Executes a command into the batch. A refused command leaves no trace there, but may have expired the keys that it compares.
+/// Executes a command into the batch. A refused command leaves no trace there, but may have expired the keys that it
+/// compares.
 ///
 /// # Errors
 /// Only when the engine cannot be read. A refusal is an answer, the same on every replica.

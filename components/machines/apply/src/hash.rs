@@ -3,8 +3,8 @@
 use engine::{Family, HashTask, IterRange, meta};
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// The hash of a region at one index: of its descriptor, and of every key and value of its range in all column families. The
-/// system region has its records instead (C1).
+/// The hash of a region at one index: of its descriptor, and of every key and value of its range in all column
+/// families. The system region has its records instead (C1).
 ///
 /// Two replicas that applied the same entries have the same hash. Reads the whole region: not for a poller.
 ///

@@ -14,9 +14,9 @@
 //!
 //! # Why a batch never ends inside an entry
 //!
-//! A compare-and-swap, like a guard, reads what earlier commands of the same batch wrote. A simple way would be to write the pending
-//! batch first and then read the engine. Inside an entry this is wrong, because the apply state can only say "up to
-//! this entry", not "up to this command".
+//! A compare-and-swap, like a guard, reads what earlier commands of the same batch wrote. A simple way would be to
+//! write the pending batch first and then read the engine. Inside an entry this is wrong, because the apply state can
+//! only say "up to this entry", not "up to this command".
 //!
 //! Example: a region does not have the key `a`. One entry holds two commands, `a: absent → 1` and `b: absent → 1`.
 //! 1. Apply writes the first command's change before it evaluates the second command. This batch must carry the apply

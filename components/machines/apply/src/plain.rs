@@ -1,8 +1,9 @@
-//! Executes a plain entry straight from its bytes. Nearly all entries are plain: they hold only batches of puts and deletes, and
-//! no command is refused.
+//! Executes a plain entry straight from its bytes. Nearly all entries are plain: they hold only batches of puts and
+//! deletes, and no command is refused.
 //!
-//! Decoding an entry into messages costs a list for each command, and several moves of each key. This module knows only the layout
-//! that the generated encoder writes. With any other byte it takes its changes back, and [`entry`](crate::entry) reads the entry.
+//! Decoding an entry into messages costs a list for each command, and several moves of each key. This module knows only
+//! the layout that the generated encoder writes. With any other byte it takes its changes back, and
+//! [`entry`](crate::entry) reads the entry.
 
 use bytes::Bytes;
 use engine::{Entry, EntryType, StateBatch};
@@ -32,8 +33,8 @@ const FAMILY: u8 = number_tag(1);
 const KEY: u8 = bytes_tag(2);
 const VALUE: u8 = bytes_tag(3);
 
-/// Adds the changes of a plain entry to the batch, and returns the number of its commands. Each of them is answered with
-/// [`Written`](types::CommandOutput::Written). `None` for any other entry; the batch is unchanged then.
+/// Adds the changes of a plain entry to the batch, and returns the number of its commands. Each of them is answered
+/// with [`Written`](types::CommandOutput::Written). `None` for any other entry; the batch is unchanged then.
 pub(crate) fn execute(batch: &mut StateBatch, region: &RegionDescriptor, entry: &Entry) -> Option<usize> {
     if entry.entry_type != EntryType::EntryNormal || entry.context != context_of(CommandKind::User) {
         return None;
@@ -155,7 +156,8 @@ mod tests {
         EntryBatch { version: ENTRY_VERSION, region_version: 300, commands, admin: None }.encode_to_vec()
     }
 
-    /// Whether the data are those of a plain entry. Checks that decoding and executing them gives the same changes and answers.
+    /// Whether the data are those of a plain entry. Checks that decoding and executing them gives the same changes and
+    /// answers.
     fn is_plain(data: Vec<u8>) -> bool {
         let entry = Entry { data: data.into(), ..Entry::default() };
         let mut direct = StateBatch::default();

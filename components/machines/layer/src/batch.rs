@@ -15,7 +15,8 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// The most bytes that the change takes in an entry of the log. See [`Turn::max_batch_bytes`](crate::Turn::max_batch_bytes).
+    /// The most bytes that the change takes in an entry of the log. See
+    /// [`Turn::max_batch_bytes`](crate::Turn::max_batch_bytes).
     pub fn bytes(&self) -> usize {
         /// The tags and lengths around the keys and the value.
         const FRAME_BYTES: usize = 24;

@@ -11,11 +11,13 @@ use crate::turn::{ReadError, Turn};
 
 /// Code that serves requests at a region's leader.
 ///
-/// The store calls [`declare`](Self::declare), waits for the latches, takes a snapshot, and calls [`evaluate`](Self::evaluate). Both
-/// run on the caller's thread or on a read worker, and must not block. A panic stops the store.
+/// The store calls [`declare`](Self::declare), waits for the latches, takes a snapshot, and calls
+/// [`evaluate`](Self::evaluate). Both run on the caller's thread or on a read worker, and must not block. A panic stops
+/// the store.
 ///
-/// When the tenure ends under a request, the request starts again in the next tenure with a fresh [`Progress`](Self::Progress), or
-/// gets a region's error. After the request's first applied write, each such end is `Undetermined` (T1).
+/// When the tenure ends under a request, the request starts again in the next tenure with a fresh
+/// [`Progress`](Self::Progress), or gets a region's error. After the request's first applied write, each such end is
+/// `Undetermined` (T1).
 pub trait Layer: Send + Sync + 'static {
     /// The kind of the cluster, on disk and in handshakes: see [`LayerName`](types::LayerName) for its form.
     const NAME: &'static str;
@@ -23,13 +25,14 @@ pub trait Layer: Send + Sync + 'static {
     type Request: Wire;
     /// The answer to a request.
     type Answer: Wire;
-    /// What the layer remembers within one tenure. It is made at the tenure's first request, and dropped after the tenure's end.
+    /// What the layer remembers within one tenure. It is made at the tenure's first request, and dropped after the
+    /// tenure's end.
     type Memory: Send + Sync + 'static;
     /// How far one request has come in one tenure.
     type Progress: Default + Send + 'static;
 
-    /// The row of a stored key, which is a prefix of the key; `None` if the key belongs to no row. A row is its own row. No row is
-    /// empty, or a prefix of another row.
+    /// The row of a stored key, which is a prefix of the key; `None` if the key belongs to no row. A row is its own
+    /// row. No row is empty, or a prefix of another row.
     fn row(stored_key: &[u8]) -> Option<&[u8]>;
 
     /// The memory of a new tenure.
@@ -38,8 +41,9 @@ pub trait Layer: Send + Sync + 'static {
     /// Says what the next evaluation of the request reads or writes.
     fn declare(&self, memory: &Self::Memory, request: &Self::Request, progress: &mut Self::Progress) -> Access;
 
-    /// Runs after the wait for the latches, and before the snapshot. So the snapshot has each write that was [settled](Self::settle) by
-    /// now. A reader holds no latch, and must look here at any memory that has to fit its snapshot.
+    /// Runs after the wait for the latches, and before the snapshot. So the snapshot has each write that was
+    /// [settled](Self::settle) by now. A reader holds no latch, and must look here at any memory that has to fit its
+    /// snapshot.
     fn prepare(&self, _memory: &Self::Memory, _request: &Self::Request, _progress: &mut Self::Progress) {}
 
     /// Reads the snapshot, and says what follows.
@@ -54,17 +58,18 @@ pub trait Layer: Send + Sync + 'static {
         turn: &Turn<'_>,
     ) -> Result<Step<Self::Answer>, ReadError>;
 
-    /// Takes the outcome of a batch that is not empty, before the batch's latches are freed: it was applied, or it never will be. After
-    /// an unknown outcome there is no call, and the tenure serves no further request (T3).
+    /// Takes the outcome of a batch that is not empty, before the batch's latches are freed: it was applied, or it
+    /// never will be. After an unknown outcome there is no call, and the tenure serves no further request (T3).
     ///
     /// This may run on a thread that applies the writes of many regions, and must be short.
     fn settle(&self, _memory: &Self::Memory, _progress: &mut Self::Progress, _is_applied: bool) {}
 
-    /// Writes the changes that the layer has [kept](Turn::may_keep) only in its memory, before a leader transfer, a split or a merge
-    /// ends the tenure (T27).
+    /// Writes the changes that the layer has [kept](Turn::may_keep) only in its memory, before a leader transfer, a
+    /// split or a merge ends the tenure (T27).
     ///
-    /// The store evaluates this like a background request with [`Access::Region`], until a step has an answer. The transfer, split or
-    /// merge waits for at most an election timeout, and may fail afterwards: then the tenure goes on with the same memory.
+    /// The store evaluates this like a background request with [`Access::Region`], until a step has an answer. The
+    /// transfer, split or merge waits for at most an election timeout, and may fail afterwards: then the tenure goes on
+    /// with the same memory.
     ///
     /// # Errors
     /// Those of the turn. The tenure ends in spite of an error.
@@ -77,15 +82,17 @@ pub trait Layer: Send + Sync + 'static {
         Ok(Step::Answer(()))
     }
 
-    /// Whether a follower may evaluate this request, which must not write. A [`Host`](crate::Host) then tries the nearest replica first.
+    /// Whether a follower may evaluate this request, which must not write. A [`Host`](crate::Host) then tries the
+    /// nearest replica first.
     ///
-    /// A follower's data may be of any age, and it waits for no latch. There, [`Step::Again`] first lets the follower apply all that its
-    /// region has committed by now (V6), and the error `NotLeader` leaves the request to the leader.
+    /// A follower's data may be of any age, and it waits for no latch. There, [`Step::Again`] first lets the follower
+    /// apply all that its region has committed by now (V6), and the error `NotLeader` leaves the request to the leader.
     fn suits_replica(_request: &Self::Request) -> bool {
         false
     }
 
-    /// The memory for the requests that a follower evaluates. It lasts while the follower has the same range, also across elections.
+    /// The memory for the requests that a follower evaluates. It lasts while the follower has the same range, also
+    /// across elections.
     fn begin_replica(&self, region: &RegionDescriptor) -> Self::Memory {
         self.begin(region, Term(0))
     }
@@ -139,11 +146,11 @@ pub enum Access {
 pub enum Step<A> {
     /// The request ends without a write.
     Answer(A),
-    /// Replicate and apply a batch, whose keys must lie in the latched rows. Then answer, or with `None` declare again. An empty batch
-    /// costs nothing.
+    /// Replicate and apply a batch, whose keys must lie in the latched rows. Then answer, or with `None` declare again.
+    /// An empty batch costs nothing.
     Write(WriteBatch, Option<A>),
-    /// Wait without latches until this moment, or until a [`Waker`](crate::Waker) is used. Then declare again. The wait may end up to
-    /// a tick late.
+    /// Wait without latches until this moment, or until a [`Waker`](crate::Waker) is used. Then declare again. The wait
+    /// may end up to a tick late.
     Wait(Instant),
     /// Declare again at once, for example because a scan has found rows to latch.
     Again,
@@ -169,7 +176,8 @@ impl<A> Step<A> {
 pub struct Call<R> {
     /// What the caller knows of the region.
     pub header: RequestHeader,
-    /// When the caller stops waiting, by the clock of the receiver. A request whose turn comes later is refused as busy.
+    /// When the caller stops waiting, by the clock of the receiver. A request whose turn comes later is refused as
+    /// busy.
     pub deadline: Option<Instant>,
     /// Whether the call is upkeep. It then does not count as traffic, so it keeps no region from merging (T6).
     pub is_background: bool,

@@ -20,7 +20,8 @@ pub trait Executor: Send + Sync + 'static {
     fn seed(&self) -> u64;
 }
 
-/// The result of a future; `None` if the deadline comes first. If both have come while the process was paused, the result counts.
+/// The result of a future; `None` if the deadline comes first. If both have come while the process was paused, the
+/// result counts.
 pub fn timeout_at<F: Future>(
     executor: &dyn Executor,
     deadline: Instant,
@@ -35,7 +36,8 @@ pub fn timeout_at<F: Future>(
     }
 }
 
-/// A timeout for a result that goes stale. Unlike [`timeout_at`], it drops a result that is seen only after the time has passed.
+/// A timeout for a result that goes stale. Unlike [`timeout_at`], it drops a result that is seen only after the time
+/// has passed.
 pub async fn strict_timeout<F: Future>(executor: &dyn Executor, limit: Duration, future: F) -> Option<F::Output> {
     unless(executor.sleep_until(executor.now() + limit), future).await
 }
@@ -48,8 +50,8 @@ pub async fn unless<F: Future>(end: impl Future, future: F) -> Option<F::Output>
     }
 }
 
-/// The results of jobs, in the order of their ends. At most `limit` jobs run at a time, and a job is taken from `jobs` only when it
-/// can start. Use `collect` to await all jobs, or `try_collect` to drop the other jobs at the first error.
+/// The results of jobs, in the order of their ends. At most `limit` jobs run at a time, and a job is taken from `jobs`
+/// only when it can start. Use `collect` to await all jobs, or `try_collect` to drop the other jobs at the first error.
 pub fn in_parallel<'a, F>(limit: usize, jobs: impl Iterator<Item = F> + Send + 'a) -> BoxStream<'a, F::Output>
 where
     F: Future + Send + 'a,

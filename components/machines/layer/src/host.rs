@@ -1,5 +1,5 @@
-//! Takes a layer's calls to the leaders of their regions. Servers, embedded stores, tools and the simulator all use this one loop,
-//! and give it their own [`Executor`] and [`Links`].
+//! Takes a layer's calls to the leaders of their regions. Servers, embedded stores, tools and the simulator all use
+//! this one loop, and give it their own [`Executor`] and [`Links`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +25,11 @@ pub type Reply<T> = BoxFuture<'static, Result<T, RequestError>>;
 pub trait Links<L: Layer>: Send + Sync + 'static {
     /// A region and its leader, as far as that is known. The answer may be stale.
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)>;
-    /// Delivers a call to one store at most once. A failure after the call may have left is `Undetermined`. The call may
-    /// [name no region](Call::is_for_store).
+    /// Delivers a call to one store at most once. A failure after the call may have left is `Undetermined`. The call
+    /// may [name no region](Call::is_for_store).
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer>;
-    /// The replica that gets the first try of a call that [suits replicas](Layer::suits_replica); `None` for the leader.
+    /// The replica that gets the first try of a call that [suits replicas](Layer::suits_replica); `None` for the
+    /// leader.
     fn nearest(&self, _region: &RegionDescriptor) -> Option<Peer> {
         None
     }
@@ -51,7 +52,8 @@ pub struct Led {
     pub term: Term,
     /// About how many stored keys the region has; zero before the first measurement.
     pub keys: u64,
-    /// Keys that this store has put or deleted in the region, as leader or as follower. The count begins at zero with the peer's start.
+    /// Keys that this store has put or deleted in the region, as leader or as follower. The count begins at zero with
+    /// the peer's start.
     pub written_keys: u64,
 }
 
@@ -116,14 +118,16 @@ impl<L: Layer> Host<L> {
         Self { executor, links, cache: SharedRegionCache::default() }
     }
 
-    /// Has the leader of a region serve a request. Returns the region too, because the answer covers only this region's range.
+    /// Has the leader of a region serve a request. Returns the region too, because the answer covers only this region's
+    /// range.
     ///
-    /// `build` makes the request for the region as it is known at each try. It declines with `None`, for example when its keys no
-    /// longer share a region, and then there is no answer. A call is tried again only after a certain refusal.
+    /// `build` makes the request for the region as it is known at each try. It declines with `None`, for example when
+    /// its keys no longer share a region, and then there is no answer. A call is tried again only after a certain
+    /// refusal.
     ///
     /// # Errors
-    /// `Undetermined` when the request may have taken effect, also when no answer came before the deadline. Otherwise the last
-    /// refusal: at once if the request is wrong or the disks are full, else at the deadline.
+    /// `Undetermined` when the request may have taken effect, also when no answer came before the deadline. Otherwise
+    /// the last refusal: at once if the request is wrong or the disks are full, else at the deadline.
     pub async fn call(
         &self,
         to: Target,
@@ -178,8 +182,8 @@ impl<L: Layer> Host<L> {
         Ok(self.route(target).await?.region)
     }
 
-    /// At most `limit` of the regions that this store leads, in the order of their keys, from the first one that starts at or after
-    /// `from`. Empty outside of a store.
+    /// At most `limit` of the regions that this store leads, in the order of their keys, from the first one that starts
+    /// at or after `from`. Empty outside of a store.
     pub fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         self.links.led(from, limit)
     }
@@ -233,7 +237,8 @@ impl<L: Layer> Host<L> {
         }
     }
 
-    /// Waits before the next try, or gives the error back if there is none. The first refusal has no pause: most often it names the way.
+    /// Waits before the next try, or gives the error back if there is none. The first refusal has no pause: most often
+    /// it names the way.
     async fn pause<'a>(
         &'a self,
         retry: &mut Option<Retry<'a>>,

@@ -1,8 +1,8 @@
 //! The latches of one tenure: which request may evaluate now (T3, T4).
 //!
 //! Invariants:
-//! - A writer joins the queues of all its rows in one step, and holds its latches when it is the first in each queue. So writers are
-//!   served in the order of their arrival, and never wait in a cycle.
+//! - A writer joins the queues of all its rows in one step, and holds its latches when it is the first in each queue.
+//!   So writers are served in the order of their arrival, and never wait in a cycle.
 //! - A reader holds nothing. It waits only for writers that held their latches at its arrival.
 
 use std::collections::btree_map::Entry;
@@ -102,7 +102,8 @@ impl<T> Latches<T> {
         }
     }
 
-    /// Frees a writer's latches, and returns the requests that may evaluate now. A ticket from before [`drain`](Self::drain) frees nothing.
+    /// Frees a writer's latches, and returns the requests that may evaluate now. A ticket from before
+    /// [`drain`](Self::drain) frees nothing.
     pub fn release(&mut self, ticket: Ticket) -> Vec<Granted<T>> {
         let mut granted = Vec::new();
         self.whole.take_if(|whole| *whole == ticket);

@@ -1,18 +1,19 @@
-//! What a layer sees of its whole store, beside the turns of its requests: apply's writes, the cover, and the read workers.
+//! What a layer sees of its whole store, beside the turns of its requests: apply's writes, the cover, and the read
+//! workers.
 
 use std::sync::{Arc, Weak};
 
 use engine::{StateOp, StateRead};
 use types::{KeyRange, RequestError, StoreId};
 
-/// Hears of each change of a store's data, at leaders and followers (W9). The methods run on the threads that write. So they must be
-/// short, and must not wait.
+/// Hears of each change of a store's data, at leaders and followers (W9). The methods run on the threads that write. So
+/// they must be short, and must not wait.
 pub trait Tap: Send + Sync {
     /// Apply has written a batch of any regions and column families, and has not answered yet.
     fn written(&self, changes: &[StateOp]);
 
-    /// The keys of a range have changed without apply: by a snapshot, a recovery or the removal of a peer. The engine has the new
-    /// data, and no peer serves them yet.
+    /// The keys of a range have changed without apply: by a snapshot, a recovery or the removal of a peer. The engine
+    /// has the new data, and no peer serves them yet.
     fn replaced(&self, range: &KeyRange);
 }
 
@@ -36,22 +37,25 @@ pub type Room = Box<dyn FnMut(usize) -> Result<(), RequestError> + Send>;
 
 /// A layer's own store. This handle does not keep the store open.
 pub trait Local: Send + Sync {
-    /// Feeds a tap for as long as it lives. Each write is in a snapshot that is taken after this call, or reaches the tap.
+    /// Feeds a tap for as long as it lives. Each write is in a snapshot that is taken after this call, or reaches the
+    /// tap.
     fn tap(&self, tap: Weak<dyn Tap>);
 
     /// Follows the cover until the result is dropped. A store has one cover at a time.
     fn cover(&self) -> Box<dyn Cover>;
 
-    /// A snapshot of all regions; `None` if the store does not serve. It has the whole data of a range that is in the cover before
-    /// and after this call (V1).
+    /// A snapshot of all regions; `None` if the store does not serve. It has the whole data of a range that is in the
+    /// cover before and after this call (V1).
     fn snapshot(&self) -> Option<Arc<dyn StateRead>>;
 
-    /// Has a read worker do a job, never within this call. The caller bounds the number of its jobs. A store that stops drops them.
+    /// Has a read worker do a job, never within this call. The caller bounds the number of its jobs. A store that stops
+    /// drops them.
     fn run(&self, is_long: bool, job: Box<dyn FnOnce() + Send>);
 
     /// The range of the store's region that holds a stored key.
     fn region_at(&self, key: &[u8]) -> Option<KeyRange>;
 
-    /// The stores with a member of this store's regions in a range. For a range of many regions there may be further stores.
+    /// The stores with a member of this store's regions in a range. For a range of many regions there may be further
+    /// stores.
     fn stores_in(&self, range: &KeyRange) -> Vec<StoreId>;
 }

@@ -15,8 +15,8 @@ use crate::contract::{Layer, Step};
 use crate::latches::Claim;
 use crate::turn::{Alarm, Caller, Turn, Waker};
 
-/// A layer in one tenure, on the engine in memory. A write is applied at once, so no request waits for a latch. Rows and batches are
-/// checked as a store checks them.
+/// A layer in one tenure, on the engine in memory. A write is applied at once, so no request waits for a latch. Rows
+/// and batches are checked as a store checks them.
 pub struct Sandbox<L: Layer> {
     layer: L,
     region: RegionDescriptor,

@@ -20,8 +20,8 @@ impl SharedRegionCache {
         self.0.read().find(seek)
     }
 
-    /// The route by the coordinator's answer. Without an answer that fits, the last known route. The flag says whether the answer
-    /// was used.
+    /// The route by the coordinator's answer. Without an answer that fits, the last known route. The flag says whether
+    /// the answer was used.
     pub fn fill(&self, seek: Seek<'_>, located: Option<(RegionDescriptor, Option<Peer>)>) -> Option<(Route, bool)> {
         match located.filter(|(region, _)| seek.fits(&region.range)) {
             Some((region, leader)) => Some((self.write().learn(region, leader)?, true)),

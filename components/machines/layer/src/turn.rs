@@ -52,8 +52,8 @@ pub trait Alarm: Send + Sync {
     fn set(self: Arc<Self>, at: Instant);
 }
 
-/// Ends a request's [`Step::Wait`](crate::Step::Wait). A wake-up is never lost, even before the wait begins. A request may also be
-/// woken without a reason.
+/// Ends a request's [`Step::Wait`](crate::Step::Wait). A wake-up is never lost, even before the wait begins. A request
+/// may also be woken without a reason.
 #[derive(Clone)]
 pub struct Waker(Arc<dyn Alarm>);
 
@@ -161,26 +161,30 @@ impl<'a> Turn<'a> {
         self.caller.is_long()
     }
 
-    /// Whether this turn has read its share. A long read then notes its position, and returns [`Step::More`](crate::Step::More).
+    /// Whether this turn has read its share. A long read then notes its position, and returns
+    /// [`Step::More`](crate::Step::More).
     pub fn is_slice_over(&self) -> bool {
         self.steps.get() >= if self.is_long() { LONG_STEPS } else { QUICK_STEPS }
     }
 
-    /// A batch fits into one entry if the [bytes](crate::Mutation::bytes) of its changes are at most so many. This follows a setting.
+    /// A batch fits into one entry if the [bytes](crate::Mutation::bytes) of its changes are at most so many. This
+    /// follows a setting.
     pub fn max_batch_bytes(&self) -> usize {
         self.caller.max_entry_bytes().saturating_sub(ENTRY_FRAME_BYTES)
     }
 
-    /// Whether this evaluation may keep a change of its latched rows only in the layer's memory. After a yes, the store calls
-    /// [`hand_over`](crate::Layer::hand_over) before it ends the tenure on purpose. A crash or an election loses the change.
+    /// Whether this evaluation may keep a change of its latched rows only in the layer's memory. After a yes, the store
+    /// calls [`hand_over`](crate::Layer::hand_over) before it ends the tenure on purpose. A crash or an election loses
+    /// the change.
     ///
     /// After a no, such an end is near, and the change must go into a batch (T27).
     pub fn may_keep(&self) -> bool {
         self.caller.may_keep()
     }
 
-    /// A count that rises before the store applies a delete of one of the region's keys in the family `write`. It may also rise for
-    /// other regions. A follower sees by this count whether its snapshot may lack keys that an earlier one had.
+    /// A count that rises before the store applies a delete of one of the region's keys in the family `write`. It may
+    /// also rise for other regions. A follower sees by this count whether its snapshot may lack keys that an earlier
+    /// one had.
     pub fn sweeps(&self) -> u64 {
         self.caller.sweeps()
     }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use types::{Instant, StoreId, planted};
 
-/// A store's own clock counts as right within this distance from the medians. It is more exact than a time that has travelled.
+/// A store's own clock counts as right within this distance from the medians. It is more exact than a time that has
+/// travelled.
 pub const TOLERANCE_MS: u64 = 50;
 
 /// A store's two clocks at one moment.
@@ -37,7 +38,8 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// The same at a later reading; `None` after `lifetime`. Both own clocks measure the time between, because one may have jumped.
+    /// The same at a later reading; `None` after `lifetime`. Both own clocks measure the time between, because one may
+    /// have jumped.
     fn moved(self, to: Reading, lifetime: Duration) -> Option<Self> {
         let by_uptime = u64::try_from(to.uptime.since(self.at.uptime).as_millis()).ok()?;
         let by_wall = to.wall_ms.saturating_sub(self.at.wall_ms);

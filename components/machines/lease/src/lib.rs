@@ -1,9 +1,9 @@
 //! The promises between stores, on which the leases and the sleep of all regions rest.
 //!
 //! Store X sends store Y a [`LivenessHeartbeat`] five times in each election timeout. Y answers with a [`Promise`]: "no
-//! peer of mine that follows a leader on X helps to replace that leader". X keeps the response as a [`Support`]. The other
-//! direction is the same. A region adds one fact, the fortification of each member: "I follow you, under the promise with
-//! this number". In this crate, a heartbeat is always a liveness heartbeat, and never one of raft.
+//! peer of mine that follows a leader on X helps to replace that leader". X keeps the response as a [`Support`]. The
+//! other direction is the same. A region adds one fact, the fortification of each member: "I follow you, under the
+//! promise with this number". In this crate, a heartbeat is always a liveness heartbeat, and never one of raft.
 //!
 //! Invariants, with their rules in `docs/internals/design/`:
 //! - Y measures a promise in its own ticks, and never compares readings of a clock (P1).

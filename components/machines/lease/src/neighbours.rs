@@ -21,7 +21,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// The ticks of a promise: 1.2 election timeouts. The promise ends one tick later, because the first tick may come at once.
+    /// The ticks of a promise: 1.2 election timeouts. The promise ends one tick later, because the first tick may come
+    /// at once.
     pub fn promise_ticks(self) -> u32 {
         self.election_ticks.saturating_mul(6).div_ceil(5)
     }
@@ -82,7 +83,8 @@ pub struct Neighbours {
 impl Neighbours {
     /// The state of a process that has just started.
     pub fn new(life: Life, timing: Timing) -> Self {
-        // The numbers start at a random value, so that no earlier process has used them. The shift prevents an overflow.
+        // The numbers start at a random value, so that no earlier process has used them. The shift prevents an
+        // overflow.
         let numbers = AtomicU64::new(life.0 >> 1);
         Self {
             life,
@@ -161,14 +163,16 @@ impl Neighbours {
         stores.iter_mut().filter_map(heartbeat).collect()
     }
 
-    /// Notes whether heartbeats can reach a store at all. An earlier release takes no heartbeats, so its silence means nothing.
+    /// Notes whether heartbeats can reach a store at all. An earlier release takes no heartbeats, so its silence means
+    /// nothing.
     pub fn set_knows_liveness(&self, store: StoreId, knows_liveness: bool) {
         if let Some(neighbour) = self.stores.lock().get_mut(&store) {
             neighbour.takes_no_heartbeats = !knows_liveness;
         }
     }
 
-    /// Takes a heartbeat, and gives or renews the promise if the rules allow that. The caller adds the denials and its readiness.
+    /// Takes a heartbeat, and gives or renews the promise if the rules allow that. The caller adds the denials and its
+    /// readiness.
     pub fn on_heartbeat(&self, from: StoreId, heartbeat: &LivenessHeartbeat) -> Option<LivenessResponse> {
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
@@ -179,8 +183,8 @@ impl Neighbours {
         }
         let promise =
             neighbour.promise.get_or_insert_with(|| Arc::new(Promise::new(self.next_number(), heartbeat.life)));
-        // Either process may be the newer one. The dead one sends no more heartbeats, so its promise ends soon, and that end
-        // wakes the followers of its leaders.
+        // Either process may be the newer one. The dead one sends no more heartbeats, so its promise ends soon, and
+        // that end wakes the followers of its leaders.
         if promise.to != heartbeat.life {
             return None;
         }
@@ -218,8 +222,8 @@ impl Neighbours {
         }
     }
 
-    /// The stores whose presence, promise or support is another one than at the last call, with their presence. Their regions
-    /// must be woken (Q3).
+    /// The stores whose presence, promise or support is another one than at the last call, with their presence. Their
+    /// regions must be woken (Q3).
     pub fn take_changed(&self) -> BTreeMap<StoreId, Presence> {
         let changed = |(store, neighbour): (&StoreId, &mut Neighbour)| {
             let promise = neighbour.promise.as_ref().map(|promise| promise.number);

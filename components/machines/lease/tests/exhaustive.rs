@@ -1,5 +1,5 @@
-//! Tries every schedule of up to 10 events between two stores, with clocks of three speeds: a support never outlasts its
-//! promise. Pairs of stores share no state, so a third store would add no case.
+//! Tries every schedule of up to 10 events between two stores, with clocks of three speeds: a support never outlasts
+//! its promise. Pairs of stores share no state, so a third store would add no case.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -270,8 +270,8 @@ impl Leader {
     fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let store = StoreId(stats.store_id);
         let load = load(&stats);
-        // Only members report, so after a recovery a store without a record was lost. Membership lists stop such a store where there
-        // are any (U11).
+        // Only members report, so after a recovery a store without a record was lost. Membership lists stop such a
+        // store where there are any (U11).
         let is_lost = || self.admission.is_none() && self.meta.has_bans();
         if self.meta.stores.get(&store).map_or_else(is_lost, |record| record.is_banned()) {
             return Err(CoordinatorError::StoreBanned { store });
@@ -337,8 +337,8 @@ impl Leader {
         }
     }
 
-    /// A bound of the ids that every store which is connected has on disk. Stores of older releases keep no bound and do
-    /// not count. If there are no other stores, the coordinator waits for none.
+    /// A bound of the ids that every store which is connected has on disk. Stores of older releases keep no bound and
+    /// do not count. If there are no other stores, the coordinator waits for none.
     fn known_ids(&self, now: Instant) -> u64 {
         let is_connected = |heard: &&Heard| now.since(heard.now) <= DISCONNECTED_AFTER;
         let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known_bounds).peekable();

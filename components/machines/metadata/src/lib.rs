@@ -1,8 +1,8 @@
 //! The coordinator's state machine: the cluster's identity and stores, ids, timestamps, safe points and routes.
 //!
-//! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick carries its
-//! [`Moment`]), starts no thread, draws no random number and does no IO. The crate `coordinator` drives it, and keeps its records
-//! in a region.
+//! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick
+//! carries its [`Moment`]), starts no thread, draws no random number and does no IO. The crate `coordinator` drives it,
+//! and keeps its records in a region.
 //!
 //! | durable | learned again from heartbeats |
 //! |---|---|
@@ -23,13 +23,14 @@
 //! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
 //! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.
 //! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has plain borders.
-//! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings at
-//!   their defaults, a release without schedulers can read all records.
+//! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings
+//!   at their defaults, a release without schedulers can read all records.
 //! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
 //! - **C3.** A hosted coordinator never founds a cluster. A sealed coordinator never serves again.
 //! - A founded cluster gives no route until all of its regions have had their voters.
 //!
-//! Each part imports only parts below it in this table. Begin to read at [`contract::request`], then [`machine`] and `leader`.
+//! Each part imports only parts below it in this table. Begin to read at [`contract::request`], then [`machine`] and
+//! `leader`.
 //!
 //! | part | holds |
 //! |---|---|

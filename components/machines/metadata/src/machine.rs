@@ -13,8 +13,8 @@
 //! If the leader fails to load the state, it tries again at the next request, which it refuses. After an error of the
 //! state engine, which may be temporary, it waits one second before that. A hosted machine also tries at each tick.
 //!
-//! A machine that has written its seal stands down, and loads its records again. So it reaches the phase `Sealed` in one way,
-//! with or without a restart.
+//! A machine that has written its seal stands down, and loads its records again. So it reaches the phase `Sealed` in
+//! one way, with or without a restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +33,8 @@ use crate::records::meta::{self, Meta};
 use crate::records::record::{RawRecord, Record, RecordWrite};
 use crate::view::View;
 
-/// How long after an error of the state engine the records are read again, so that a disk which stays broken is not asked, and
-/// written to, as often as requests come.
+/// How long after an error of the state engine the records are read again, so that a disk which stays broken is not
+/// asked, and written to, as often as requests come.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 
 /// Numbers the machine's writes and loads, so that an end is matched with its beginning.
@@ -109,7 +109,8 @@ pub enum Effect {
     },
     /// Send an answer.
     Answer(Answer),
-    /// Give a region's leader a command that it did not ask for. One that is lost is given again when the region reports.
+    /// Give a region's leader a command that it did not ask for. One that is lost is given again when the region
+    /// reports.
     Command(RegionCommand),
     /// Write a notice to the log.
     Notice(Notice),
@@ -120,7 +121,8 @@ pub enum Effect {
     },
     /// The machine serves no more.
     StoodDown,
-    /// The machine has loaded a seal, and never serves again. The first voters of the system region must get these records.
+    /// The machine has loaded a seal, and never serves again. The first voters of the system region must get these
+    /// records.
     Sealed(Arc<FirstRecords>),
     /// The state engine failed while the records were read, by this cause; they will be read again.
     NotLoaded(String),
@@ -199,7 +201,8 @@ impl Machine {
         })
     }
 
-    /// A hosted coordinator that does not lead yet. Its driver must confirm the leadership before each request, view and tick (C5).
+    /// A hosted coordinator that does not lead yet. Its driver must confirm the leadership before each request, view
+    /// and tick (C5).
     ///
     /// # Errors
     /// [`CoordinatorError::Config`].
@@ -461,8 +464,9 @@ impl Machine {
             Ok(()) if meta.sealed == leader.meta.sealed => {
                 leader.adopt(&self.config, self.latest.now, meta, &mut answers)
             }
-            // Nothing was written and memory shows nothing of it, so the leadership goes on. All that waits is refused as
-            // well, and the next request or tick tries again: a store that refuses at once would refuse at once for ever.
+            // Nothing was written and memory shows nothing of it, so the leadership goes on. All that waits is refused
+            // as well, and the next request or tick tries again: a store that refuses at once would refuse at once for
+            // ever.
             Err(error @ CoordinatorError::NotWritten(_)) => {
                 leader.abandon_plan(self.latest.now);
                 leader.refuse_waiting(&error, &mut answers);

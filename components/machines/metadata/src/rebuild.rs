@@ -2,8 +2,8 @@
 //!
 //! The result is the same kind of records as every coordinator has. The new coordinator loads them, and heartbeats
 //! report the regions. Data that the stores do not have are lost: barriers, changed settings, pauses, evictions and
-//! rules. The number of replicas is the one that most regions have. If that would take voters from other regions, the new
-//! coordinator begins with `schedule.halt-scheduling`: most regions may have been under a rule with fewer replicas.
+//! rules. The number of replicas is the one that most regions have. If that would take voters from other regions, the
+//! new coordinator begins with `schedule.halt-scheduling`: most regions may have been under a rule with fewer replicas.
 //!
 //! An id that is given twice destroys data. So the new ids begin above every id that the lost coordinator can have
 //! given:
@@ -12,11 +12,11 @@
 //! - A store of an earlier release has no bound, and the bound of a store that does not answer is unknown. In these
 //!   cases the new ids begin a thousand blocks above the largest id that any store has met or was told.
 //!
-//! New timestamps begin above the clock, above the time at which most stores started, and above every known bound, with a
-//! margin that is longer than the interval between two heartbeats.
+//! New timestamps begin above the clock, above the time at which most stores started, and above every known bound, with
+//! a margin that is longer than the interval between two heartbeats.
 //!
-//! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the new
-//! timestamps: a lost store may have run GC further than any other store knows (T18).
+//! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the
+//! new timestamps: a lost store may have run GC further than any other store knows (T18).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,10 +64,12 @@ pub fn timestamp_bound_after_loss(known_ms: u64, unix_ms: u64) -> u64 {
     bound_behind(known_ms.max(believed(unix_ms)), TIMESTAMPS_AHEAD_MS)
 }
 
-/// The identity, the bounds and the safe points of a coordinator that follows a lost one. `safe_points` are the lost one's.
+/// The identity, the bounds and the safe points of a coordinator that follows a lost one. `safe_points` are the lost
+/// one's.
 pub fn records_after_loss(cluster: ClusterRecord, bounds: Bounds, mut safe_points: Option<SafePoints>) -> Vec<Record> {
     if cluster.kind != ClusterKind::Raw {
-        // A lost store may have collected newer versions than any record says, so no earlier transaction may go on (T18).
+        // A lost store may have collected newer versions than any record says, so no earlier transaction may go on
+        // (T18).
         safe_points.get_or_insert_default().txn = Timestamp::from_parts(bounds.timestamps_ms, 0);
     }
     let records = [Record::Cluster(cluster), Record::TimestampBound(bounds.timestamps_ms), Record::IdBound(bounds.ids)];
@@ -91,7 +93,8 @@ pub struct StoreSurvey {
     pub largest_id: u64,
     /// The regions that it has a peer of.
     pub regions: Vec<RegionDescriptor>,
-    /// Other stores, as the lost coordinator described them to it. The stores that it has banned have the banned instance.
+    /// Other stores, as the lost coordinator described them to it. The stores that it has banned have the banned
+    /// instance.
     pub others: Vec<StoreDescription>,
 }
 
@@ -110,7 +113,8 @@ pub struct Rebuilt {
     pub is_halted: bool,
 }
 
-/// Which stores of a cluster answered, and which did not; by id, each with its address, empty where no store knows the address.
+/// Which stores of a cluster answered, and which did not; by id, each with its address, empty where no store knows the
+/// address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roll {
     /// Those that answered.
@@ -208,9 +212,10 @@ impl RebuildError {
 
 /// Makes a coordinator's records out of what the stores say, at a moment of the wall clock.
 ///
-/// Goes on without stores that are missing as long as most replicas of each region were found; with `incomplete`, in any case.
-/// `own_address` is where clients reach the new coordinator. It stands for the unknown addresses of missing stores:
-/// clients give a region up whose store has none, and a made-up name would have each of them ask others for it again and again.
+/// Goes on without stores that are missing as long as most replicas of each region were found; with `incomplete`, in
+/// any case. `own_address` is where clients reach the new coordinator. It stands for the unknown addresses of missing
+/// stores: clients give a region up whose store has none, and a made-up name would have each of them ask others for it
+/// again and again.
 ///
 /// # Errors
 /// See [`RebuildError`].
@@ -328,7 +333,8 @@ fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RegionTabl
     table
 }
 
-/// The stores that regions name and that did not answer, as far as others know them; without an address where none does.
+/// The stores that regions name and that did not answer, as far as others know them; without an address where none
+/// does.
 fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RegionTable) -> Vec<StoreDescription> {
     let named = regions.regions().flat_map(|info| info.descriptor().peers.iter().map(|peer| peer.store_id));
     let missing: BTreeSet<StoreId> = named.filter(|store| !surveys.contains_key(store)).collect();
@@ -344,8 +350,8 @@ fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RegionTable) -> V
     missing.into_iter().map(describe).collect()
 }
 
-/// What cannot be known because stores are missing; `None` when most replicas of each region, and a region for each key, were
-/// found.
+/// What cannot be known because stores are missing; `None` when most replicas of each region, and a region for each
+/// key, were found.
 fn lack(roll: &Roll, regions: &RegionTable) -> Option<String> {
     let is_found = |store: StoreId| roll.found.contains_key(&store);
     let is_lost = |region: &RegionDescriptor| !Members::of(region).has_quorum(|peer| is_found(peer.store_id));

@@ -8,7 +8,8 @@ use crate::contract::error::CoordinatorError;
 /// Most regions that one scan returns; the client goes on behind the last.
 pub const MAX_SCAN_REGIONS: usize = 16 << 10;
 
-/// A longer answer is put together from pages of so many regions, so that timestamps wait for no more than one page (C6).
+/// A longer answer is put together from pages of so many regions, so that timestamps wait for no more than one page
+/// (C6).
 pub const PAGE_REGIONS: usize = 256;
 
 /// Most key ranges of one batch scan.

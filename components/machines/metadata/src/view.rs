@@ -110,7 +110,8 @@ impl<'a> View<'a> {
         self.leader.meta.record_bytes()
     }
 
-    /// The table that routes clients. Without a route a client cannot write, so no write rests on the founder's disk alone.
+    /// The table that routes clients. Without a route a client cannot write, so no write rests on the founder's disk
+    /// alone.
     fn routes(&self) -> &'a RegionTable {
         if self.is_ready() { self.placement().table() } else { &self.leader.no_routes }
     }
@@ -241,7 +242,8 @@ impl<'a> View<'a> {
         self.placement().table().overlapping(range).take(clamp_limit(limit)).collect()
     }
 
-    /// Where a client is sent with the keys of a range, ordered by start key, at most `limit` (0 for as many as allowed).
+    /// Where a client is sent with the keys of a range, ordered by start key, at most `limit` (0 for as many as
+    /// allowed).
     pub fn scan_routes(&self, range: &KeyRange, limit: usize) -> Vec<&'a RegionInfo> {
         self.routes().routes(range).take(clamp_limit(limit)).collect()
     }
@@ -291,7 +293,8 @@ impl<'a> View<'a> {
         let by_key = keys.iter().map(|key| note(table.route_at(key))).collect();
         let by_previous_key = previous_keys.iter().map(|key| note(table.route_before(key))).collect();
         for stale_route in stale_routes {
-            // An answer has one place for each region. Where several parts of it are asked for, as it was it had them all.
+            // An answer has one place for each region. Where several parts of it are asked for, as it was it had them
+            // all.
             regions
                 .entry(stale_route.part.descriptor().id)
                 .and_modify(|known| {

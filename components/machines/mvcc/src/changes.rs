@@ -43,8 +43,8 @@ impl<'a> Changes<'a> {
         self.is_full
     }
 
-    /// Makes the changes of one row. Makes none if they [fill](Self::is_full) the entry, or if it is full (T25). The first row is always
-    /// taken: the store refuses it if it is too large.
+    /// Makes the changes of one row. Makes none if they [fill](Self::is_full) the entry, or if it is full (T25). The
+    /// first row is always taken: the store refuses it if it is too large.
     pub(crate) fn add(&mut self, change: impl FnOnce(&mut Self) -> Result<(), ReadError>) -> Result<(), ReadError> {
         if self.is_full {
             return Ok(());
@@ -88,7 +88,8 @@ impl<'a> Changes<'a> {
         if !record.kind.is_data() {
             return self.put_unchanged(row, stored, Entry::Lock { start_ts: record.start_ts, last_change: None });
         }
-        // Records do not arrive in the order of their timestamps, so the version may lie below the rollback of a later transaction.
+        // Records do not arrive in the order of their timestamps, so the version may lie below the rollback of a later
+        // transaction.
         if self.context.may_have_record_above(row, commit_ts) {
             for (stored, entry) in self.context.versions().leading_past(row, commit_ts)? {
                 self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(commit_ts).encode());
@@ -137,14 +138,16 @@ impl<'a> Changes<'a> {
 
     /// Writes a rollback with its last change.
     fn put_rollback(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
-        // No later async lock may commit below this record: its commit may come to a leader whose release corrects no last change.
+        // No later async lock may commit below this record: its commit may come to a leader whose release corrects no
+        // last change.
         self.context.memory.raise_max_ts(start_ts.0.saturating_sub(1));
         self.put_unchanged(row, key::rollback(row, start_ts), Entry::Rollback { last_change: None })
     }
 
     /// Keeps a transaction from ever locking a row.
     pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
-        // Another transaction's lock may commit below this record, under a leader whose release corrects no last change.
+        // Another transaction's lock may commit below this record, under a leader whose release corrects no last
+        // change.
         if self.context.lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
             let entry = Entry::Rollback { last_change: None };
             self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), entry.encode());

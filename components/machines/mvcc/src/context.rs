@@ -124,7 +124,8 @@ impl<'a> Context<'a> {
         (Responder::new(deliver), receiver)
     }
 
-    /// The outcome of a transaction, after the store's resolver has ended it at its primary key (T14). `asked` is the request's question.
+    /// The outcome of a transaction, after the store's resolver has ended it at its primary key (T14). `asked` is the
+    /// request's question.
     pub(crate) fn resolved(
         self,
         asked: &mut Option<oneshot::Receiver<Outcome>>,

@@ -8,8 +8,8 @@ use types::range::HexKey;
 
 use crate::record::{Kind, Lock};
 
-/// Most bytes of the secondary keys that come with a lock in a list or an error, which may have many locks. Each key counts 4
-/// bytes more.
+/// Most bytes of the secondary keys that come with a lock in a list or an error, which may have many locks. Each key
+/// counts 4 bytes more.
 const MAX_LISTED_SECONDARY_BYTES: usize = 256 << 10;
 
 /// A lock as clients see it. A long list of secondary keys is left out: clients take that list from `CheckTxnStatus`.

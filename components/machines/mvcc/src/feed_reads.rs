@@ -20,8 +20,8 @@ pub const MAX_PUSHED: usize = 4096;
 /// The largest `max_bytes` of a request. A larger one counts as this.
 pub const MAX_PAGE_BYTES: usize = 4 << 20;
 
-/// The largest timestamp at which a lock cannot commit (W4). `None` if the lock holds nothing: its data must still pass a prewrite.
-/// `pushed` is sorted by the start timestamps.
+/// The largest timestamp at which a lock cannot commit (W4). `None` if the lock holds nothing: its data must still pass
+/// a prewrite. `pushed` is sorted by the start timestamps.
 pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
     let found = pushed.binary_search_by_key(&lock.start_ts.0, |pushed| pushed.start_ts);
     let min_commit_ts = lock.min_commit_ts.0.max(found.map_or(0, |at| pushed[at].min_commit_ts));

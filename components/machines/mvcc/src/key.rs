@@ -1,7 +1,7 @@
 //! Stored keys. `docs/internals/format.md` shows them byte by byte.
 //!
-//! A *row* is a plain key in TiKV's memcomparable form. Rows sort like their plain keys, and no row is a prefix of another. Clients
-//! decode the borders of regions, so the form is not ours to choose.
+//! A *row* is a plain key in TiKV's memcomparable form. Rows sort like their plain keys, and no row is a prefix of
+//! another. Clients decode the borders of regions, so the form is not ours to choose.
 //!
 //! | column family | key | value |
 //! |---|---|---|

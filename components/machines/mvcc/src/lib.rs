@@ -1,25 +1,30 @@
 //! Transactions at a region's leader: the [layer] that serves TiKV's transactional requests.
 //!
-//! The protocol is Percolator's (Peng and Dabek, 2010), with TiKV's additions. A transaction reads at its start timestamp. A *prewrite*
-//! puts a lock with the new value on each key, and each lock names the transaction's *primary* key. The commit of the primary's lock
-//! decides the transaction; anyone may then resolve the other locks. With *async commit* the presence of all locks decides. With
-//! *one-phase commit* one request writes the versions at once. `docs/internals/design/transactions.md` has the rules T9 to T26.
-//! Scans skip known ranges of deleted keys, by G1 to G4 in `docs/internals/design/scans.md`.
+//! The protocol is Percolator's (Peng and Dabek, 2010), with TiKV's additions. A transaction reads at its start
+//! timestamp. A *prewrite* puts a lock with the new value on each key, and each lock names the transaction's *primary*
+//! key. The commit of the primary's lock decides the transaction; anyone may then resolve the other locks. With *async
+//! commit* the presence of all locks decides. With *one-phase commit* one request writes the versions at once.
+//! `docs/internals/design/transactions.md` has the rules T9 to T26. Scans skip known ranges of deleted keys, by G1 to
+//! G4 in `docs/internals/design/scans.md`.
 //! The store's side of watches has the rules of `docs/internals/design/journal.md`.
 //! Followers serve reads too, by V9 to V12 in `docs/internals/design/replica-reads.md`.
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
-//! - A commit timestamp that this layer computes is above each timestamp at which the key was read without that version (T9, T10).
-//! - A pessimistic lock may be lost with its tenure. Its transaction then commits only if the key has not changed (T30, T31).
+//! - A commit timestamp that this layer computes is above each timestamp at which the key was read without that version
+//!   (T9, T10).
+//! - A pessimistic lock may be lost with its tenure. Its transaction then commits only if the key has not changed (T30,
+//!   T31).
 //! - Every request may be repeated, and may arrive late.
-//! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is served in several
-//!   batches, and an earlier one is written (T25).
+//! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is
+//!   served in several batches, and an earlier one is written (T25).
 //!
-//! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`LayerTask`]s.
+//! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues
+//! [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`, `pending`, `journal`,
-//! `state`, `poll`, `graph`, `waiters`, `replica`, `tenure`, `lock_view`, `context`, `lock_reads`, `changes`, then `commands`.
+//! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`,
+//! `pending`, `journal`, `state`, `poll`, `graph`, `waiters`, `replica`, `tenure`, `lock_view`, `context`,
+//! `lock_reads`, `changes`, then `commands`.
 
 mod changes;
 mod commands;

@@ -12,16 +12,17 @@ use crate::message::Request;
 pub const MAX_KEY_BYTES: usize = 8 << 10;
 /// The largest value. An entry of the log has space for it beside the longest key and its lock.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - (128 << 10);
-/// Most keys in a prewrite, a commit or a request for pessimistic locks. These latch and read all of their keys at once. client-java
-/// sends 32,768 keys. client-rust locks all keys of a region at once, and TiKV takes as many as fit into one entry.
+/// Most keys in a prewrite, a commit or a request for pessimistic locks. These latch and read all of their keys at
+/// once. client-java sends 32,768 keys. client-rust locks all keys of a region at once, and TiKV takes as many as fit
+/// into one entry.
 pub const MAX_KEYS_PER_WRITE: usize = 256 << 10;
 /// Most keys in a request that is served part by part (T25). client-rust rolls all keys of a region back at once.
 const MAX_KEYS_IN_PARTS: usize = 4 << 20;
 /// Most bytes of the copies of the primary key in the locks of one request.
 const MAX_PRIMARY_COPY_BYTES: usize = 128 << 20;
 
-/// Most bytes of the other keys in the primary's lock of an async commit. client-rust names all keys of its transaction, and cannot
-/// fall back to two phases. So the lock may be as large as a value.
+/// Most bytes of the other keys in the primary's lock of an async commit. client-rust names all keys of its
+/// transaction, and cannot fall back to two phases. So the lock may be as large as a value.
 const MAX_SECONDARY_BYTES: usize = MAX_VALUE_BYTES;
 
 /// Checks what can be checked without the data. The error is a text for the client.

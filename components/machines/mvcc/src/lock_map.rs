@@ -110,7 +110,8 @@ impl LockMap {
         self.get(row).map_or(size(row, lock), |old| lock.len().saturating_sub(old.lock.len()))
     }
 
-    /// Whether so many more bytes stay within both bounds. Tenures that ask at the same time may pass the store's bound together.
+    /// Whether so many more bytes stay within both bounds. Tenures that ask at the same time may pass the store's bound
+    /// together.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let Budget { region_bytes, store_bytes, used } = &self.budget;
         self.bytes + bytes <= *region_bytes && used.load(Ordering::Relaxed) + bytes <= *store_bytes

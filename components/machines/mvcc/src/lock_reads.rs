@@ -47,7 +47,8 @@ impl<'a> Context<'a> {
         Ok(RangeLocks { context: self, is_reverse, stored, next_stored: None, unstored })
     }
 
-    /// The history of a row that is about to get a lock or a version. The commit then need not read the row again (T29).
+    /// The history of a row that is about to get a lock or a version. The commit then need not read the row again
+    /// (T29).
     pub(crate) fn history_for_write(self, row: &Bytes, start_ts: Timestamp) -> Result<History, ReadError> {
         let history = self.versions().history(row, start_ts)?;
         self.view.note_newest(row, history.newest_record.unwrap_or(start_ts));

@@ -1,10 +1,12 @@
-//! The locks in a tenure's memory: an index of the stored locks (T28), and the pessimistic locks that are not stored (T30).
+//! The locks in a tenure's memory: an index of the stored locks (T28), and the pessimistic locks that are not stored
+//! (T30).
 //!
-//! Commands build their batches as if all locks were stored. [`LockTable::announce`] sees each batch before its proposal, and
-//! [`LockTable::settle`] after its apply. Both run under the latches of the batch's rows.
+//! Commands build their batches as if all locks were stored. [`LockTable::announce`] sees each batch before its
+//! proposal, and [`LockTable::settle`] after its apply. Both run under the latches of the batch's rows.
 //!
 //! Invariants, for a row whose latch is free or whose holder has not proposed yet:
-//! - An entry of the index equals the stored lock. While the index is complete, a row without an entry has no stored lock.
+//! - An entry of the index equals the stored lock. While the index is complete, a row without an entry has no stored
+//!   lock.
 //! - A row with an unstored lock has no stored one. So a lost lock uncovers no older lock.
 
 use std::collections::BTreeSet;
@@ -56,7 +58,8 @@ enum Index {
     Absent {
         requests_left: u32,
     },
-    /// The index follows the writes, and a load adds the older locks. The load's snapshot may still have the locks of these rows.
+    /// The index follows the writes, and a load adds the older locks. The load's snapshot may still have the locks of
+    /// these rows.
     Loading {
         unlocked: BTreeSet<Bytes>,
     },
@@ -160,8 +163,8 @@ impl LockTable {
         found.map(sorted)
     }
 
-    /// Counts a request that would use the index, and says whether that request must load the index first. The load's snapshot must
-    /// come after this call: it then has each write that the index does not follow.
+    /// Counts a request that would use the index, and says whether that request must load the index first. The load's
+    /// snapshot must come after this call: it then has each write that the index does not follow.
     pub(crate) fn begin_load(&self) -> Option<Load> {
         if self.0.is_loaded.load(Ordering::Relaxed) {
             return None;
@@ -179,8 +182,9 @@ impl LockTable {
         None
     }
 
-    /// Sees a batch before its proposal, and takes out what needs no log. A batch of only such changes takes effect at once, and ends
-    /// empty. `newest` tells what the evaluation has seen of a row's records, and `may_keep` is the turn's (T27).
+    /// Sees a batch before its proposal, and takes out what needs no log. A batch of only such changes takes effect at
+    /// once, and ends empty. `newest` tells what the evaluation has seen of a row's records, and `may_keep` is the
+    /// turn's (T27).
     pub(crate) fn announce(
         &self,
         batch: &mut WriteBatch,
@@ -346,7 +350,8 @@ impl Drop for Table {
 }
 
 impl Load {
-    /// Takes a lock of the load's snapshot, unless a later write has changed that lock. Returns whether the load goes on.
+    /// Takes a lock of the load's snapshot, unless a later write has changed that lock. Returns whether the load goes
+    /// on.
     pub(crate) fn add(&mut self, row: &[u8], lock: &[u8]) -> bool {
         self.rest.start = key::behind(row);
         let table = &mut *self.table.0.table.lock();

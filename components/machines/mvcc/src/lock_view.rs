@@ -15,7 +15,8 @@ pub(crate) struct LockView {
     newest: RefCell<BTreeMap<Bytes, Timestamp>>,
 }
 
-/// What a reader has copied from the table before its snapshot. Afterwards a commit may remove a lock that the snapshot still has.
+/// What a reader has copied from the table before its snapshot. Afterwards a commit may remove a lock that the snapshot
+/// still has.
 pub(crate) struct Copied {
     /// Those of the reader's rows that had a stored lock, sorted; `None` if any row may have one.
     pub(crate) stored: Option<Vec<Bytes>>,

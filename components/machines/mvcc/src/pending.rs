@@ -1,7 +1,7 @@
 //! The store's floor, and the prewrites that have computed a commit timestamp and are not applied yet (W2, W3).
 //!
-//! A prewrite reads the floor and enters the set under the mutex of its shard. A close raises the floor, and then visits each shard
-//! under its mutex. So the prewrite commits above the floor, or the close sees the prewrite.
+//! A prewrite reads the floor and enters the set under the mutex of its shard. A close raises the floor, and then
+//! visits each shard under its mutex. So the prewrite commits above the floor, or the close sees the prewrite.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,7 +45,8 @@ pub(crate) struct Prewrite {
     waiters: Vec<oneshot::Sender<()>>,
 }
 
-/// Keeps a prewrite in the set. Drop it only when the batch has passed the tap, or never will, or when the tenure is closed (W5).
+/// Keeps a prewrite in the set. Drop it only when the batch has passed the tap, or never will, or when the tenure is
+/// closed (W5).
 pub(crate) struct PendingGuard {
     shard: Arc<Shard>,
     slot: usize,

@@ -2,8 +2,9 @@
 //!
 //! Each begins with a version byte. The engines' own checksums protect them.
 //!
-//! A rollback, and a version of the kind `Lock`, change no value. Each may have a *last change*: a timestamp below its own, such that
-//! no put or delete lies between the two. A reader seeks there, so it passes any number of such records at once.
+//! A rollback, and a version of the kind `Lock`, change no value. Each may have a *last change*: a timestamp below its
+//! own, such that no put or delete lies between the two. A reader seeks there, so it passes any number of such records
+//! at once.
 
 use bytes::Bytes;
 use types::Timestamp;

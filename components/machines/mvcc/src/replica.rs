@@ -1,4 +1,5 @@
-//! What a follower remembers for the reads that it serves: how far its range is closed, and which sweeps its safe points cover (V9 to V11).
+//! What a follower remembers for the reads that it serves: how far its range is closed, and which sweeps its safe
+//! points cover (V9 to V11).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -61,7 +62,8 @@ impl Replica {
     }
 }
 
-/// A number that answers from elsewhere raise. One question is on its way at a time, and the requests that come meanwhile share the next one.
+/// A number that answers from elsewhere raise. One question is on its way at a time, and the requests that come
+/// meanwhile share the next one.
 #[derive(Default)]
 struct Rising {
     value: AtomicU64,
@@ -81,7 +83,8 @@ impl Rising {
         self.value.load(Ordering::SeqCst)
     }
 
-    /// Lets a request wait. If no question is on its way, the caller must ask for the number in the result, and report the answer.
+    /// Lets a request wait. If no question is on its way, the caller must ask for the number in the result, and report
+    /// the answer.
     fn ask(self: &Arc<Self>, wanted: u64, waker: Waker) -> Option<(u64, Responder<Option<u64>>)> {
         let mut asking = self.asking.lock();
         asking.wanted = asking.wanted.max(wanted);

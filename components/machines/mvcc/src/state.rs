@@ -1,4 +1,5 @@
-//! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, the floor, the journal, and the metrics.
+//! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, the floor,
+//! the journal, and the metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -79,13 +80,14 @@ impl Mvcc {
         SafePoints { gc, txn: Timestamp(self.0.txn_safe_point.load(Ordering::SeqCst)) }
     }
 
-    /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not count (T19).
+    /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not
+    /// count (T19).
     pub fn take_oldest_used(&self) -> Option<Timestamp> {
         Some(Timestamp(self.0.oldest_used.swap(u64::MAX, Ordering::Relaxed))).filter(|oldest| oldest.is_finite())
     }
 
-    /// Whether each range delete at this store leaves versions, so that watches show it (W16). A new layer says so, because only a
-    /// server has an entrance for range deletes.
+    /// Whether each range delete at this store leaves versions, so that watches show it (W16). A new layer says so,
+    /// because only a server has an entrance for range deletes.
     pub fn keeps_range_deletes(&self) -> bool {
         self.0.keeps_range_deletes.load(Ordering::Relaxed)
     }

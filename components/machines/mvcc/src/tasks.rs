@@ -10,13 +10,15 @@ use types::{RegionDescriptor, RequestError, Responder, SafePoints, Timestamp};
 
 use crate::message::{Answer, Request};
 
-/// The stream of a layer's tasks. A dropped responder tells the layer that its task has failed, and the layer asks again.
+/// The stream of a layer's tasks. A dropped responder tells the layer that its task has failed, and the layer asks
+/// again.
 pub type TaskQueue = mpsc::Receiver<LayerTask>;
 
 /// Work that the store does for the layer.
 #[derive(Debug)]
 pub enum LayerTask {
-    /// Ask the oracle for a timestamp and the safe points. Both questions must leave after this task was taken (T10, T17).
+    /// Ask the oracle for a timestamp and the safe points. Both questions must leave after this task was taken (T10,
+    /// T17).
     Sync(Responder<Option<(Timestamp, SafePoints)>>),
     /// End a transaction at its primary key, and tell its outcome (T14).
     Resolve(Resolve, Responder<Option<Outcome>>),
@@ -74,7 +76,8 @@ pub struct Resolve {
 pub enum Goal {
     /// Its client has given up. Roll the primary key back, even with an async lock, unless the key is committed.
     RollBack,
-    /// Its async lock has expired. Commit it if all its locks exist, and otherwise roll it back. The primary key comes first.
+    /// Its async lock has expired. Commit it if all its locks exist, and otherwise roll it back. The primary key comes
+    /// first.
     Decide,
 }
 

@@ -1,4 +1,5 @@
-//! What the layer remembers within one tenure: max_ts and its sync (T9, T10), the locks (T28, T30), the waiters, and the graph of waits (T16).
+//! What the layer remembers within one tenure: max_ts and its sync (T9, T10), the locks (T28, T30), the waiters, and
+//! the graph of waits (T16).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -45,7 +46,8 @@ impl Memory {
         Self { locks: mvcc.lock_table(), ..Self::default() }
     }
 
-    /// The memory of a follower. It sees no write, so it keeps no locks and no gaps. V10 and V11 take the place of the sync.
+    /// The memory of a follower. It sees no write, so it keeps no locks and no gaps. V10 and V11 take the place of the
+    /// sync.
     pub(crate) fn of_replica() -> Self {
         let reads = Arc::new(Reads { is_synced: true.into(), ..Reads::default() });
         let min_rows = u64::MAX;

@@ -11,7 +11,8 @@ use crate::key;
 use crate::record::{Entry, Kind, Record};
 use crate::tasks::Outcome;
 
-/// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for long reads.
+/// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for
+/// long reads.
 pub(crate) const QUICK_DEAD: u64 = 4096;
 /// So many steps of a cursor cost about one seek.
 const STEPS_PER_SEEK: usize = 8;
@@ -188,8 +189,8 @@ pub(crate) fn read_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Re
     Ok(RowState { version: first_data(cursor, row)?, has_newer })
 }
 
-/// The same from the row's last key, and the cursor ends before the row. `None` if the row has so many keys that a seek is quicker.
-/// The cursor meets the oldest version first, so each one is copied into `buffer`.
+/// The same from the row's last key, and the cursor ends before the row. `None` if the row has so many keys that a seek
+/// is quicker. The cursor meets the oldest version first, so each one is copied into `buffer`.
 pub(crate) fn read_row_back(
     cursor: &mut Cursor<'_>,
     row: &[u8],

@@ -1,7 +1,8 @@
 //! What the coordinator and the stores answer over HTTP. Servers write these structs, and tools read them.
 //!
-//! A missing field has its default: another version may have fewer. `skip_deserializing` marks a field that only other programs read,
-//! and that TiKV's processes may give another type. `skip_serializing` marks a field that our servers do not write.
+//! A missing field has its default: another version may have fewer. `skip_deserializing` marks a field that only other
+//! programs read, and that TiKV's processes may give another type. `skip_serializing` marks a field that our servers do
+//! not write.
 
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 
@@ -198,7 +199,8 @@ pub struct StoreNow {
     /// Only a store with much garbage in blob files tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blob_garbage: Option<BlobGarbage>,
-    /// Only a store with the setting for keys that expire tells it, and a store that lacks the setting in a cluster with TTL.
+    /// Only a store with the setting for keys that expire tells it, and a store that lacks the setting in a cluster
+    /// with TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Expiry>,
 }
@@ -421,7 +423,8 @@ impl Peer {
         Self { id: peer.id.0, store_id: peer.store_id.0, role, role_name: String::new() }
     }
 
-    /// A member as the coordinator writes it: TiKV's tools look for the role's number, and for its name in the protocol.
+    /// A member as the coordinator writes it: TiKV's tools look for the role's number, and for its name in the
+    /// protocol.
     pub fn of_coordinator(peer: &types::Peer) -> Self {
         let role_name = role_names(peer.role).1.to_owned();
         Self { role: Some(Role::Number(peer.role as u8)), role_name, ..Self::of_store(peer) }

@@ -1,5 +1,5 @@
-//! What the coordinator tells of its schedulers, of the stores' scores, and of its rules. The default stands for a coordinator
-//! that tells none of this: an earlier release, or TiKV's `pd-server`.
+//! What the coordinator tells of its schedulers, of the stores' scores, and of its rules. The default stands for a
+//! coordinator that tells none of this: an earlier release, or TiKV's `pd-server`.
 
 use serde::{Deserialize, Serialize};
 use types::{KeyRange, StoreId};

@@ -1,8 +1,8 @@
 //! Findings that are normal for a moment, and problems when they last.
 //!
-//! The answers of one poll are not of one moment, and a healthy cluster elects, splits and merges all the time. So a single poll
-//! cannot tell an election from an outage. The caller polls again until each finding of the first poll has ended or has lasted.
-//! Until then a finding is *pending*, as an alert is in Prometheus.
+//! The answers of one poll are not of one moment, and a healthy cluster elects, splits and merges all the time. So a
+//! single poll cannot tell an election from an outage. The caller polls again until each finding of the first poll has
+//! ended or has lasted. Until then a finding is *pending*, as an alert is in Prometheus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,8 @@ use crate::hosting::Mode;
 use crate::owners;
 use crate::poll::{HANGS_MS, PendingFinding, Poll};
 
-/// A pending finding is a problem after this time. It is longer than the time after which a store says why a region stands still.
+/// A pending finding is a problem after this time. It is longer than the time after which a store says why a region
+/// stands still.
 pub const GRACE: Duration = Duration::from_secs(6);
 
 /// An operator stands still when it has finished no step for so long, unless it copies data.
@@ -38,8 +39,8 @@ pub struct PendingFindings {
 struct Details {
     /// The keys that are not served, if the poll shows them.
     keys: Option<KeyRange>,
-    /// Whether another problem of the poll explains the finding. The finding is then not reported, but it grows older: that problem can
-    /// end before the region serves.
+    /// Whether another problem of the poll explains the finding. The finding is then not reported, but it grows older:
+    /// that problem can end before the region serves.
     is_explained: bool,
 }
 
@@ -81,8 +82,8 @@ impl PendingFindings {
     }
 }
 
-/// The keys of a poll's findings, by first key. A finding inherits the age of earlier findings about its keys: while the coordinator learns
-/// of splits, keys that are not served pass from a region to a gap, and from one gap to another.
+/// The keys of a poll's findings, by first key. A finding inherits the age of earlier findings about its keys: while
+/// the coordinator learns of splits, keys that are not served pass from a region to a gap, and from one gap to another.
 struct UnservedKeys<'a>(BTreeMap<&'a Bytes, (&'a KeyRange, Instant)>);
 
 impl<'a> UnservedKeys<'a> {

@@ -29,7 +29,8 @@ impl<'a> Locations<'a> {
         Self { poll, of_store, zones }
     }
 
-    /// Whether two voters share a location at the isolation level. As for placement, a store without a label may be anywhere.
+    /// Whether two voters share a location at the isolation level. As for placement, a store without a label may be
+    /// anywhere.
     pub(crate) fn breaks_level(&self, region: &Region) -> bool {
         let settings = &self.poll.settings;
         let Some(level) = settings.location_labels.iter().position(|label| *label == settings.isolation_level) else {

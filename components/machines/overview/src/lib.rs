@@ -1,16 +1,18 @@
 //! The health of a running cluster, as a pure function of the answers of the coordinator and the stores.
 //!
-//! A [`Poll`] holds one answer of each process. [`PendingFindings`] compares successive polls, because some findings are normal for a moment
-//! and wrong when they last. An [`Overview`] has the verdict. `raftyard ctl`, the status page and the coordinator's metrics all show
-//! that overview, and the simulator checks it. `client::admin` collects the answers over HTTP.
+//! A [`Poll`] holds one answer of each process. [`PendingFindings`] compares successive polls, because some findings
+//! are normal for a moment and wrong when they last. An [`Overview`] has the verdict. `raftyard ctl`, the status page
+//! and the coordinator's metrics all show that overview, and the simulator checks it. `client::admin` collects the
+//! answers over HTTP.
 //!
 //! Invariants:
-//! - The cluster is healthy only when that is proven: each key has one region, each region has a leader that serves and all of its
-//!   replicas, a new client is served, and repairs can proceed. A question without an answer is a problem too.
+//! - The cluster is healthy only when that is proven: each key has one region, each region has a leader that serves and
+//!   all of its replicas, a new client is served, and repairs can proceed. A question without an answer is a problem
+//!   too.
 //! - The crate uses no network, clock or thread.
 //!
-//! Reading order: [`condition`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`], [`poll`], `owners`,
-//! [`findings`], `isolation`, `summary`, [`problem`], [`overview`].
+//! Reading order: [`condition`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`],
+//! [`poll`], `owners`, [`findings`], `isolation`, `summary`, [`problem`], [`overview`].
 //! [`heat`] and [`selection`] are for the status page.
 
 pub mod answers;

@@ -41,7 +41,8 @@ pub struct Overview {
     /// The most severe first.
     pub problems: Vec<Problem>,
     pub outage: Option<Outage>,
-    /// Sentences about evictions, pauses, stores that were slow, and resolve-locks passes that are off. These are no problems.
+    /// Sentences about evictions, pauses, stores that were slow, and resolve-locks passes that are off. These are no
+    /// problems.
     pub notices: Vec<String>,
     pub stores: Vec<StoreRow>,
     /// How many regions there are, and how many of them problems were looked for in.

@@ -1,7 +1,8 @@
 //! Finds keys that two stores lead.
 //!
-//! The coordinator's regions never overlap. So one of two such leaders makes a claim that the coordinator's regions do not explain.
-//! Splits and elections cause such claims for a moment. Only for a claim that lasts does the caller ask the stores for their ranges.
+//! The coordinator's regions never overlap. So one of two such leaders makes a claim that the coordinator's regions do
+//! not explain. Splits and elections cause such claims for a moment. Only for a claim that lasts does the caller ask
+//! the stores for their ranges.
 
 use std::collections::{BTreeMap, BTreeSet};
 

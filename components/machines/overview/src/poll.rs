@@ -41,7 +41,8 @@ pub struct Poll {
     pub stores: Vec<Store>,
     /// What the stores say themselves.
     pub probes: Probes,
-    /// By key; the first of them where there are too many. Borders are keys as clients write them, here and in the rules.
+    /// By key; the first of them where there are too many. Borders are keys as clients write them, here and in the
+    /// rules.
     pub regions: Vec<Region>,
     /// How many there are.
     pub region_count: usize,
@@ -61,8 +62,8 @@ impl Poll {
         self.lasting.iter().any(|finding| matches!(finding, PendingFinding::Claim(..)))
     }
 
-    /// The stores of the coordinator's records that a server's membership list lacks, or has at another address. A silent store may have
-    /// told a new address to only one of the two.
+    /// The stores of the coordinator's records that a server's membership list lacks, or has at another address. A
+    /// silent store may have told a new address to only one of the two.
     pub(crate) fn missing_in_membership_list(&self, server: StoreId) -> BTreeSet<u64> {
         let Some(membership) = self.trial.membership_lists.get(&server) else { return BTreeSet::new() };
         let addresses: BTreeMap<u64, &String> = membership.iter().map(|entry| (entry.id, &entry.address)).collect();
@@ -162,7 +163,8 @@ impl PendingFinding {
 /// The settings of placement that matter for health.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// How many voters a region without a rule should have. If that is not known, a region should have the voters that it lists.
+    /// How many voters a region without a rule should have. If that is not known, a region should have the voters that
+    /// it lists.
     pub replicas: Option<usize>,
     /// The setting that keeps all repairs from beginning.
     pub halted_by: Option<&'static str>,

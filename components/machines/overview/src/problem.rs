@@ -109,7 +109,8 @@ kinds! {
     MembershipDiffers = "roster-differs",
     /// A store lacks the setting for keys that expire, and so gets no replica.
     TtlMissing = "ttl-missing",
-    /// The wall clock of the coordinator, of one of its voters, or of a store with TTL differs from the clocks of the others.
+    /// The wall clock of the coordinator, of one of its voters, or of a store with TTL differs from the clocks of the
+    /// others.
     ClockDiffers = "clock-differs",
     /// Timestamps are far ahead of the clocks.
     TimestampsAhead = "timestamps-ahead",
@@ -271,7 +272,8 @@ fn recover(failed: &BTreeSet<u64>) -> String {
     format!("`raftyard ctl recover --failed {}`", failed.iter().map(u64::to_string).collect::<Vec<_>>().join(","))
 }
 
-/// A sentence for a quorum that silent stores have taken along. It names all silent stores, because a recovery needs all others.
+/// A sentence for a quorum that silent stores have taken along. It names all silent stores, because a recovery needs
+/// all others.
 fn last_resort(poll: &Poll) -> String {
     let silent: BTreeSet<u64> = poll.probes.silent.iter().map(|store| store.0).collect();
     let are = agree(&silent, "store is", "stores are");

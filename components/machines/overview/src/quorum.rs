@@ -7,8 +7,8 @@ use types::{RegionId, StoreId};
 
 use crate::answers::{Peer, Region, Store, StoreNow, Vitals};
 
-/// A store reports every 10 s. One whose last report is at most so much older than the newest report of all stores runs, even if its
-/// status port cannot be reached from here.
+/// A store reports every 10 s. One whose last report is at most so much older than the newest report of all stores
+/// runs, even if its status port cannot be reached from here.
 const RECENT: Duration = Duration::from_secs(15);
 
 /// The stores' answers to a question for their status.
@@ -62,7 +62,8 @@ impl Probes {
         silences.min().is_some_and(|shortest| *shortest > 0)
     }
 
-    /// Finds the silent stores among those that did not answer. When the coordinator answers, its state of them counts, too.
+    /// Finds the silent stores among those that did not answer. When the coordinator answers, its state of them counts,
+    /// too.
     pub fn judge(&mut self, stores: &[Store], has_pd: bool) {
         // Only the coordinator's clock is in this: clocks differ.
         let newest = stores.iter().map(|store| store.store.last_heartbeat).max().unwrap_or(0);
@@ -71,8 +72,8 @@ impl Probes {
         self.silent = stores.iter().filter(is_silent).map(Store::id).collect();
     }
 
-    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and the coordinator does not list
-    /// them among its `stores`. Leaders report members as down only after minutes.
+    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and the coordinator does
+    /// not list them among its `stores`. Leaders report members as down only after minutes.
     pub fn miss_lost_stores(&mut self, stores: &[Store], regions: &[Region]) {
         let listed: BTreeSet<StoreId> = stores.iter().map(Store::id).collect();
         let named = regions.iter().flat_map(|region| &region.peers).map(|peer| StoreId(peer.store_id));

@@ -41,7 +41,8 @@ impl RegionSummary {
                 summary.not_isolated.insert(region.id);
             }
         }
-        // Stores tell of regions that the coordinator does not know. One store alone may only be cut off from their leaders.
+        // Stores tell of regions that the coordinator does not know. One store alone may only be cut off from their
+        // leaders.
         let known: BTreeSet<u64> = poll.regions.iter().map(|region| region.id).collect();
         for (region, stores) in probes.leaderless() {
             if poll.has_keys(region.0) && !known.contains(&region.0) && (stores > 1 || !probes.silent.is_empty()) {

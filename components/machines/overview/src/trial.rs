@@ -1,4 +1,5 @@
-//! What a new client gets. Health makes a client's first calls itself: the paths for people may work while these calls fail.
+//! What a new client gets. Health makes a client's first calls itself: the paths for people may work while these calls
+//! fail.
 
 use std::collections::BTreeMap;
 

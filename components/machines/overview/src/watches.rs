@@ -39,7 +39,8 @@ pub struct HoldRow {
 }
 
 impl HoldRow {
-    /// The holds among the barriers, the oldest first. The time of day counts only under pd-server, which tells no timestamp.
+    /// The holds among the barriers, the oldest first. The time of day counts only under pd-server, which tells no
+    /// timestamp.
     pub fn all(state: &GcState, unix_ms: u64) -> Vec<Self> {
         let present_ms = if state.present == 0 { unix_ms } else { Timestamp(state.present).physical_ms() };
         let hold = |barrier: &Barrier| {

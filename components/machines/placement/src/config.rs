@@ -132,8 +132,8 @@ settings! {
     "schedule.enable-location-replacement" => enable_location_replacement: bool = true, switch();
     /// Whether checkers and schedulers stand still.
     "schedule.halt-scheduling" => halt_scheduling: bool = false, switch();
-    /// A store's load counts only above this. The default is below the load at which a store splits a region, so that the
-    /// parts move apart.
+    /// A store's load counts only above this. The default is below the load at which a store splits a region, so that
+    /// the parts move apart.
     "schedule.load-floor" => load_floor: u64 = 2000, number(0..=1 << 40);
     /// After a scheduler or a person has moved a replica, no balancer moves a replica of that region for so long.
     "schedule.replica-rest-time" => replica_rest_time: Duration = Duration::from_secs(10 * 60), duration();
@@ -169,7 +169,8 @@ impl PlacementConfig {
         }
     }
 
-    /// The same settings without a limit on the copies in a minute. A recovery may leave more such regions than the disks can take.
+    /// The same settings without a limit on the copies in a minute. A recovery may leave more such regions than the
+    /// disks can take.
     pub(crate) fn without_rates(&self) -> Self {
         let replica_schedule_limit = self.replica_schedule_limit.max(Self::default().replica_schedule_limit);
         Self { replica_schedule_limit, store_limit: UNLIMITED, ..self.clone() }

@@ -37,7 +37,8 @@ impl Drain {
 }
 
 impl Placement {
-    /// How the emptying of a store stands that was told to leave. Changes nothing: asks the checkers what they would do.
+    /// How the emptying of a store stands that was told to leave. Changes nothing: asks the checkers what they would
+    /// do.
     pub fn drain(&self, now: Instant, store: StoreId) -> Drain {
         let mut drain = Drain { regions: self.cluster().peers(store), ..Drain::default() };
         for region in self.cluster().reports_on(store).take(MAX_CHECKED_REGIONS) {
@@ -50,7 +51,8 @@ impl Placement {
         drain
     }
 
-    /// What keeps the checkers from a region that has no operator; nothing when they have nothing to do, or are about to.
+    /// What keeps the checkers from a region that has no operator; nothing when they have nothing to do, or are about
+    /// to.
     fn obstacle(&self, now: Instant, region: &RegionReport) -> Option<Obstacle> {
         if let Some(obstacle) = self.idle(now, region) {
             return Some(obstacle);

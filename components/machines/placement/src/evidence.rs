@@ -38,7 +38,8 @@ pub(crate) fn suffices_for_balancers(cluster: &ClusterState, now: Instant, age: 
     reported * 100 >= counted * 99 && has_layout && has_loads
 }
 
-/// Whether no region can have a peer on a store that no report and no operator names. `told` is when it was told to leave.
+/// Whether no region can have a peer on a store that no report and no operator names. `told` is when it was told to
+/// leave.
 pub(crate) fn proves_empty(context: Context<'_>, store: StoreId, told: Option<Instant>) -> bool {
     let Context { now, cluster, controller, .. } = context;
     let Some(known) = cluster.store(store) else { return false };

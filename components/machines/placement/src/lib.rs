@@ -1,9 +1,10 @@
 //! Decides where regions should be: heartbeats in, operators out.
 //!
 //! [`Placement`] is a pure machine. Its inputs are the reports of stores and regions, the requests of people, and a
-//! tick. Its outputs are commands for regions. An *operator* is a plan for one region, made of typed [`Step`]s. Each heartbeat of
-//! the region shows whether the present step is finished, still under way, or impossible. While the step is under way,
-//! each answer repeats the command. Commands carry the region's epoch, so a late or repeated command does no harm.
+//! tick. Its outputs are commands for regions. An *operator* is a plan for one region, made of typed [`Step`]s. Each
+//! heartbeat of the region shows whether the present step is finished, still under way, or impossible. While the step
+//! is under way, each answer repeats the command. Commands carry the region's epoch, so a late or repeated command does
+//! no harm.
 //!
 //! Invariants:
 //! - A region has one operator at a time. Only a more urgent one replaces it.
@@ -15,8 +16,8 @@
 //! - A merge occupies both of its regions: neither has another operator.
 //! - The load of operators on a store is bounded: their number, snapshots, and peers added and removed per minute.
 //! - With steady sizes and loads the schedulers come to rest, and then make no operator (B1 to B3).
-//! - **C4.** Only checkers and people move the system region. No operator takes the vote from its leader: the leadership moves
-//!   first, and the next coordinator's placement moves the peer.
+//! - **C4.** Only checkers and people move the system region. No operator takes the vote from its leader: the
+//!   leadership moves first, and the next coordinator's placement moves the peer.
 //! - The same inputs give the same outputs, in the same order.
 //!
 //! This crate must never read a clock (the caller passes the time), draw random numbers, do IO, or hold state that must

@@ -207,7 +207,8 @@ impl Placement {
         self.unplaced.iter().map(|(unfit, regions)| (Obstacle::NoStore(unfit), regions.len() as u64)).collect()
     }
 
-    /// How many of the [`unplaced`](Self::unplaced) regions have a rule (B8). A store may have the rule's labels and still be unfit.
+    /// How many of the [`unplaced`](Self::unplaced) regions have a rule (B8). A store may have the rule's labels and
+    /// still be unfit.
     pub fn unplaced_with_rule(&self) -> u64 {
         let is_unplaced = |region: RegionId| self.unplaced.iter().any(|(_, regions)| regions.contains(region));
         // Only the ranges of rules are read: after the loss of a zone, all regions may be unplaced.
@@ -216,8 +217,8 @@ impl Placement {
         regions.filter(|info| is_unplaced(info.descriptor().id)).count() as u64
     }
 
-    /// Whether no region has a peer on a store, and no operator adds one. Before its first report, the system region may have a
-    /// peer on any store.
+    /// Whether no region has a peer on a store, and no operator adds one. Before its first report, the system region
+    /// may have a peer on any store.
     pub fn is_vacant(&self, store: StoreId) -> bool {
         let has_system_peer =
             self.cluster.system().map_or(self.policy.is_hosted, |system| system.peer_on(store).is_some());
@@ -244,7 +245,8 @@ impl Placement {
         }
     }
 
-    /// The cluster has a system region. While the cluster is being founded, all repairs go without limits, and no scheduler works.
+    /// The cluster has a system region. While the cluster is being founded, all repairs go without limits, and no
+    /// scheduler works.
     pub fn set_hosted(&mut self, is_founding: bool) {
         (self.policy.is_hosted, self.policy.is_founding) = (true, is_founding);
     }
@@ -339,7 +341,8 @@ impl Placement {
         self.unplaced.set(region, None);
     }
 
-    /// The stores that a store does not hear (B10). The caller tells them before the [heartbeat](Self::store_heartbeat) that has them.
+    /// The stores that a store does not hear (B10). The caller tells them before the [heartbeat](Self::store_heartbeat)
+    /// that has them.
     pub fn hear_neighbours(&mut self, now: Instant, witness: StoreId, silent: &[StoreId]) {
         let is_neighbour = |store: &StoreId| *store != witness && self.cluster.store(*store).is_some();
         let absences = &mut self.policy.absences;
@@ -361,7 +364,8 @@ impl Placement {
         let is_first = self.cluster.store(store).is_some_and(|known| known.load.is_none());
         if let Some(known) = self.cluster.store_mut(store) {
             if is_first {
-                // Without this, repairs would find the new store only with their regions' next reports. The others wait already.
+                // Without this, repairs would find the new store only with their regions' next reports. The others wait
+                // already.
                 let idle = self.unplaced.iter().filter(|(unfit, _)| !unfit.passes_soon());
                 self.waiting.extend(idle.flat_map(|(_, regions)| regions.iter()));
             }
@@ -424,8 +428,8 @@ impl Placement {
         }
     }
 
-    /// A region's leader reports. Returns the command for this region. Commands for other regions, which waited for the end of
-    /// its operator, are pushed.
+    /// A region's leader reports. Returns the command for this region. Commands for other regions, which waited for the
+    /// end of its operator, are pushed.
     ///
     /// # Errors
     /// [`ReportError`]; nothing has changed then.
@@ -536,7 +540,8 @@ impl Placement {
         }
     }
 
-    /// Gives commands again that may have been lost on their way, by what the regions reported last. Stale ones do no harm.
+    /// Gives commands again that may have been lost on their way, by what the regions reported last. Stale ones do no
+    /// harm.
     fn repeat_commands(&mut self, now: Instant, commands: &mut Vec<RegionCommand>) {
         for region in self.controller.commanded_long_ago(now) {
             let Some(state) = self.cluster.region(region).cloned() else { continue };

@@ -11,7 +11,8 @@ use crate::operator::{Ending, Operator};
 use crate::plan::candidates::Unfit;
 use crate::table::RegionReport;
 
-/// An operator that is made so soon after another one timed out is a new try of the same work. A region reports once a minute.
+/// An operator that is made so soon after another one timed out is a new try of the same work. A region reports once a
+/// minute.
 const RETRY_WITHIN: Duration = Duration::from_secs(120);
 
 impl Obstacle {
@@ -33,8 +34,8 @@ impl Placement {
         self.context(Instant::ORIGIN).system_voters()
     }
 
-    /// Whether all regions have reported, each with at least `replication.max-replicas` voters, or as many as its rule asks for.
-    /// The system region is among them.
+    /// Whether all regions have reported, each with at least `replication.max-replicas` voters, or as many as its rule
+    /// asks for. The system region is among them.
     pub fn is_replicated(&self) -> bool {
         let has_voters = |region: &RegionReport| {
             let wanted =
@@ -50,7 +51,8 @@ impl Placement {
         self.cluster().store(store).is_some_and(|store| store.is_low_on_space(self.config().low_space_percent))
     }
 
-    /// How the replacement of a store's peers stands, if the store is lost: it was given up, or has been silent for too long.
+    /// How the replacement of a store's peers stands, if the store is lost: it was given up, or has been silent for too
+    /// long.
     pub fn replacement(&self, now: Instant, store: StoreId) -> Option<Drain> {
         let max_down = self.config().max_store_down_time;
         let is_lost =

@@ -1,5 +1,5 @@
-//! A model cluster that obeys with delays, failures, stale heartbeats and a coordinator that restarts: in every case, each
-//! region ends fully replicated, never loses its quorum on the way, and is then left alone.
+//! A model cluster that obeys with delays, failures, stale heartbeats and a coordinator that restarts: in every case,
+//! each region ends fully replicated, never loses its quorum on the way, and is then left alone.
 
 use std::time::Duration;
 
@@ -105,7 +105,8 @@ fn a_cluster_moves_to_other_stores() {
     }
 }
 
-/// Deaths, farewells, arrivals, people and restarts of the coordinator, all in bad weather. One store is dead at a time.
+/// Deaths, farewells, arrivals, people and restarts of the coordinator, all in bad weather. One store is dead at a
+/// time.
 fn chaos(seed: u64) -> (u64, u64) {
     let mut rng = Rng::new(seed);
     let weather = Weather { auto_leave: seed.is_multiple_of(2), ..ROUGH };

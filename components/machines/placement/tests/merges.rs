@@ -348,7 +348,8 @@ fn another_change_of_either_region_ends_the_operator() {
     }
 }
 
-/// A late report of the region does not end its merge. The neighbour's report does, and takes the region out of the table.
+/// A late report of the region does not end its merge. The neighbour's report does, and takes the region out of the
+/// table.
 #[test]
 fn a_merge_is_done_when_the_region_is_gone() {
     let mut bench = bench();

@@ -1,4 +1,5 @@
-//! Members that are behind in applying: the region must not wait for a member's backlog, and no member is ahead of its leader.
+//! Members that are behind in applying: the region must not wait for a member's backlog, and no member is ahead of its
+//! leader.
 use region::{RegionConfig, Role};
 
 use crate::support::cluster::{Answer, Cluster};

@@ -1,10 +1,11 @@
-//! Random delivery, loss, reordering, duplication, slow disks, crashes, partitions, splits, changes of members, snapshots and
-//! their loss, from one seed each.
+//! Random delivery, loss, reordering, duplication, slow disks, crashes, partitions, splits, changes of members,
+//! snapshots and their loss, from one seed each.
 //!
-//! What must hold, always: a region's term has one leader; members apply the same entries, and compare equal; a client is
-//! answered once; a write that was refused is never applied, one that was acknowledged is; a read sees every write of its
-//! range that was acknowledged before it was asked. When the chaos ends, the regions cover the whole range without overlap,
-//! no configuration is joint, no removed peer is left, all members have the same data, and each region serves.
+//! What must hold, always: a region's term has one leader; members apply the same entries, and compare equal; a client
+//! is answered once; a write that was refused is never applied, one that was acknowledged is; a read sees every write
+//! of its range that was acknowledged before it was asked. When the chaos ends, the regions cover the whole range
+//! without overlap, no configuration is joint, no removed peer is left, all members have the same data, and each region
+//! serves.
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::eraftpb::MessageType;

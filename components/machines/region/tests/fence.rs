@@ -1,4 +1,5 @@
-//! A peer whose state is missing (D10): what it must not do, how it comes back, and what would happen without its fence.
+//! A peer whose state is missing (D10): what it must not do, how it comes back, and what would happen without its
+//! fence.
 use engine::HardState;
 use raft::eraftpb::{Message, MessageType};
 use region::{
@@ -231,7 +232,8 @@ fn it_asks_whether_it_is_still_a_member_like_any_other() {
     assert_eq!(cluster.network.iter().filter(asked).count(), 2);
 }
 
-/// The change would leave the region with 1 and 3, and nothing could be committed, and no leader elected, without member 3.
+/// The change would leave the region with 1 and 3, and nothing could be committed, and no leader elected, without
+/// member 3.
 #[test]
 fn no_quorum_counts_on_it() {
     let mut cluster = fenced();
@@ -290,8 +292,9 @@ fn a_late_request_is_forgotten() {
     assert_eq!(matched, status(&cluster, 1).last_index, "member 3 waits for a snapshot that it does not need");
 }
 
-/// Member 2 was removed while it was away, by entries that member 3 acknowledged. Then member 3 loses its log to a snapshot, and
-/// the snapshot as well. Gives whether member 2 becomes leader of the region as it was, without those entries.
+/// Member 2 was removed while it was away, by entries that member 3 acknowledged. Then member 3 loses its log to a
+/// snapshot, and the snapshot as well. Gives whether member 2 becomes leader of the region as it was, without those
+/// entries.
 fn removed_member_wins(forgets: bool) -> bool {
     let mut cluster = cluster();
     isolate(&mut cluster, 2);

@@ -1,5 +1,5 @@
-//! Peers that are gone, and machines that have come to their end: what must not come back, and what must not be done twice.
-//! Most of this was a bug elsewhere.
+//! Peers that are gone, and machines that have come to their end: what must not come back, and what must not be done
+//! twice. Most of this was a bug elsewhere.
 use engine::ApplyState;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use region::{
@@ -101,8 +101,8 @@ fn everything(cluster: &Cluster, generation: Generation) -> Vec<Input> {
     inputs
 }
 
-/// A discarded peer that goes on handling messages answers for a log that is replaced, takes a snapshot twice, or destroys
-/// what its successor owns.
+/// A discarded peer that goes on handling messages answers for a log that is replaced, takes a snapshot twice, or
+/// destroys what its successor owns.
 #[test]
 fn behind_its_end_a_machine_wants_nothing() {
     for ends_with in [gc, |cluster: &Cluster| snapshot(cluster, 20)] {
@@ -195,8 +195,8 @@ fn a_peer_that_was_created_under_the_epoch_of_its_removal_goes() {
     }
 }
 
-/// The order to go was meant for another peer of the store: the one before, whose removal took its time, or a later one.
-/// Obeying it removes a member that is alive.
+/// The order to go was meant for another peer of the store: the one before, whose removal took its time, or a later
+/// one. Obeying it removes a member that is alive.
 #[test]
 fn a_word_to_another_peer_of_the_store_destroys_nobody() {
     for other in [2, 7] {
@@ -232,8 +232,8 @@ fn a_peer_that_knows_of_its_removal_asks_soon() {
     assert!(!cluster.members.contains_key(&3));
 }
 
-/// The store has, or had, a later peer of the child: the split leaves it alone, and neither range nor routing of this store
-/// hears of the child.
+/// The store has, or had, a later peer of the child: the split leaves it alone, and neither range nor routing of this
+/// store hears of the child.
 #[test]
 fn a_split_begins_no_peer_that_its_store_must_not_have() {
     let mut cluster = three();
@@ -250,7 +250,8 @@ fn a_split_begins_no_peer_that_its_store_must_not_have() {
     assert!(cluster.members.values().all(Member::is_initialized));
 }
 
-/// The peer has room for two contacts, and has met two later peers. So it forgets member 4 as soon as an answer names that member.
+/// The peer has room for two contacts, and has met two later peers. So it forgets member 4 as soon as an answer names
+/// that member.
 #[test]
 fn a_peer_with_full_contacts_asks_a_named_member_once_in_an_interval() {
     let mut config = RegionConfig::default();

@@ -24,7 +24,8 @@ fn with_laggard() -> Cluster {
     cluster
 }
 
-/// Lets time pass until the leader has ordered a piece of its log, which does not come. Returns the piece's first index.
+/// Lets time pass until the leader has ordered a piece of its log, which does not come. Returns the piece's first
+/// index.
 fn ordered(cluster: &mut Cluster) -> (Term, LogIndex) {
     for _ in 0..20 {
         cluster.run_round(1, vec![Input::Tick]);

@@ -166,7 +166,8 @@ fn a_read_that_meets_a_split_is_refused() {
     assert!(matches!(answer(&cluster, "read"), Some(Answer::Error(RequestError::EpochNotMatch { .. }))));
 }
 
-/// A split that apply refuses keeps the version, so only the tenure tells that a waiting write has lost its latches (T2).
+/// A split that apply refuses keeps the version, so only the tenure tells that a waiting write has lost its latches
+/// (T2).
 #[test]
 fn a_write_that_waits_behind_a_refused_split_has_lost_its_tenure() {
     let mut cluster = cluster(&[1], &[]);
@@ -481,8 +482,8 @@ fn a_replica_that_differs_is_found_and_does_not_lead() {
     assert_eq!(answer(&cluster, "c"), Some(Answer::Written));
 }
 
-/// A log may hold any number of questions, and a peer that replays meets them all at once: each answer takes a moment of the
-/// state engine, and as long as reading the region.
+/// A log may hold any number of questions, and a peer that replays meets them all at once: each answer takes a moment
+/// of the state engine, and as long as reading the region.
 #[test]
 fn a_region_is_hashed_once_at_a_time() {
     let mut cluster = three();

@@ -52,7 +52,8 @@ fn conf_change(index: u64, term: u64) -> Entry {
     entry
 }
 
-/// Each write moves a dozen inputs and effects several times, and mailboxes keep inputs by value. So large contents are boxed.
+/// Each write moves a dozen inputs and effects several times, and mailboxes keep inputs by value. So large contents are
+/// boxed.
 #[test]
 fn inputs_and_effects_are_small() {
     assert!(size_of::<Input>() <= 96, "{}", size_of::<Input>());
@@ -189,7 +190,8 @@ fn the_commit_of_a_membership_entry_is_written() {
     assert!(cluster.member(2).writing.is_empty(), "an ordinary entry's commit was written");
 }
 
-/// D1: most writes of entries repeat the hard state. D8: a start continues from what is applied, and a leader tells the rest.
+/// D1: most writes of entries repeat the hard state. D8: a start continues from what is applied, and a leader tells the
+/// rest.
 #[test]
 fn the_recorded_commit_may_lag_behind_what_was_applied() {
     for loses_state in [false, true] {

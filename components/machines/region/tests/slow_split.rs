@@ -155,7 +155,8 @@ fn the_child_of_a_later_leader_campaigns_beside_it() {
     assert_eq!(cluster.region_of(1).range, KeyRange::new("m", "z"));
 }
 
-/// No member begins the child before the region's leader has applied the split. When that leader is gone, the others go on.
+/// No member begins the child before the region's leader has applied the split. When that leader is gone, the others go
+/// on.
 #[test]
 fn a_child_waits_for_a_leader_that_is_slow_to_apply() {
     let mut cluster = three();

@@ -230,7 +230,8 @@ fn one_that_could_not_be_built_or_sent_is_asked_for_again() {
     finish(&mut cluster, 1);
 }
 
-/// The log behind a snapshot on its way stays, but not beyond the bound of its bytes: then that snapshot would not help.
+/// The log behind a snapshot on its way stays, but not beyond the bound of its bytes: then that snapshot would not
+/// help.
 #[test]
 fn one_that_the_log_passes_on_its_way_is_given_up() {
     let mut cluster = waiting();

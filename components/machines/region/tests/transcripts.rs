@@ -10,27 +10,32 @@
 //! - `propose M KEY… [as peer=P term=T version=V]`: writes of one round; each client is named by its key. `KEY*N` is a
 //!   key of N bytes, `-KEY` deletes the key.
 //! - `read M NAME… [as …]`: linearizable reads of one round.
-//! - `split M KEY=REGION…`: asks M to split its region at keys; the new regions' members are numbered 21, 22 and so on for
-//!   region 2.
-//! - `members M CHANGE…`: asks M for other members: `+4` votes, `~4` learns, `-4` leaves. A new peer lives on the store of
-//!   its number, `+7@3` on store 3. If M calls the roll at once, the call and its answers are delivered. `order M CHANGE…` is the same
-//!   request, and delivers nothing.
-//! - `merge M`: asks M to end its region in a neighbour 9, which is on the same stores and of no concern here. `decline M INDEX`: tells M
-//!   that this neighbour never absorbs the region that entry INDEX froze. `yield M`: the region has ended in the neighbour.
-//! - `absorb M`: the neighbour 9 is frozen, and asks M to take its keys over. `drained M`: the neighbour's peer beside M has ended.
+//! - `split M KEY=REGION…`: asks M to split its region at keys; the new regions' members are numbered 21, 22 and so on
+//!   for region 2.
+//! - `members M CHANGE…`: asks M for other members: `+4` votes, `~4` learns, `-4` leaves. A new peer lives on the store
+//!   of its number, `+7@3` on store 3. If M calls the roll at once, the call and its answers are delivered.
+//!   `order M CHANGE…` is the same request, and delivers nothing.
+//! - `merge M`: asks M to end its region in a neighbour 9, which is on the same stores and of no concern here.
+//!   `decline M INDEX`: tells M that this neighbour never absorbs the region that entry INDEX froze. `yield M`: the
+//!   region has ended in the neighbour.
+//! - `absorb M`: the neighbour 9 is frozen, and asks M to take its keys over. `drained M`: the neighbour's peer beside
+//!   M has ended.
 //! - `compare M`: asks M to have the replicas compared.
 //! - `transfer M N`: asks M to hand its leadership to N.
-//! - `pass M TIMES`: ticks of M's clock, each with the delivery of all that it causes; only the answers to clients are shown.
+//! - `pass M TIMES`: ticks of M's clock, each with the delivery of all that it causes; only the answers to clients are
+//!   shown.
 //! - `deliver`: what is on its way now; `deliver M->N`: only what goes from M to N; `deliver until quiet`: all, with
 //!   everything that it causes.
 //! - `keep M->N` and `deliver kept`: copies what is on its way from M to N now, and delivers the copies later.
-//! - `full M`, `spent M` and `ample M`: M's disk is full; the most of what was kept back is gone too; it has free space again.
+//! - `full M`, `spent M` and `ample M`: M's disk is full; the most of what was kept back is gone too; it has free space
+//!   again.
 //! - `space M BYTES`: M's store has space for so many bytes of each append, or for `all`.
 //! - `unreachable M N`: M's transport says that it cannot reach N.
 //! - `drop M->N`: loses what is on its way from M to N now. `cut M` and `heal M`: M can neither send nor receive.
 //! - `hold persist M`, `persist M [TIMES]`, `release persist M`: M's disk works on demand only. The same with `apply`,
 //!   and with `build` for snapshots.
-//! - `damage M` and `repair M`: M's process dies between the two writes that bracket a snapshot's data, and its files are damaged.
+//! - `damage M` and `repair M`: M's process dies between the two writes that bracket a snapshot's data, and its files
+//!   are damaged.
 //! - `crash M`, `restart M`, `lose state M`: M's process dies; starts again; its state engine is back at its birth.
 //! - `status M`.
 use std::collections::VecDeque;

@@ -1,4 +1,5 @@
-//! What a peer applies before it takes a snapshot or goes: all of its own log that is committed, as far as the peer knows or is told.
+//! What a peer applies before it takes a snapshot or goes: all of its own log that is committed, as far as the peer
+//! knows or is told.
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use region::{Input, Note, RegionConfig, RegionMessage, RegionStatus};
 use types::{LogIndex, Peer, PeerId, RangeChanges, StoreId, Term};

@@ -30,8 +30,8 @@ impl Route {
 
 /// A client's cache of regions.
 ///
-/// The client reports the result of each attempt with the attempt's [`Route`]. A report counts only if the cache still gives
-/// this route. So many requests that fail at one peer move the cache on by one peer.
+/// The client reports the result of each attempt with the attempt's [`Route`]. A report counts only if the cache still
+/// gives this route. So many requests that fail at one peer move the cache on by one peer.
 #[derive(Debug, Default)]
 pub struct RegionCache {
     /// By start key. No two overlap.
@@ -63,16 +63,16 @@ impl RegionCache {
         self.cached(seek).filter(|cached| !cached.is_stale).map(|cached| cached.route.clone())
     }
 
-    /// The last known route, for a client whose coordinator does not answer. Each voter is asked once more before the entry
-    /// is stale again.
+    /// The last known route, for a client whose coordinator does not answer. Each voter is asked once more before the
+    /// entry is stale again.
     pub fn recall(&mut self, seek: Seek<'_>) -> Option<Route> {
         let route = self.cached(seek)?.route.clone();
         self.clear_failures(&route);
         Some(route)
     }
 
-    /// Remembers a region, unless the cache has a newer one for some of its keys. Returns the route in both cases; `None` when
-    /// the region has no peer to ask.
+    /// Remembers a region, unless the cache has a newer one for some of its keys. Returns the route in both cases;
+    /// `None` when the region has no peer to ask.
     pub fn learn(&mut self, region: RegionDescriptor, leader: Option<Peer>) -> Option<Route> {
         let peer = leader.or_else(|| voters(&region).next())?;
         let route = Route { region: Arc::new(region), peer };
@@ -117,13 +117,14 @@ impl RegionCache {
         });
     }
 
-    /// The route's store has refused the epoch, and has named the regions that hold the keys now. The coordinator may not know
-    /// them yet.
+    /// The route's store has refused the epoch, and has named the regions that hold the keys now. The coordinator may
+    /// not know them yet.
     pub fn replace(&mut self, route: &Route, current: Vec<RegionDescriptor>) {
         // First, because a stale entry gives way to any other.
         self.invalidate(route);
         for region in current {
-            // The parts of a split have the same stores, and most likely their leaders are on the store of the old leader.
+            // The parts of a split have the same stores, and most likely their leaders are on the store of the old
+            // leader.
             let leader = region.peer_on(route.peer.store_id).copied();
             self.learn(region, leader);
         }
@@ -167,7 +168,8 @@ impl RegionCache {
         seek.fits(&cached.route.region.range).then_some(cached)
     }
 
-    /// Changes the entry that gave a route, if it still gives this route. `change` returns whether the entry can be trusted.
+    /// Changes the entry that gave a route, if it still gives this route. `change` returns whether the entry can be
+    /// trusted.
     fn change(&mut self, route: &Route, change: impl FnOnce(&mut Cached) -> bool) {
         let Some(cached) = self.regions.get_mut(&route.region.range.start) else { return };
         if Arc::ptr_eq(&cached.route.region, &route.region) && cached.route.peer == route.peer {

@@ -6,11 +6,12 @@
 //!
 //! Invariants:
 //! - The regions in a cache do not overlap, and their number has a bound.
-//! - A cache may be wrong at any time. That costs a retry and nothing more, because a store checks each request's epoch.
+//! - A cache may be wrong at any time. That costs a retry and nothing more, because a store checks each request's
+//!   epoch.
 //! - A walk covers each key of its range once, also while regions split and merge.
 //!
-//! This crate must never send a request, wait, or take a lock. Its callers ask the stores and the coordinator, and tell it the
-//! results.
+//! This crate must never send a request, wait, or take a lock. Its callers ask the stores and the coordinator, and tell
+//! it the results.
 //!
 //! Reading order: `seek`, `cache`, `walk`.
 

@@ -8,11 +8,12 @@ use crate::seek::Seek;
 /// The progress of a call over a range.
 ///
 /// The caller repeats three steps: it finds the region of [`seek`](Self::seek), asks that region for its
-/// [`piece`](Self::piece), and calls [`advance`](Self::advance). The walk keeps no region, so regions may change between
-/// two pieces.
+/// [`piece`](Self::piece), and calls [`advance`](Self::advance). The walk keeps no region, so regions may change
+/// between two pieces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeWalk {
-    /// The keys that are not covered yet. An open end means "no upper bound", so this range cannot say that the walk is over.
+    /// The keys that are not covered yet. An open end means "no upper bound", so this range cannot say that the walk is
+    /// over.
     rest: KeyRange,
     reverse: bool,
     is_over: bool,
@@ -39,8 +40,8 @@ impl RangeWalk {
         self.rest.intersect(region)
     }
 
-    /// Goes past a piece that a region with this range has served. `stopped_at` is the last key of the answer, if a limit has
-    /// ended the answer before the end of the piece.
+    /// Goes past a piece that a region with this range has served. `stopped_at` is the last key of the answer, if a
+    /// limit has ended the answer before the end of the piece.
     pub fn advance(&mut self, region: &KeyRange, stopped_at: Option<&Bytes>) {
         let border = match (self.reverse, stopped_at) {
             (false, Some(key)) => successor(key),

@@ -1,7 +1,8 @@
 //! The code in `components/base/proto/src/generated` is what `proto/*.proto` says. `make protocol` writes it anew.
 //!
-//! It is checked in, so that only this test needs the compiler of `.proto` files (protox; no `protoc` is needed on the machine). This
-//! crate does not know the crate `proto`: it also runs while that does not compile, because a message has changed.
+//! It is checked in, so that only this test needs the compiler of `.proto` files (protox; no `protoc` is needed on the
+//! machine). This crate does not know the crate `proto`: it also runs while that does not compile, because a message
+//! has changed.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -20,15 +20,18 @@ pub(crate) struct Arguments {
     #[arg(long, value_parser = parse_seeds)]
     pub(crate) seeds: Option<Range<u64>>,
 
-    /// Which faults there are: calm, network, crash, disk, clock, everything, idle, static, balance, or all of these in turn.
+    /// Which faults there are: calm, network, crash, disk, clock, everything, idle, static, balance, or all of these in
+    /// turn.
     #[arg(long, default_value = "everything", value_parser = parse_profiles)]
     pub(crate) profile: Profiles,
 
-    /// Which clients there are, in turn: raw, txn, or open for both in a race. By default raw, and all three with `--profile all`.
+    /// Which clients there are, in turn: raw, txn, or open for both in a race. By default raw, and all three with
+    /// `--profile all`.
     #[arg(long, value_delimiter = ',')]
     pub(crate) api: Vec<Api>,
 
-    /// What the runs use beside their clients, in turn, such as watches. Each feature has its api. `--profile all` includes all.
+    /// What the runs use beside their clients, in turn, such as watches. Each feature has its api. `--profile all`
+    /// includes all.
     #[arg(long, value_delimiter = ',', conflicts_with = "api")]
     pub(crate) feature: Vec<Feature>,
 

@@ -1,4 +1,5 @@
-//! Failures in groups, by checker and kind of message. One fault often fails many seeds, and then costs its reader one group.
+//! Failures in groups, by checker and kind of message. One fault often fails many seeds, and then costs its reader one
+//! group.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -51,7 +52,8 @@ impl fmt::Display for Groups {
     }
 }
 
-/// A message without the parts that differ between seeds. Numbers, ids and quoted keys become `#`, and brackets lose their contents.
+/// A message without the parts that differ between seeds. Numbers, ids and quoted keys become `#`, and brackets lose
+/// their contents.
 fn pattern(message: &str) -> String {
     let mut pattern = String::new();
     let mut depth = 0_usize;

@@ -56,8 +56,8 @@ pub(crate) fn choose_seeds(file: &Path, jobs: u64) -> io::Result<bool> {
     Ok(found == HUNTS.len())
 }
 
-/// The old seed if it still finds the bug, else the smallest seed that does. A bug has many consequences, so a seed at which another
-/// checker is quicker is passed over.
+/// The old seed if it still finds the bug, else the smallest seed that does. A bug has many consequences, so a seed at
+/// which another checker is quicker is passed over.
 fn seed_of(hunt: &Hunt, old: Option<u64>) -> Result<u64, Missed> {
     let mut wrong_reason = None;
     for seed in old.into_iter().chain(1..=MOST_SEEDS) {

@@ -3,8 +3,8 @@
 //! The simulation itself is the crate `sim`, which knows no thread, no real clock and no file. What it must not know is
 //! here: several clusters run beside each other, each on a thread of its own, and what failed is written to a file.
 //!
-//! The program is the example `raftyard-sim`: `cargo install --git` then finds one program in this repository, the store's, and needs
-//! no name of a package.
+//! The program is the example `raftyard-sim`: `cargo install --git` then finds one program in this repository, the
+//! store's, and needs no name of a package.
 //!
 //! Reading order: `arguments`, `seeds`, `crew`, `summary`, `failure`, `groups`, `hunts`.
 
@@ -33,7 +33,8 @@ pub fn main() -> ExitCode {
             hunts::choose_seeds(file, arguments.jobs).inspect_err(|error| eprintln!("{}: {error}", file.display()));
         return if matches!(chosen, Ok(true)) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
-    // A panic of the code under test is a failure like any other, told with its seed; here, in one line, is where it was.
+    // A panic of the code under test is a failure like any other, told with its seed; here, in one line, is where it
+    // was.
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     match run_all(&Crew::new(&arguments)) {
         Ok(summary) => {

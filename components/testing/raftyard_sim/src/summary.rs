@@ -8,7 +8,8 @@ use sim::{Failure, LockCounts, Report, WatchCounts};
 use crate::failure::Severity;
 use crate::groups::Groups;
 
-/// The names of the checkers that have not had a quiet soak yet. Their findings are reported, and do not change the exit status.
+/// The names of the checkers that have not had a quiet soak yet. Their findings are reported, and do not change the
+/// exit status.
 pub(crate) const NEW_CHECKERS: &[&str] = &[];
 
 /// Sums over runs.

@@ -1,4 +1,5 @@
-//! Small clusters without clients and faults, for tests of the checkers that watch a whole phase. A test makes each event by hand.
+//! Small clusters without clients and faults, for tests of the checkers that watch a whole phase. A test makes each
+//! event by hand.
 
 use crate::WayIn;
 use crate::chance::Dice;

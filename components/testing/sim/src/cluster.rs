@@ -22,8 +22,8 @@ use crate::world::growth::Growth;
 
 const FIXED: &str = "the stores of this cluster are fixed: give the scenario `replicas`";
 
-/// Runs a scenario on a cluster with guests. When it is over everything is healed, and the store's own checkers judge the
-/// whole run.
+/// Runs a scenario on a cluster with guests. When it is over everything is healed, and the store's own checkers judge
+/// the whole run.
 ///
 /// `split_keys` are the keys at which the cluster's regions are cut, ascending and without the empty key; the settings'
 /// number of regions is not looked at.
@@ -49,7 +49,8 @@ pub fn scenario(
     })
 }
 
-/// The same on embedded members with `replicas`. The scenario begins when they have their coordinator, and must end its programs.
+/// The same on embedded members with `replicas`. The scenario begins when they have their coordinator, and must end its
+/// programs.
 ///
 /// # Errors
 /// The same.
@@ -180,8 +181,9 @@ impl ScenarioCluster<'_> {
         self.simulation.until(bound, what, |_| is_so())
     }
 
-    /// From now on regions split, change their members and come and go whenever the cluster is [disturbed](Self::disturb), as
-    /// often as the seed says. The coordinator's schedulers move leaders and replicas too, also between disturbances.
+    /// From now on regions split, change their members and come and go whenever the cluster is
+    /// [disturbed](Self::disturb), as often as the seed says. The coordinator's schedulers move leaders and replicas
+    /// too, also between disturbances.
     pub fn let_regions_move(&mut self) {
         // The coordinator of members moves their regions in any case.
         self.regions_move = !self.has_members();
@@ -211,8 +213,8 @@ impl ScenarioCluster<'_> {
         self.simulation.heal();
     }
 
-    /// Lets time pass until every region has a leader that serves. The requests of a guest's layer are unknown here, so a leader
-    /// is enough then.
+    /// Lets time pass until every region has a leader that serves. The requests of a guest's layer are unknown here, so
+    /// a leader is enough then.
     ///
     /// # Errors
     /// When one does not within two simulated minutes, or when something happened that must not.

@@ -1,5 +1,5 @@
-//! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds; and the finding seed passes
-//! without it.
+//! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds; and the finding seed
+//! passes without it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -84,7 +84,8 @@ const IN_A_RACE: &[&str] = &["regions", "scans", "timestamps"];
 const WITHOUT_A_BUG: &[&str] =
     &["applied", "directives", "election", "health", "leftovers", "liveness", "proposals", "recovery", "resources"];
 
-/// A hunt that several checkers may end proves none of them for certain. So a checker needs a hunt that no other checker may end.
+/// A hunt that several checkers may end proves none of them for certain. So a checker needs a hunt that no other
+/// checker may end.
 #[test]
 fn every_checker_finds_a_bug() {
     let watching = check::all(&Config { store: StoreConfig::default() });

@@ -1,5 +1,5 @@
-//! Every scene passes. The comment of a scene names the bugs that it was written for, each with its rule or with the report of
-//! another project that had the bug.
+//! Every scene passes. The comment of a scene names the bugs that it was written for, each with its rule or with the
+//! report of another project that had the bug.
 
 use std::collections::BTreeSet;
 
@@ -312,7 +312,8 @@ scenes! {
     a_write_comes_before_the_recovery_fence: 0;
     // A recovery-fenced parent applies a split, and the store refuses the child and clears its keys (U4).
     a_recovery_fenced_parent_splits: 0;
-    // The plan has only the keys of the recovery fence, although a neighbour has absorbed them and is recovery-fenced too (U6).
+    // The plan has only the keys of the recovery fence, although a neighbour has absorbed them and is recovery-fenced
+    // too (U6).
     a_neighbour_absorbs_lost_keys: 0;
     // A healthy region freezes for a recovery-fenced neighbour (U4).
     a_merge_names_a_recovery_fenced_target: 0;

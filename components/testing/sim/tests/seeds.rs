@@ -173,7 +173,8 @@ fn transactions_in_every_profile() {
     }
 }
 
-/// The scenes of `kept_locks` reach each way of a loss for certain. Random runs must reach the usual ones, and both bounds.
+/// The scenes of `kept_locks` reach each way of a loss for certain. Random runs must reach the usual ones, and both
+/// bounds.
 #[test]
 fn locks_in_memory_are_handed_over_and_lost() {
     let mut missing = vec!["a handover", "a crash", "an election", "a full memory", "a full index"];

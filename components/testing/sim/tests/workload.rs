@@ -115,8 +115,8 @@ fn a_region_that_does_not_serve_is_told() {
     workload.check().unwrap();
 }
 
-/// Where a fifth of all writes are of unknown outcome and dozens of clients meet at few registers, every register is still
-/// decided.
+/// Where a fifth of all writes are of unknown outcome and dozens of clients meet at few registers, every register is
+/// still decided.
 #[test]
 fn much_that_is_unknown_leaves_nothing_undecided() {
     let timeout = Duration::from_millis(6);

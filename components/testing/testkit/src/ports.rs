@@ -1,7 +1,7 @@
 //! Free ports that stay free while their server restarts, although many test processes run at once.
 //!
-//! A process takes ports in blocks. It listens on the first port of each of its blocks until it ends, and so keeps other test
-//! processes out of the block.
+//! A process takes ports in blocks. It listens on the first port of each of its blocks until it ends, and so keeps
+//! other test processes out of the block.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -30,7 +30,8 @@ impl Blocks {
             if let Some(port) = self.unused.find(|port| probe(([127, 0, 0, 1], *port).into()).is_ok()) {
                 return port;
             }
-            // Processes that follow each other begin at different blocks: a killed test's servers may linger for a moment.
+            // Processes that follow each other begin at different blocks: a killed test's servers may linger for a
+            // moment.
             let blocks = PORTS.step_by(BLOCK.into());
             let count = blocks.len();
             let mut blocks = blocks.cycle().skip(std::process::id() as usize % count).take(count);
@@ -47,8 +48,8 @@ fn listen(port: u16) -> Option<TcpListener> {
     TcpListener::bind(("127.0.0.1", port)).ok()
 }
 
-/// Fails if a server listens at the address. The probe does not listen itself: a child process that another thread starts at this
-/// moment gets a copy of the socket, and would keep the address from its server.
+/// Fails if a server listens at the address. The probe does not listen itself: a child process that another thread
+/// starts at this moment gets a copy of the socket, and would keep the address from its server.
 fn probe(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -67,8 +68,8 @@ pub fn free_address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 
-/// Gives an IPv4 address back when no server listens there. A member that was dropped listens until its last job has ended, and such
-/// a job may wait for a slow disk.
+/// Gives an IPv4 address back when no server listens there. A member that was dropped listens until its last job has
+/// ended, and such a job may wait for a slow disk.
 #[track_caller]
 pub fn when_free(address: String) -> String {
     let parsed = address.parse().expect("a test listens at an IP address");

@@ -1,4 +1,5 @@
-//! Waiting for a condition that no event announces. A pause separates two checks, so a waiting test leaves the cores to others.
+//! Waiting for a condition that no event announces. A pause separates two checks, so a waiting test leaves the cores to
+//! others.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};

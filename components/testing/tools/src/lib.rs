@@ -1,5 +1,5 @@
-//! Tools for work on the workspace: the runner of `make test` ([`suite`]), and in `tests/` the checks that read manifests, sources
-//! and documents as text.
+//! Tools for work on the workspace: the runner of `make test` ([`suite`]), and in `tests/` the checks that read
+//! manifests, sources and documents as text.
 //!
 //! The crate knows no other crate of the workspace, so it is ready in seconds.
 
@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 pub mod suite;
 
-/// Crates whose whole behaviour is a function of what is handed in (`docs/internals/design/workspace.md`, "Determinism").
+/// Crates whose whole behaviour is a function of what is handed in (`docs/internals/design/workspace.md`,
+/// "Determinism").
 pub const DETERMINISTIC: &[&str] = &[
     "types",
     "engine",

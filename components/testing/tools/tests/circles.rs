@@ -1,7 +1,7 @@
 //! The top-level modules of a crate import each other in one direction.
 //!
-//! A module is a file or a folder in `src/`. It imports another one by `crate::`, or by enough `super::` to reach the root. A name that
-//! `lib.rs` re-exports counts for the module that has it. Comments, tests and `lib.rs` do not count.
+//! A module is a file or a folder in `src/`. It imports another one by `crate::`, or by enough `super::` to reach the
+//! root. A name that `lib.rs` re-exports counts for the module that has it. Comments, tests and `lib.rs` do not count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;

@@ -1,5 +1,5 @@
-//! The documents stay true to the repository: the map and the pages are short, each cited rule exists, and links and paths lead
-//! somewhere.
+//! The documents stay true to the repository: the map and the pages are short, each cited rule exists, and links and
+//! paths lead somewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -77,7 +77,8 @@ fn dead_links(file: &str, page: &str) -> Vec<String> {
     links.filter(|link| !link.contains(':')).filter(is_dead).map(str::to_owned).collect()
 }
 
-/// The quoted paths of a page that are not in the repository. A path may leave out its beginning, as in `store/src/lib.rs`.
+/// The quoted paths of a page that are not in the repository. A path may leave out its beginning, as in
+/// `store/src/lib.rs`.
 fn dead_paths(page: &str, repository: &[String]) -> Vec<String> {
     let is_path = |text: &&str| {
         let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-@".contains(letter));
@@ -118,6 +119,31 @@ fn the_manual_is_short() {
     assert!(pages > 0, "the manual has no pages in docs");
     let bytes = pages + read("README.md").len();
     assert!(bytes <= MAX_MANUAL_BYTES, "the manual has {bytes} bytes: move rare cases to docs/reference");
+}
+
+/// The numbers of the comment lines that have more than `width` columns. A row of a table cannot be wrapped.
+fn wide_comments(text: &str, mark: &str, width: usize) -> Vec<usize> {
+    let is_prose = |comment: &str| !comment.trim_start_matches(['/', '!', ' ']).starts_with('|');
+    let is_wide = |line: &str| line.chars().count() > width && line.trim().strip_prefix(mark).is_some_and(is_prose);
+    (1..).zip(text.lines()).filter(|(_, line)| is_wide(line)).map(|(number, _)| number).collect()
+}
+
+/// The stable rustfmt does not wrap comments.
+#[test]
+fn comments_keep_the_width_of_the_code() {
+    assert_eq!(wide_comments("// ÷÷÷\n /// ab\n//! | a |\nlet a = 1;", "//", 6), [2]);
+    let width = read("rustfmt.toml").lines().find_map(|line| line.strip_prefix("max_width = ")?.parse().ok()).unwrap();
+    let mut wide = Vec::new();
+    for file in repository().iter().filter(|file| !file.contains("/generated/")) {
+        let mark = match file.rsplit('.').next() {
+            Some("rs" | "proto" | "go" | "java" | "mjs" | "c") => "//",
+            Some("toml" | "sh" | "yml" | "Makefile") => "#",
+            _ if file.starts_with("scripts/") => "#",
+            _ => continue,
+        };
+        wide.extend(wide_comments(&read(file), mark, width).iter().map(|line| format!("{file}:{line}")));
+    }
+    assert!(wide.is_empty(), "wrap these comments at {width} columns: {wide:#?}");
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! `raftyard explain` has every error code of the sources and no other, each with the words of its message, a cause and a remedy.
+//! `raftyard explain` has every error code of the sources and no other, each with the words of its message, a cause and
+//! a remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,9 @@
 //! The shape of the workspace: which crate may know which, and what each is forbidden to call.
 //!
-//! The folders of `components/` are the layers; this test holds them against what `cargo metadata` says. Rules on normal and build
-//! dependencies keep the product's shape. Dev-dependencies may go sideways too, since a crate's tests may need its
-//! neighbour, but never up: a test that needs a crate from above belongs to that crate, or to the root's `tests/`.
+//! The folders of `components/` are the layers; this test holds them against what `cargo metadata` says. Rules on
+//! normal and build dependencies keep the product's shape. Dev-dependencies may go sideways too, since a crate's tests
+//! may need its neighbour, but never up: a test that needs a crate from above belongs to that crate, or to the root's
+//! `tests/`.
 //!
 //! The checks are functions over a [`Graph`] and over file contents, so that the tests at the end can show that each of
 //! them fails when it should.
@@ -13,8 +14,9 @@ use std::path::Path;
 use cargo_metadata::{DependencyKind, MetadataCommand, Package};
 use tools::{DETERMINISTIC, FOLDERS, directory_of, root};
 
-/// The layers from the lowest to the highest, each with its crates in ranks. A layer is a folder of `components/`, and the last one is
-/// the root of the workspace. An edge may point only to a lower layer, or to a lower rank of the same layer.
+/// The layers from the lowest to the highest, each with its crates in ranks. A layer is a folder of `components/`, and
+/// the last one is the root of the workspace. An edge may point only to a lower layer, or to a lower rank of the same
+/// layer.
 const LAYERS: &[(&str, &[&[&str]])] = &[
     ("base", &[&["types"], &["proto", "observe", "engine"], &["runtime"]]),
     (
@@ -106,8 +108,8 @@ const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash"
 const SANS_IO: &[&str] = &["types", "routes", "region", "apply", "placement", "overview", "metadata"];
 const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "rustix", "engine_rocks"];
 
-/// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of the store's
-/// inner crates.
+/// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of
+/// the store's inner crates.
 const ON_THE_SEAM: &[&str] = &["mvcc", "txn", "backup", "etcd"];
 const BEHIND_THE_SEAM: &[&str] = &["region", "apply", "snapshot", "store"];
 
@@ -211,8 +213,8 @@ impl Graph {
         graph
     }
 
-    /// A small graph for the tests of the checks: `from -> to`, or `from ~> to` for a dev-dependency; `to` may ask for a
-    /// feature, as in `types/planted`.
+    /// A small graph for the tests of the checks: `from -> to`, or `from ~> to` for a dev-dependency; `to` may ask for
+    /// a feature, as in `types/planted`.
     fn parse(edges: &[&str]) -> Self {
         let edges: Vec<Edge> = edges
             .iter()
@@ -336,8 +338,8 @@ fn edge_past_the_seam(Edge { from, to, .. }: &Edge) -> Option<String> {
     is_past.then(|| format!("{from} names {to}, which lies behind the seam: use `layer`"))
 }
 
-/// A program that embeds a store links no server: what `embed` is built from names no gRPC, and asks `proto` for no services, which
-/// alone bring it there.
+/// A program that embeds a store links no server: what `embed` is built from names no gRPC, and asks `proto` for no
+/// services, which alone bring it there.
 fn network_below_embed(graph: &Graph) -> Vec<String> {
     let network = ["tonic", "hyper", "axum", "client", "transport", "server"];
     let embedded = graph.built_from("embed");

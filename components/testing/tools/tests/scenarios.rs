@@ -1,4 +1,5 @@
-//! Checks `tests/scenarios.md`: every test, transcript and checker that the page names exists, and no scenario is listed twice.
+//! Checks `tests/scenarios.md`: every test, transcript and checker that the page names exists, and no scenario is
+//! listed twice.
 //!
 //! The checks are functions of the page and the files, so the tests at the end can also show that the checks fail.
 

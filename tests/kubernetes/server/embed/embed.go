@@ -1,5 +1,6 @@
-// Package embed stands in for the package with which the storage tests of Kubernetes start an etcd. It starts the program
-// that the variable RAFTYARD names, with an empty directory. So the tests run unchanged, each on a cluster of its own.
+// Package embed stands in for the package with which the storage tests of Kubernetes start an etcd. It starts the
+// program that the variable RAFTYARD names, with an empty directory. So the tests run unchanged, each on a cluster of
+// its own.
 package embed
 
 import (

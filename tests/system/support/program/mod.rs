@@ -118,7 +118,8 @@ pub fn run(arguments: &[&str], input: &str) -> (Option<i32>, String) {
     (status.code(), said)
 }
 
-/// What is said between a command at the prompt and the next one, but for the notices on standard error, which may come late.
+/// What is said between a command at the prompt and the next one, but for the notices on standard error, which may come
+/// late.
 pub fn answer(said: &str, command: &str) -> String {
     let at = format!("raftyard> {command}\n");
     let from = said.find(&at).unwrap_or_else(|| panic!("{command:?} was not reached in:\n{said}")) + at.len();

@@ -34,7 +34,8 @@ impl Terminal {
     pub fn run(mut command: Command, rows: u16, columns: u16) -> Self {
         let (mut ours, mut theirs) = (0, 0);
         let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
-        // SAFETY: all pointers are valid for the call or null, as it allows. On success both descriptors are new, and owned here alone.
+        // SAFETY: all pointers are valid for the call or null, as it allows. On success both descriptors are new, and
+        // owned here alone.
         let (ours, theirs) = unsafe {
             let opened = libc::openpty(&mut ours, &mut theirs, std::ptr::null_mut(), std::ptr::null(), &size);
             assert_eq!(opened, 0, "{}", std::io::Error::last_os_error());
@@ -42,7 +43,8 @@ impl Terminal {
         };
         command.env("TERM", "xterm").env_remove("RAFTYARD_PD");
         command.stdin(theirs.try_clone().unwrap()).stdout(theirs.try_clone().unwrap()).stderr(theirs);
-        // SAFETY: both calls may be made between fork and exec. They make the terminal the program's own, whose size it asks for.
+        // SAFETY: both calls may be made between fork and exec. They make the terminal the program's own, whose size it
+        // asks for.
         unsafe {
             command.pre_exec(|| {
                 libc::setsid();

@@ -43,8 +43,9 @@ impl Default for MemOptions {
 pub struct CrashPoint {
     /// How many of the log engine's writes since its last sync survive, the oldest first.
     pub log_writes: usize,
-    /// Whether a part of the first write that did not survive is on the disk, and whole behind it every later one. Opening finds
-    /// the gap and cuts all of it off. Of [files](MemFolder) a part of what was not synced survives then, and nothing otherwise.
+    /// Whether a part of the first write that did not survive is on the disk, and whole behind it every later one.
+    /// Opening finds the gap and cuts all of it off. Of [files](MemFolder) a part of what was not synced survives then,
+    /// and nothing otherwise.
     pub torn_tail: bool,
     /// How many of the state engine's batches since its last flush survive, the oldest first.
     pub state_batches: usize,
@@ -181,8 +182,8 @@ impl MemDisk {
         self.shared.faults.disarm();
     }
 
-    /// Bounds the disk, its [reserve](Disk::reserve) included. What would take more fails with `DiskFull`; `u64::MAX` is no
-    /// bound.
+    /// Bounds the disk, its [reserve](Disk::reserve) included. What would take more fails with `DiskFull`; `u64::MAX`
+    /// is no bound.
     pub fn set_capacity(&self, bytes: u64) {
         self.shared.space.set_capacity(bytes);
     }
@@ -213,8 +214,8 @@ impl MemDisk {
         self.shared.log.lock().damage()
     }
 
-    /// What the log engine holds of every region, ordered by region. For those who watch from outside: no fault strikes,
-    /// and the engine need not be open.
+    /// What the log engine holds of every region, ordered by region. For those who watch from outside: no fault
+    /// strikes, and the engine need not be open.
     pub fn peek_log(&self) -> Vec<(RegionLog, Vec<Entry>)> {
         self.shared.log.lock().content().regions_with_entries()
     }

@@ -18,7 +18,8 @@ pub enum FaultPoint {
     LogSyncOfMany,
     /// The log engine reads.
     LogRead,
-    /// The log engine is opened behind a power cut, and cuts off one of the writes that lie behind a gap, or the gap itself.
+    /// The log engine is opened behind a power cut, and cuts off one of the writes that lie behind a gap, or the gap
+    /// itself.
     LogCut,
     /// The state engine takes a batch into memory.
     StateWrite,
@@ -73,9 +74,9 @@ pub enum Fault {
     Io,
     /// It fails for lack of space, regardless of the disk's capacity.
     DiskFull,
-    /// It takes long: the hook runs on the caller's thread before the call takes effect, with no lock held, and the call
-    /// goes on when the hook returns. A stepped driver notes in the hook that the completion is to come late by its
-    /// own clock; a threaded test blocks in it for as long as the stall should last.
+    /// It takes long: the hook runs on the caller's thread before the call takes effect, with no lock held, and the
+    /// call goes on when the hook returns. A stepped driver notes in the hook that the completion is to come late by
+    /// its own clock; a threaded test blocks in it for as long as the stall should last.
     Stall(Box<dyn FnOnce() + Send>),
 }
 

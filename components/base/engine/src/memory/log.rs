@@ -164,8 +164,8 @@ impl MemLogEngine {
             let behind = std::mem::take(&mut disk.tail).into_behind().collect();
             disk.content.apply(behind, None);
         }
-        // No sync covered the writes from the gap on, so none of them was acknowledged (D15). A crash between two steps leaves the
-        // rest to the next opening.
+        // No sync covered the writes from the gap on, so none of them was acknowledged (D15). A crash between two steps
+        // leaves the rest to the next opening.
         while !shared.log.lock().tail.is_nothing() {
             if planted!("gap-taken-for-damage") {
                 let cause = "a record does not fit its checksum".to_owned();

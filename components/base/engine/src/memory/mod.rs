@@ -5,23 +5,23 @@
 //! than the traits do, and less than RocksDB where RocksDB is kinder than its contract.
 //!
 //! **The log engine** keeps, for each write that no sync covered yet, what the write replaced. A crash takes any number
-//! of them back, newest first, each whole. Of the first that it took, a part may be on the disk, and the later ones behind it, whole;
-//! opening cuts all of that off, step by step, and another crash may come between two steps. A failed write or sync poisons the
-//! engine until the disk is opened again (D15). What is there when it is opened is durable.
+//! of them back, newest first, each whole. Of the first that it took, a part may be on the disk, and the later ones
+//! behind it, whole; opening cuts all of that off, step by step, and another crash may come between two steps. A failed
+//! write or sync poisons the engine until the disk is opened again (D15). What is there when it is opened is durable.
 //!
 //! **The state engine** keeps what the last flush wrote and, in order, everything since. A crash keeps any number of
-//! the batches since, oldest first. *Ingest* alone does not wait for a flush (D6): it is durable at once, in its place among the
-//! batches. A crash that loses the batches before it leaves the ingested keys on top of what is left. RocksDB flushes its memtables
-//! first when they overlap the file, and then loses less; callers must not rely on that.
+//! the batches since, oldest first. *Ingest* alone does not wait for a flush (D6): it is durable at once, in its place
+//! among the batches. A crash that loses the batches before it leaves the ingested keys on top of what is left. RocksDB
+//! flushes its memtables first when they overlap the file, and then loses less; callers must not rely on that.
 //!
-//! The state engine flushes by itself when a bound of unflushed bytes is met, like a full memtable. A handle that is dropped in
-//! order keeps what the log engine wrote, synced or not, and of the state engine only what was flushed.
+//! The state engine flushes by itself when a bound of unflushed bytes is met, like a full memtable. A handle that is
+//! dropped in order keeps what the log engine wrote, synced or not, and of the state engine only what was flushed.
 //!
 //! Nothing here draws chance or looks at a clock: where a crash strikes is chosen by the [`Rng`](types::seed::Rng) or
 //! the [`CrashPoint`] that is handed in, and a stall is a hook that the driver provides ([`Fault::Stall`]).
 //!
-//! Reading order: [`disk`], [`fault`], then `log_content`, `tail` and `log`, `tree`, `state_content` and `state`, `file`,
-//! `files` and [`folder`].
+//! Reading order: [`disk`], [`fault`], then `log_content`, `tail` and `log`, `tree`, `state_content` and `state`,
+//! `file`, `files` and [`folder`].
 
 pub mod disk;
 pub mod fault;

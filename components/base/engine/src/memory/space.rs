@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::fault::FaultPoint;
 use crate::{DiskSpace, Result};
 
-/// Bytes that each part of a disk holds, those that are reserved, and how many fit. Parts change under locks of their own,
-/// so a check is exact on one thread, and may be late by one operation of another part when there are several.
+/// Bytes that each part of a disk holds, those that are reserved, and how many fit. Parts change under locks of their
+/// own, so a check is exact on one thread, and may be late by one operation of another part when there are several.
 pub(super) struct Space {
     capacity: AtomicU64,
     pub(super) log: AtomicU64,

@@ -1,5 +1,5 @@
-//! What a power cut leaves of a log's unsynced end: pages reach a disk in any order, so that whole writes can lie behind one of
-//! which a part is missing.
+//! What a power cut leaves of a log's unsynced end: pages reach a disk in any order, so that whole writes can lie
+//! behind one of which a part is missing.
 
 use std::collections::VecDeque;
 
@@ -37,7 +37,8 @@ impl Tail {
         self.part_bytes == 0
     }
 
-    /// Cuts off the newest thing that is there. The gap goes last: as long as it is there, an opening knows that it must cut.
+    /// Cuts off the newest thing that is there. The gap goes last: as long as it is there, an opening knows that it
+    /// must cut.
     pub(super) fn cut(&mut self) {
         if self.behind.pop_back().is_none() {
             self.part_bytes = 0;

@@ -1,9 +1,9 @@
 //! An ordered map that can be copied at no cost: the copies share what they have in common.
 //!
 //! A treap (Seidel, Aragon: "Randomized search trees", 1996): ordered by key, and by a priority as a heap. Priorities
-//! are hashes of the keys, so that the same keys always make the same tree, regardless of the order in which they came. A
-//! node that only one tree holds is changed in place, one that is shared is copied; so a change after a copy costs the
-//! path to the key, and a range is removed as fast as a key.
+//! are hashes of the keys, so that the same keys always make the same tree, regardless of the order in which they came.
+//! A node that only one tree holds is changed in place, one that is shared is copied; so a change after a copy costs
+//! the path to the key, and a range is removed as fast as a key.
 
 use std::cmp::Ordering;
 use std::ops::{Add, Bound, Sub};

@@ -30,14 +30,16 @@ impl Default for ConnectionMetrics {
 }
 
 impl ConnectionMetrics {
-    /// Registers the metrics of the port for gRPC of a store, or of the coordinator, and replaces those of an earlier incarnation.
+    /// Registers the metrics of the port for gRPC of a store, or of the coordinator, and replaces those of an earlier
+    /// incarnation.
     pub fn new(registry: &Registry, store: Option<StoreId>) -> Self {
         let labels = store.map(store::labels).into_iter().flatten().collect::<Vec<_>>();
         Self::register(&registry.scope("connections", &labels))
     }
 }
 
-/// Registers the end of the certificate of an embedded store, or of the process. `end` gives `None` without a certificate.
+/// Registers the end of the certificate of an embedded store, or of the process. `end` gives `None` without a
+/// certificate.
 pub fn certificate_expiry(
     registry: &Registry,
     store: Option<StoreId>,

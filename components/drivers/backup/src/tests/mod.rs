@@ -1,4 +1,5 @@
-//! Backups against a model of a raw cluster. `tests/library/backups.rs` has real stores in the simulator, and transactions.
+//! Backups against a model of a raw cluster. `tests/library/backups.rs` has real stores in the simulator, and
+//! transactions.
 
 mod damage;
 mod ends;

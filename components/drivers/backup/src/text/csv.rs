@@ -1,4 +1,5 @@
-//! CSV by RFC 4180, with the separator of its header. A quote that never closes is an error, and swallows no later record.
+//! CSV by RFC 4180, with the separator of its header. A quote that never closes is an error, and swallows no later
+//! record.
 
 use types::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
@@ -175,8 +176,8 @@ fn named_separator(line: &Line) -> Option<char> {
     line.text.trim_end_matches(['\r', '\n']).strip_prefix("sep=")?.parse().ok()
 }
 
-/// The separator of a first row, if there is no doubt: it is the first one outside of quotes, and no other one cuts the row, except
-/// within a quoted value.
+/// The separator of a first row, if there is no doubt: it is the first one outside of quotes, and no other one cuts the
+/// row, except within a quoted value.
 fn clear_separator(readings: &[(char, Vec<Cell>)]) -> Option<char> {
     let is_whole = |cell: &Cell| cell.is_quoted || !cell.text.contains(SEPARATORS);
     let cutting: Vec<_> = readings.iter().filter(|(_, cells)| cells.len() > 1).collect();

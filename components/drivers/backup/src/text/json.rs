@@ -89,7 +89,8 @@ pub(crate) fn json_line(record: &Record, end_ms: u64, notation: Notation) -> Vec
     line
 }
 
-/// Appends a member of an object to a line: as text if the bytes are plain text, otherwise in hex with `_hex` behind the name.
+/// Appends a member of an object to a line: as text if the bytes are plain text, otherwise in hex with `_hex` behind
+/// the name.
 pub fn member(line: &mut Vec<u8>, name: &str, bytes: &[u8], notation: Notation) {
     // The escapes of other control characters would make a line longer than an import takes.
     let is_plain =

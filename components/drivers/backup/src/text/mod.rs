@@ -1,7 +1,7 @@
 //! Records as text: JSON lines and CSV, as programs, people and spreadsheets save them.
 //!
-//! Both have the same fields: `key` and `value` as text, `key_hex` and `value_hex` in hex, `cf` and `expires_ms`. Text that could be read in two
-//! ways is refused with its line, and never guessed at.
+//! Both have the same fields: `key` and `value` as text, `key_hex` and `value_hex` in hex, `cf` and `expires_ms`. Text
+//! that could be read in two ways is refused with its line, and never guessed at.
 //!
 //! Reading order: `lines`, `fields`, `json`, `csv`, this file.
 

@@ -21,7 +21,8 @@ pub enum ErrorClass {
     FailedPrecondition,
 }
 
-/// The error's type in the header of an answer. `None` for an error that fails the call, so that the client tries again.
+/// The error's type in the header of an answer. `None` for an error that fails the call, so that the client tries
+/// again.
 pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
     classify(error).1
 }

@@ -146,7 +146,8 @@ fn pending<T: Send + 'static>() -> (oneshot::Sender<Result<T, CoordinatorError>>
     (sender, Box::pin(receiver.map(|outcome| outcome.unwrap_or(Err(CoordinatorError::Undetermined)))))
 }
 
-/// The request fails if a report was not looked at, so that the member reports all its regions again. A stale report is only dropped.
+/// The request fails if a report was not looked at, so that the member reports all its regions again. A stale report is
+/// only dropped.
 fn report(coordinator: &Coordinator, reports: Vec<pdpb::RegionHeartbeatRequest>) -> Result<Pending, CoordinatorError> {
     if reports.len() > MAX_REPORTS {
         return Err(CoordinatorError::Count {

@@ -1,4 +1,5 @@
-//! The work of the store that leads the system region: it tells the other stores (C7), and hands the leadership over (C6).
+//! The work of the store that leads the system region: it tells the other stores (C7), and hands the leadership over
+//! (C6).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

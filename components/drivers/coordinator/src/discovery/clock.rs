@@ -26,8 +26,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest pause while no quorum answers.
 const PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 
-/// The wall clock of a hosted coordinator: the store's own clock while that is near the voters' median, and else the median. The
-/// median runs on by the monotonic clock, so a jump of the store's clock between two readings is not believed either.
+/// The wall clock of a hosted coordinator: the store's own clock while that is near the voters' median, and else the
+/// median. The median runs on by the monotonic clock, so a jump of the store's clock between two readings is not
+/// believed either.
 pub(super) struct ClusterClock {
     clock: Arc<dyn Clock>,
     own: Arc<dyn WallClock>,
@@ -59,7 +60,8 @@ impl WallClock for ClusterClock {
 /// The wall clocks of stores at one moment, in milliseconds since the Unix epoch.
 pub(super) type Clocks = BTreeMap<StoreId, u64>;
 
-/// The latest time that the clocks of a quorum have reached: the median if all voters have answered, and never a later time.
+/// The latest time that the clocks of a quorum have reached: the median if all voters have answered, and never a later
+/// time.
 pub(super) fn median(system: &RegionDescriptor, clocks: &Clocks) -> Option<u64> {
     let members = Members::of(system);
     let has_reached = |peer: &Peer, time: u64| clocks.get(&peer.store_id).is_some_and(|clock| *clock >= time);
@@ -73,7 +75,8 @@ pub(super) fn differing(clocks: &Clocks, median: u64) -> BTreeMap<StoreId, i64> 
     off.map(|(store, clock)| (*store, ahead(*clock))).collect()
 }
 
-/// Sets the cluster's clock again and again. The coordinator hears of its election after the first time. Runs until it is dropped.
+/// Sets the cluster's clock again and again. The coordinator hears of its election after the first time. Runs until it
+/// is dropped.
 pub(super) async fn keep(discovery: &Discovery, coordinator: &Coordinator, clock: &ClusterClock, term: Term) {
     let set = |median, at| {
         clock.set(median, at);
@@ -88,8 +91,8 @@ pub(super) async fn keep(discovery: &Discovery, coordinator: &Coordinator, clock
     }
 }
 
-/// Gossips with the voters, and calls `set` as soon as a quorum agrees. Clocks that differ make it wait for the other voters, which show
-/// which clock is wrong. False if no quorum has answered.
+/// Gossips with the voters, and calls `set` as soon as a quorum agrees. Clocks that differ make it wait for the other
+/// voters, which show which clock is wrong. False if no quorum has answered.
 async fn read(
     discovery: &Discovery,
     id: StoreId,

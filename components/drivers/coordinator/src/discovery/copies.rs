@@ -1,7 +1,7 @@
 //! Finds a second process that runs on a copy of this store's data directory (C15).
 //!
-//! Both processes write their addresses into the store's entry of the membership list. A former address of the store looks the same, so
-//! only an answer from the other address is proof.
+//! Both processes write their addresses into the store's entry of the membership list. A former address of the store
+//! looks the same, so only an answer from the other address is proof.
 
 use slog::error;
 

@@ -138,8 +138,8 @@ pub(super) async fn take(discovery: &Discovery, decision: Decision) -> Answer {
     }
 }
 
-/// A first voter without a leader gives its decision to the other first voters. The first sender may be lost, or may know only
-/// their old addresses. Never ends.
+/// A first voter without a leader gives its decision to the other first voters. The first sender may be lost, or may
+/// know only their old addresses. Never ends.
 pub(super) async fn pass_on(discovery: &Discovery) {
     let lacks_first_leader = |State { known, store, .. }: &State| {
         let (id, membership) = known.id().zip(known.membership_list())?;

@@ -6,8 +6,8 @@ use types::{ClusterId, ClusterKind, ErrorCode, StoreId};
 
 use super::seeds::CALLER_MEMORY;
 
-/// Why a store does not start with its membership list, or founds or joins no cluster. After all but [`Store`](Self::Store), nothing
-/// has changed.
+/// Why a store does not start with its membership list, or founds or joins no cluster. After all but
+/// [`Store`](Self::Store), nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostedError {
     /// The store or one of its seeds belongs to a cluster, joins one, or has had gossip from a member of one.

@@ -1,7 +1,8 @@
 //! How an empty store founds a cluster.
 //!
-//! The founder marks itself, and only then asks its seeds, which must all be empty and unmarked. All founders are seeds, and have
-//! the same seeds. So of two founders the later one finds the mark or the cluster of the earlier one, and gives up.
+//! The founder marks itself, and only then asks its seeds, which must all be empty and unmarked. All founders are
+//! seeds, and have the same seeds. So of two founders the later one finds the mark or the cluster of the earlier one,
+//! and gives up.
 
 use engine::StoreIdent;
 use futures::future::join_all;

@@ -1,8 +1,8 @@
 //! Gossip between two stores, and the rounds that keep a store in touch with its cluster (C7).
 //!
-//! The caller sends the digest of its membership list. The answer has the other membership list if that differs. A second call then
-//! has the merged membership list, or only its digest if both are the same now. A banned store is not heard, but it gets the
-//! membership list, and stops (U11).
+//! The caller sends the digest of its membership list. The answer has the other membership list if that differs. A
+//! second call then has the merged membership list, or only its digest if both are the same now. A banned store is not
+//! heard, but it gets the membership list, and stops (U11).
 
 use std::time::Duration;
 
@@ -37,7 +37,8 @@ pub(super) struct GossipResult {
     pub(super) clock: (u64, Instant),
 }
 
-/// This store's side of a gossip exchange. The membership list goes along if the other side is known to have another one, or none.
+/// This store's side of a gossip exchange. The membership list goes along if the other side is known to have another
+/// one, or none.
 pub(super) fn tell(discovery: &Discovery, other: Option<&Gossip>) -> Gossip {
     let (mut gossip, membership, join_state) = discovery
         .read(|state| (state.known.tell(), state.known.membership_list().cloned(), state.known.join_state.clone()));

@@ -54,7 +54,8 @@ pub(super) struct LocalView {
     pub(super) has_founded: bool,
     /// Whether the store was told that its cluster has a hosted coordinator.
     pub(super) searches: bool,
-    /// The store's own addresses. The start number is 0 until this process has written the entry into the membership list.
+    /// The store's own addresses. The start number is 0 until this process has written the entry into the membership
+    /// list.
     own: Entry,
     /// Another address that the store's entry has had, until it is checked (C15).
     pub(super) other_address: Option<String>,
@@ -141,8 +142,8 @@ impl LocalView {
         }
     }
 
-    /// A store never adds itself: only the coordinator's records do (C8). The start number need not be durable, because the
-    /// store raises the number each time that it finds an entry that this process has not written.
+    /// A store never adds itself: only the coordinator's records do (C8). The start number need not be durable, because
+    /// the store raises the number each time that it finds an entry that this process has not written.
     fn write_own_entry(&mut self, membership: &mut MembershipList) {
         let Some(ident) = self.ident().filter(|_| self.is_in(membership)) else { return };
         let entry = membership.stores.get_mut(&ident.store).expect("the membership list names the store");
@@ -166,8 +167,9 @@ impl LocalView {
         }
     }
 
-    /// Takes the other side of a gossip exchange, with its membership list if it has sent one. Returns whether that side is known to
-    /// be of the same cluster: by a membership list that fits, or by the same digest. Only then does its leader count.
+    /// Takes the other side of a gossip exchange, with its membership list if it has sent one. Returns whether that
+    /// side is known to be of the same cluster: by a membership list that fits, or by the same digest. Only then does
+    /// its leader count.
     pub(super) fn hear(&mut self, gossip: &Gossip, membership: Option<&MembershipList>) -> bool {
         if let Some(membership) = membership.filter(|membership| self.takes(membership, gossip)) {
             self.merge(membership);

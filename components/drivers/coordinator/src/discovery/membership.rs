@@ -1,8 +1,8 @@
 //! The membership list: the address cache of a cluster with a hosted coordinator (C7).
 //!
-//! A merge takes the greater of two values, for the descriptor and for each store. So the order of merges does not matter, and all
-//! stores that gossip end with the same membership list. A recovery gives the system region a higher version, and its membership list
-//! replaces all earlier ones (U11).
+//! A merge takes the greater of two values, for the descriptor and for each store. So the order of merges does not
+//! matter, and all stores that gossip end with the same membership list. A recovery gives the system region a higher
+//! version, and its membership list replaces all earlier ones (U11).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -104,10 +104,11 @@ impl MembershipList {
         self.system.epoch.version
     }
 
-    /// Whether this membership list shows that a recovery has gone on without a member, whose own membership list is `own` (U11).
+    /// Whether this membership list shows that a recovery has gone on without a member, whose own membership list is
+    /// `own` (U11).
     ///
-    /// The first records of a recovery name all survivors, and no earlier membership list names a store that has joined later. A
-    /// membership list without stores shows nothing: its store has not read these records yet.
+    /// The first records of a recovery name all survivors, and no earlier membership list names a store that has joined
+    /// later. A membership list without stores shows nothing: its store has not read these records yet.
     pub(super) fn shuts_out(&self, store: StoreId, instance: InstanceId, own: &Self) -> bool {
         let is_newer = self.version() > own.version() && !self.stores.is_empty();
         let is_left_out = is_newer && own.names(store, instance) && !self.names(store, instance);
@@ -116,8 +117,9 @@ impl MembershipList {
         own.fits(self) && (is_banned || is_left_out)
     }
 
-    /// Whether another membership list can be of the same cluster. Two embedded clusters may have the same id, but never the same
-    /// disks. Two sides that have recovered without each other may have the same version, but not the same system region.
+    /// Whether another membership list can be of the same cluster. Two embedded clusters may have the same id, but
+    /// never the same disks. Two sides that have recovered without each other may have the same version, but not the
+    /// same system region.
     pub(super) fn fits(&self, other: &Self) -> bool {
         let disk = |entry: &Entry| Some(entry.instance).filter(|disk| !entry.is_removed && *disk != InstanceId(0));
         let is_other_side = self.version() == other.version() && self.system.id != other.system.id;

@@ -1,20 +1,23 @@
 //! A store's part of the hosted coordinator: it finds the other stores and the leader, founds a cluster, and runs the
-//! [`Coordinator`] beside the system region. Servers, embedded members and the simulator all drive this code, and give it only an
-//! executor, a [`Wire`] and a way to the disk.
+//! [`Coordinator`] beside the system region. Servers, embedded members and the simulator all drive this code, and give
+//! it only an executor, a [`Wire`] and a way to the disk.
 //!
-//! A start is: [`Hosted::new`] on the open engines; serve [`answer`](Hosted::answer); an empty store [founds](Hosted::found) or
-//! [joins](Hosted::join); open the store with the [observer](Hosted::observer); [attach](Hosted::attach) it.
+//! A start is: [`Hosted::new`] on the open engines; serve [`answer`](Hosted::answer); an empty store
+//! [founds](Hosted::found) or [joins](Hosted::join); open the store with the [observer](Hosted::observer);
+//! [attach](Hosted::attach) it.
 //!
 //! Invariants:
-//! - Without a membership list, a store sends nothing and writes nothing, unless it is told to found, to join, to adopt or to search.
+//! - Without a membership list, a store sends nothing and writes nothing, unless it is told to found, to join, to adopt
+//!   or to search.
 //! - **C7.** Gossip needs no coordinator, and waits for no disk.
-//! - **C8.** A store enters a membership list only from the coordinator's records. Afterwards only the store itself changes its addresses.
+//! - **C8.** A store enters a membership list only from the coordinator's records. Afterwards only the store itself
+//!   changes its addresses.
 //! - **C13.** A coordinator gets the cluster's clock only from a quorum of the voters.
 //! - **C14.** An empty store takes a membership list only from a member with the same seeds.
 //! - A store founds or joins, never both. Of the stores with the same seeds, at most one founds.
 //!
-//! Reading order: `membership`, `wire`, `local_view`, `state`, `gossip`, `seeds`, `copies`, `asking`, `clock`, `announce`, `decision`,
-//! `founding`, `tasks`.
+//! Reading order: `membership`, `wire`, `local_view`, `state`, `gossip`, `seeds`, `copies`, `asking`, `clock`,
+//! `announce`, `decision`, `founding`, `tasks`.
 
 mod announce;
 mod asking;
@@ -69,14 +72,16 @@ pub struct Status {
     pub leader: Option<Leader>,
     /// The stores with a voter of the system region.
     pub voters: Vec<StoreId>,
-    /// At the leader: the voters whose clocks differ too much from the cluster's clock, and how far each is ahead (C13).
+    /// At the leader: the voters whose clocks differ too much from the cluster's clock, and how far each is ahead
+    /// (C13).
     pub clocks_off_ms: BTreeMap<StoreId, i64>,
     /// Whether this store leads, and does not serve because no quorum has told its clocks.
     pub waits_for_clocks: bool,
 }
 
 impl Hosted {
-    /// Reads the ident and the membership list, and starts the task. `intent` is the ident that a joining store has recorded.
+    /// Reads the ident and the membership list, and starts the task. `intent` is the ident that a joining store has
+    /// recorded.
     ///
     /// # Errors
     /// Impossible settings, an error of the log engine, or a membership list that cannot be read.
@@ -132,7 +137,8 @@ impl Hosted {
         Box::pin(ready(Ok(answer)))
     }
 
-    /// Founds a cluster. When the result is `Ok`, the store's bootstrap is durable. The founding goes on if the future is dropped.
+    /// Founds a cluster. When the result is `Ok`, the store's bootstrap is durable. The founding goes on if the future
+    /// is dropped.
     pub fn found(&self, founding: Founding) -> BoxFuture<'static, Result<StoreIdent, HostedError>> {
         let discovery = Arc::clone(&self.0);
         let (done, result) = oneshot::channel();
@@ -154,13 +160,15 @@ impl Hosted {
         seeds::check_callers(&self.0)
     }
 
-    /// Asks the seeds of an empty store whether one of them knows another cluster than the one that the store has found (C14).
+    /// Asks the seeds of an empty store whether one of them knows another cluster than the one that the store has found
+    /// (C14).
     pub fn check_cluster(&self, found: ClusterId) -> BoxFuture<'static, Result<(), HostedError>> {
         let discovery = Arc::clone(&self.0);
         Box::pin(async move { seeds::check_cluster(&discovery, found).await })
     }
 
-    /// Checks that the store does not still run at its former address (C15). Takes at most 2 s, and no time without a new address.
+    /// Checks that the store does not still run at its former address (C15). Takes at most 2 s, and no time without a
+    /// new address.
     pub fn check_original(&self) -> BoxFuture<'static, Result<(), HostedError>> {
         self.until(|state| state.original.clone())
     }
@@ -182,7 +190,8 @@ impl Hosted {
         })
     }
 
-    /// Says that the store's cluster has a hosted coordinator. The store gossips with its seeds, although it has no membership list.
+    /// Says that the store's cluster has a hosted coordinator. The store gossips with its seeds, although it has no
+    /// membership list.
     pub fn search(&self) {
         self.0.change(|state| state.known.searches = true);
     }
@@ -217,8 +226,8 @@ impl Hosted {
         }
     }
 
-    /// Takes a decision that this attached store has read itself, and delivers it until a leader is known. After a crash too few
-    /// voters may exist, so each start without a leader must adopt the decision again.
+    /// Takes a decision that this attached store has read itself, and delivers it until a leader is known. After a
+    /// crash too few voters may exist, so each start without a leader must adopt the decision again.
     pub fn adopt(&self, decision: Decision) -> BoxFuture<'static, ()> {
         let hosted = self.clone();
         Box::pin(async move {
@@ -289,7 +298,8 @@ impl Hosted {
         })
     }
 
-    /// The membership list. An empty seed has one too, in memory, after a member with the same seeds has gossiped with it.
+    /// The membership list. An empty seed has one too, in memory, after a member with the same seeds has gossiped with
+    /// it.
     pub fn membership_list(&self) -> Option<Arc<MembershipList>> {
         self.0.read(|state| state.known.membership_list().cloned())
     }
@@ -299,7 +309,8 @@ impl Hosted {
         self.0.read(|state| state.known.membership_list()?.address_of(store).map(str::to_owned))
     }
 
-    /// The store's coordinator, which serves only while the store leads. There is one soon after an attached store has a membership list.
+    /// The store's coordinator, which serves only while the store leads. There is one soon after an attached store has
+    /// a membership list.
     pub fn coordinator(&self) -> Option<Coordinator> {
         self.0.read(|state| state.coordinator.clone())
     }

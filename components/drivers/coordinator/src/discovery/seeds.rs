@@ -1,7 +1,7 @@
 //! Which cluster an empty store may join: only the one that its own seeds lead to (C14).
 //!
-//! A member that calls an empty store proves only that the address was once a seed of its cluster. An address in the member's
-//! membership list proves no more, because the store there may be lost.
+//! A member that calls an empty store proves only that the address was once a seed of its cluster. An address in the
+//! member's membership list proves no more, because the store there may be lost.
 
 use std::time::Duration;
 

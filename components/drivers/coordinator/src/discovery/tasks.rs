@@ -43,8 +43,9 @@ pub(super) fn run(discovery: Arc<Discovery>) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Adds the stores in the records of the store's own system peer, while the membership list lacks a member of that region (C8).
-/// This must not need a coordinator, because a coordinator serves only after it has gossiped with its voters (C13).
+/// Adds the stores in the records of the store's own system peer, while the membership list lacks a member of that
+/// region (C8). This must not need a coordinator, because a coordinator serves only after it has gossiped with its
+/// voters (C13).
 async fn complete_membership_list(discovery: &Discovery) {
     loop {
         discovery
@@ -64,7 +65,8 @@ async fn complete_membership_list(discovery: &Discovery) {
 }
 
 /// All applied records are committed. A store's record comes before its peer in the log.
-/// The membership list has the peer's own descriptor, because the peer may be of a region that a recovery has replaced (U11).
+/// The membership list has the peer's own descriptor, because the peer may be of a region that a recovery has replaced
+/// (U11).
 fn recorded_membership_list(store: &StoreHandle) -> Option<MembershipList> {
     let system = RegionDescriptor::clone(&store.system_region()?.descriptor);
     let mut stores = BTreeMap::new();
@@ -76,8 +78,8 @@ fn recorded_membership_list(store: &StoreHandle) -> Option<MembershipList> {
     Some(MembershipList { cluster: store.ident().cluster, system, stores })
 }
 
-/// Writes each new membership list to the log engine, with its instances (C8) and bans (U11). A membership list on disk makes its
-/// store a member at the next start, so only a membership list that names the store's disk is written.
+/// Writes each new membership list to the log engine, with its instances (C8) and bans (U11). A membership list on disk
+/// makes its store a member at the next start, so only a membership list that names the store's disk is written.
 async fn keep_on_disk(discovery: &Discovery) {
     let mut written: Option<Arc<MembershipList>> = None;
     loop {
@@ -136,7 +138,8 @@ async fn host(discovery: &Arc<Discovery>) {
     lead(discovery, &coordinator, &clock).await;
 }
 
-/// Lets go of the coordinator when the task is dropped. The coordinator keeps the store open, whose network may hold the state.
+/// Lets go of the coordinator when the task is dropped. The coordinator keeps the store open, whose network may hold
+/// the state.
 struct Release<'a>(&'a Discovery);
 
 impl Drop for Release<'_> {

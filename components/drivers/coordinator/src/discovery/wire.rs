@@ -50,8 +50,8 @@ impl Destination {
 
 /// Carries questions to [`Hosted::answer`](super::Hosted::answer) of other stores.
 pub trait Wire: Send + Sync + 'static {
-    /// Delivers a question at most once. The error is `Undetermined` if the question may have arrived. The reply needs no
-    /// timeout, because the caller drops it.
+    /// Delivers a question at most once. The error is `Undetermined` if the question may have arrived. The reply needs
+    /// no timeout, because the caller drops it.
     fn ask(&self, to: &Destination, question: Question) -> Reply<Answer>;
 }
 

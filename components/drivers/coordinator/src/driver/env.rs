@@ -35,8 +35,8 @@ pub struct Hosting {
     pub executor: Arc<dyn Executor>,
     /// Which new stores the coordinator takes.
     pub admission: Admission,
-    /// Moves the system region's leadership to another store. A task calls it each second while the reason holds. It must not
-    /// block.
+    /// Moves the system region's leadership to another store. A task calls it each second while the reason holds. It
+    /// must not block.
     pub hand_over: Box<dyn Fn(HandOver) + Send + Sync>,
 }
 

@@ -38,7 +38,8 @@ pub trait ReplicatedJournal: Journal {
 /// The system region, through the peer that a store may have.
 pub struct SystemJournal {
     store: StoreHandle,
-    /// The region of the last write. Each leadership begins with a write, so a confirmation need not search the store's regions.
+    /// The region of the last write. Each leadership begins with a write, so a confirmation need not search the store's
+    /// regions.
     region: AtomicU64,
 }
 

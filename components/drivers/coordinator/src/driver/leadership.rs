@@ -7,8 +7,8 @@ use types::{RegionDescriptor, StoreId};
 
 use super::{Coordinator, WeakCoordinator};
 
-/// The region that holds the records of a coordinator with one member. Its store belongs to the coordinator alone and is
-/// no store of the cluster: its ids are of a space of their own.
+/// The region that holds the records of a coordinator with one member. Its store belongs to the coordinator alone and
+/// is no store of the cluster: its ids are of a space of their own.
 pub fn home_region(store: StoreId) -> RegionDescriptor {
     let mut regions = store::layout::static_regions(&[store], &[]).expect("one member, no split keys");
     regions.pop().expect("no split key makes one region")

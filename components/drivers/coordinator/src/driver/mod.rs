@@ -7,11 +7,11 @@
 //! threads.
 //!
 //! A hosted coordinator has successors, and shares its store with users. Invariants:
-//! - **C5.** A request, a query or a tick reaches the machine only after a confirmation of the leadership that began after its
-//!   arrival, for exactly the machine's term. Under a lease the confirmation ends within the caller's turn.
+//! - **C5.** A request, a query or a tick reaches the machine only after a confirmation of the leadership that began
+//!   after its arrival, for exactly the machine's term. Under a lease the confirmation ends within the caller's turn.
 //! - **C6.** Store threads only post to the mailbox, and a task steps for them. Timestamps go first.
-//! - A machine that has failed or panicked is replaced in the store's next term. After a panic it is also replaced when no
-//!   other store takes over.
+//! - A machine that has failed or panicked is replaced in the store's next term. After a panic it is also replaced when
+//!   no other store takes over.
 
 mod env;
 mod gauges;
@@ -73,9 +73,9 @@ impl Coordinator {
         Ok(Self::assemble(Machine::new(config)?, Arc::new(journal), env, None))
     }
 
-    /// The coordinator of a store that may come to lead the system region. It serves once it is told that the store leads, and then
-    /// ticks by itself. Store threads may call [`elected`](Self::elected), [`deposed`](Self::deposed) and
-    /// [`region_changed`](Self::region_changed), and nothing else.
+    /// The coordinator of a store that may come to lead the system region. It serves once it is told that the store
+    /// leads, and then ticks by itself. Store threads may call [`elected`](Self::elected), [`deposed`](Self::deposed)
+    /// and [`region_changed`](Self::region_changed), and nothing else.
     ///
     /// # Errors
     /// [`CoordinatorError::Config`].
@@ -151,8 +151,8 @@ impl Coordinator {
         self.ask(Question::Request(request.into()));
     }
 
-    /// Lets the single coordinator's schedulers work, and pauses end. Call it every [`placement::TICK`]. Does nothing while an
-    /// earlier tick still waits in the mailbox.
+    /// Lets the single coordinator's schedulers work, and pauses end. Call it every [`placement::TICK`]. Does nothing
+    /// while an earlier tick still waits in the mailbox.
     pub fn tick(&self) {
         let tick_waits = std::mem::replace(&mut self.0.mailbox.lock().has_tick, true);
         if !tick_waits {
@@ -165,19 +165,20 @@ impl Coordinator {
         self.0.mailbox.lock().is_lost
     }
 
-    /// The first records of the system region, once the single coordinator has loaded its [seal](metadata::Change::Seal).
+    /// The first records of the system region, once the single coordinator has loaded its
+    /// [seal](metadata::Change::Seal).
     pub fn sealed(&self) -> Option<Arc<FirstRecords>> {
         self.0.mailbox.lock().sealed.clone()
     }
 
-    /// Looks at the state as it is now. `look` is called once, perhaps before this returns, on any thread that steps the
-    /// machine: it must be short and must not block. It is dropped uncalled when the coordinator is lost.
+    /// Looks at the state as it is now. `look` is called once, perhaps before this returns, on any thread that steps
+    /// the machine: it must be short and must not block. It is dropped uncalled when the coordinator is lost.
     pub fn query(&self, look: impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static) {
         self.ask(Question::Query(Box::new(look)));
     }
 
-    /// A [`query`](Self::query) that a hosted coordinator holds until `is_found`, but no longer than `timeout`. A new leader
-    /// has no routes until the regions report (C9). The single coordinator does not wait.
+    /// A [`query`](Self::query) that a hosted coordinator holds until `is_found`, but no longer than `timeout`. A new
+    /// leader has no routes until the regions report (C9). The single coordinator does not wait.
     pub fn query_when(
         &self,
         timeout: Duration,
@@ -205,8 +206,9 @@ impl Coordinator {
         });
     }
 
-    /// For checkers: looks at the state at once, without a confirmation and without a step. So the state may be that of a deposed
-    /// leader. While a thread steps the machine, the view is `NotLeader`. `look` must not call the coordinator.
+    /// For checkers: looks at the state at once, without a confirmation and without a step. So the state may be that of
+    /// a deposed leader. While a thread steps the machine, the view is `NotLeader`. `look` must not call the
+    /// coordinator.
     pub fn peek<T>(&self, look: impl FnOnce(Result<View<'_>, CoordinatorError>) -> T) -> T {
         let at = self.0.moment();
         let mailbox = self.0.mailbox.lock();

@@ -1,4 +1,5 @@
-//! The task of a hosted coordinator during one term: it ticks, and asks for a successor when the store cannot serve (C6).
+//! The task of a hosted coordinator during one term: it ticks, and asks for a successor when the store cannot serve
+//! (C6).
 //!
 //! The task never steps the machine itself, so it outlives a panic of the machine.
 
@@ -19,7 +20,8 @@ const STALL: Duration = Duration::from_secs(1);
 /// The time between two attempts to hand over.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
 
-/// After so many vain attempts a machine that has panicked is replaced in its own term: the region may have no other voter.
+/// After so many vain attempts a machine that has panicked is replaced in its own term: the region may have no other
+/// voter.
 const ATTEMPTS_AFTER_PANIC: u32 = 5;
 
 pub(super) async fn lead(me: Weak<DriverState>, executor: Arc<dyn Executor>, term: Term) {

@@ -53,8 +53,8 @@ impl DriverState {
         }
     }
 
-    /// Has the machine stepped. The single coordinator's store has no other work, so its threads may step. The threads of any
-    /// other store leave that to a task (C6).
+    /// Has the machine stepped. The single coordinator's store has no other work, so its threads may step. The threads
+    /// of any other store leave that to a task (C6).
     pub(super) fn wake(&self, mut mailbox: MutexGuard<'_, Mailbox>) {
         let Some(hosted) = &self.hosted else { return self.run(mailbox) };
         if mailbox.machine.is_none() || mailbox.has_task {
@@ -71,8 +71,8 @@ impl DriverState {
         }));
     }
 
-    /// Tells the machine of its leadership. A hosted machine that was lost is replaced first. The new one may have the same term:
-    /// its claim enters the log behind the last write of the lost one (D16).
+    /// Tells the machine of its leadership. A hosted machine that was lost is replaced first. The new one may have the
+    /// same term: its claim enters the log behind the last write of the lost one (D16).
     pub(super) fn elect(&self, mut mailbox: MutexGuard<'_, Mailbox>, term: Term) {
         if let Some(HostedParts { hosting, config, .. }) = self.hosted.as_ref().filter(|_| mailbox.is_lost) {
             let machine = Machine::hosted(config.clone(), hosting.admission);

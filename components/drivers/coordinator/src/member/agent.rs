@@ -23,7 +23,8 @@ use crate::api::convert;
 use crate::api::member_requests::MAX_REPORTS;
 use crate::discovery::Jobs;
 
-/// Most reports that wait for the coordinator. Further reports are dropped, and the regions' next ones make up for them.
+/// Most reports that wait for the coordinator. Further reports are dropped, and the regions' next ones make up for
+/// them.
 const MAX_WAITING_REPORTS: usize = 16 << 10;
 
 /// The first and the longest pause while the coordinator does not serve.
@@ -60,7 +61,8 @@ pub(super) async fn drive(mut agent: Agent, link: Arc<Link>, jobs: Jobs) {
     }
 }
 
-/// Takes the place of a server's stream of region heartbeats. One request is under way at a time, so reports keep their order.
+/// Takes the place of a server's stream of region heartbeats. One request is under way at a time, so reports keep their
+/// order.
 async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRequest>) {
     let send = |reports| link.call(Request::Reports(remote::Reports { reports }));
     let mut retry = Retry::endless(&*link.executor, PAUSES);

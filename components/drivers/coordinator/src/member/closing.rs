@@ -1,4 +1,5 @@
-//! How a static cluster gets its coordinator: one member closes the counter of ids, and the others read the closed counter.
+//! How a static cluster gets its coordinator: one member closes the counter of ids, and the others read the closed
+//! counter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,8 +35,8 @@ pub(super) struct Closing<'a> {
 }
 
 impl Closing<'_> {
-    /// Ends when a coordinator leads, or the member is refused. A member with a membership list needs this too: after a crash, too few
-    /// of the first voters may have their peers.
+    /// Ends when a coordinator leads, or the member is refused. A member with a membership list needs this too: after a
+    /// crash, too few of the first voters may have their peers.
     pub(super) async fn run(&self) {
         let link = self.link;
         if link.hosted.membership_list().is_some() {
@@ -60,7 +61,8 @@ impl Closing<'_> {
         // First, and also if a member is missing: that member may have closed the counter just before it died.
         let mut counter = self.swap(Some(NO_COUNTER), NO_COUNTER).await?;
         if !is_closed(&counter) {
-            // A recovery may have brought back an older counter, or none. The cluster must not get a second decision (U7).
+            // A recovery may have brought back an older counter, or none. The cluster must not get a second decision
+            // (U7).
             if self.link.hosted.membership_list().is_some() {
                 return Err("the coordinator has no leader".to_owned());
             }

@@ -21,8 +21,8 @@ use crate::discovery::Hosted;
 /// The pause between two tries, and between two looks at a member that leaves.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The cluster of a member that was opened with `replicas`, as its coordinator knows it. Cheap to clone, and does not keep the
-/// store open.
+/// The cluster of a member that was opened with `replicas`, as its coordinator knows it. Cheap to clone, and does not
+/// keep the store open.
 ///
 /// Each operation needs the coordinator, and may be repeated. In a static cluster it ends with [`Error::Config`].
 #[derive(Clone, Default)]
@@ -84,7 +84,8 @@ impl ClusterHandle {
         })
     }
 
-    /// All regions in the order of their keys. Long lists come in pages, and a merge between two pages may show keys twice.
+    /// All regions in the order of their keys. Long lists come in pages, and a merge between two pages may show keys
+    /// twice.
     pub fn routes(&self) -> Operation<Vec<RouteInfo>> {
         let cluster = self.clone();
         Operation::new(async move {
@@ -115,14 +116,14 @@ impl ClusterHandle {
         Operation::new(async move { cluster.retry(Request::Set(setting)).await.map(drop) })
     }
 
-    /// Moves all regions away from a member, and removes the member for good. It may be this member, or one whose disk is lost. Close
-    /// it afterwards, and delete its data directory.
+    /// Moves all regions away from a member, and removes the member for good. It may be this member, or one whose disk
+    /// is lost. Close it afterwards, and delete its data directory.
     ///
     /// The operation goes on for as long as a region leaves within each timeout.
     ///
     /// # Errors
-    /// `Refused` for an unknown id, and when fewer members than replicas would remain. After `Undetermined` the member may still be
-    /// leaving: call again to wait longer.
+    /// `Refused` for an unknown id, and when fewer members than replicas would remain. After `Undetermined` the member
+    /// may still be leaving: call again to wait longer.
     pub fn remove(&self, store: StoreId) -> Operation<()> {
         let cluster = self.clone();
         Operation::new(async move {

@@ -97,8 +97,8 @@ impl Life {
         }
     }
 
-    /// Whether the member has begun, or is in the membership list. Any other member that does not join has first regions of its
-    /// own, under the ids of the cluster's regions. The coordinator would admit it.
+    /// Whether the member has begun, or is in the membership list. Any other member that does not join has first
+    /// regions of its own, under the ids of the cluster's regions. The coordinator would admit it.
     fn belongs(&self) -> bool {
         let id = self.member.id();
         self.member.has_begun()

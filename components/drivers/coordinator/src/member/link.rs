@@ -1,4 +1,5 @@
-//! A member's link to its coordinator and to the other members: the calls that it makes, and the questions that it answers.
+//! A member's link to its coordinator and to the other members: the calls that it makes, and the questions that it
+//! answers.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -115,7 +116,8 @@ impl Link {
         self.executor.sleep_until(self.executor.now() + time)
     }
 
-    /// Notes why the member is not registered yet. The operations of [`ClusterHandle`](super::ClusterHandle) repeat the reason.
+    /// Notes why the member is not registered yet. The operations of [`ClusterHandle`](super::ClusterHandle) repeat the
+    /// reason.
     pub(super) fn waits(&self, reason: String) {
         let mut wait = self.wait.lock();
         let was_logged = wait.as_ref().is_some_and(|(before, was_logged)| *was_logged && *before == reason);

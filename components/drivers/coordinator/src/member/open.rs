@@ -55,7 +55,8 @@ impl Replicas {
         Self {
             count,
             placement: PlacementConfig::default(),
-            // A removal ends only after a heartbeat of the empty store (C11), and should end within an operation's timeout.
+            // A removal ends only after a heartbeat of the empty store (C11), and should end within an operation's
+            // timeout.
             store_interval: Duration::from_secs(2),
             region_interval: Duration::from_secs(60),
             max_peer_down: Duration::from_secs(600),

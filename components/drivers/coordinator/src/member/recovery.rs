@@ -12,7 +12,8 @@ use super::wire::MemberWire;
 use crate::discovery::{Destination, Wire, answer_recovery};
 use crate::recovery::{RecoveryEnv, Timing};
 
-/// What [`recover`](crate::recovery::recover) needs at a member, with or without replicas. `seed` decides its random numbers.
+/// What [`recover`](crate::recovery::recover) needs at a member, with or without replicas. `seed` decides its random
+/// numbers.
 pub fn recovery_env(node: &StaticNode, cluster: &ClusterHandle, seed: u64) -> RecoveryEnv {
     let (store, (network, timers)) = (node.store(), node.links());
     let wire: Arc<dyn Wire> = match cluster.hosted() {

@@ -73,7 +73,8 @@ async fn gone_members(stores: &Stores, served: &Served<'_>) -> Result<Vec<(Store
     Ok(changes)
 }
 
-/// In a static cluster each member has each region. The first region comes first, because a leader takes ids from its own replica.
+/// In a static cluster each member has each region. The first region comes first, because a leader takes ids from its
+/// own replica.
 fn missing_voters(survey: &Survey, served: &Served<'_>) -> Vec<(StoreId, Kind)> {
     let change = |(leader, region): &(StoreId, RegionDescriptor)| {
         let store = survey

@@ -36,8 +36,8 @@ pub trait Directory: Send + Sync {
     fn allocate_ids(&self, count: u32) -> BoxFuture<'_, Result<Vec<u64>, String>>;
     /// Removes a store at once, however few stores stay. A store that is unknown or removed is no error.
     fn ban(&self, store: StoreId) -> BoxFuture<'_, Result<(), String>>;
-    /// Moves the txn safe point to a new timestamp, if the coordinator may not have done so with the bans (U12). False if the point
-    /// stays behind.
+    /// Moves the txn safe point to a new timestamp, if the coordinator may not have done so with the bans (U12). False
+    /// if the point stays behind.
     fn end_history(&self) -> BoxFuture<'_, Result<bool, String>> {
         Box::pin(std::future::ready(Ok(true)))
     }

@@ -21,7 +21,8 @@ use super::survey::Survey;
 const MAX_IDLE_ROUNDS: u32 = 3;
 const MAX_ROUNDS: u32 = 64;
 
-/// Recovers a cluster without the `failed` stores, unless a key would lose more than `accept`. Without `accept` it is a dry run.
+/// Recovers a cluster without the `failed` stores, unless a key would lose more than `accept`. Without `accept` it is a
+/// dry run.
 pub fn recover(
     env: RecoveryEnv,
     failed: BTreeSet<StoreId>,
@@ -155,7 +156,8 @@ impl Driver {
             stores.failed.iter().partition(|store| self.named.contains(store));
         let mut new: Vec<StoreId> = named.into_iter().filter(|store| survey.bans_of(*store) == 0).collect();
         for unknown in new.iter().filter(|store| !stores.knows(**store) && survey.views_of(**store).next().is_none()) {
-            // Only a lost coordinator takes the knowledge of a store along. Any other one might give the id to a new store.
+            // Only a lost coordinator takes the knowledge of a store along. Any other one might give the id to a new
+            // store.
             if !survey.lost.overlaps(&KeyRange::system()) {
                 return Err(RecoverError::Usage(format!(
                     "the cluster knows no store {unknown}: name the failed stores by their ids, and give the addresses of all others"
@@ -183,7 +185,8 @@ impl Driver {
         Ok(false)
     }
 
-    /// Fails if one of these stores answers. Asks each known store once, because a machine that is off takes the whole timeout.
+    /// Fails if one of these stores answers. Asks each known store once, because a machine that is off takes the whole
+    /// timeout.
     async fn refuse_running(&mut self, mut failed: Vec<StoreId>) -> Result<(), RecoverError> {
         failed.retain(|store| !self.greeted.contains(store));
         self.greeted.extend(failed.iter().filter(|store| self.stores.knows(**store)));
@@ -245,7 +248,8 @@ impl Driver {
             survey.recovery_fenced().next().is_some() || self.named.iter().all(|store| survey.bans_of(*store) > 0);
         // After an interruption, no region may show how many voters it had.
         let voters = self.voters.max((survivors + self.named.len()).min(3));
-        // A new member of a static cluster waits for all members but the one that it replaces, and the banned ones (D14).
+        // A new member of a static cluster waits for all members but the one that it replaces, and the banned ones
+        // (D14).
         let blocks_replacement = self.stores.directory().is_none() && self.named.len() > 1;
         Recovery {
             is_needed: !parts.is_empty() || blocks_replacement || has_begun,
@@ -268,7 +272,8 @@ fn is_cut_off(survey: &Survey, version: u64, keys: &KeySet) -> bool {
             .all(|report| report.recovery_fences.last().is_some_and(|recovery_fence| recovery_fence.version == version))
 }
 
-/// The ranges of the parts in the order of their keys. A key in several parts has its worst loss, and then its last store.
+/// The ranges of the parts in the order of their keys. A key in several parts has its worst loss, and then its last
+/// store.
 fn worst_losses(parts: &[Part]) -> Vec<LostRange> {
     let mut parts: Vec<&Part> = parts.iter().collect();
     parts.sort_by_key(|part| part.loss);

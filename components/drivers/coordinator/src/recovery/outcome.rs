@@ -10,7 +10,8 @@ use types::{KeyRange, StoreId};
 pub enum Loss {
     /// The writes that only failed stores had. The surviving replica is the newest one, as far as the survivors know.
     Newest,
-    /// All writes since the surviving replica was left behind. Deleted keys return. A replica that differs from the others counts so too.
+    /// All writes since the surviving replica was left behind. Deleted keys return. A replica that differs from the
+    /// others counts so too.
     Old,
     /// Everything: no survivor has a replica.
     All,

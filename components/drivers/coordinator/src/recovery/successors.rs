@@ -18,11 +18,13 @@ use super::records;
 use super::stores::{Stores, unexpected_response};
 use super::survey::Survey;
 
-/// Most regions for which ids are taken at once, and most orders in a request. The orders of a request share their fences.
+/// Most regions for which ids are taken at once, and most orders in a request. The orders of a request share their
+/// fences.
 const BATCH: usize = 256;
 /// A request ends with the order that passes this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// New ids begin so many times the recovery fence's version above the known ones: billions, and further with each recovery fence.
+/// New ids begin so many times the recovery fence's version above the known ones: billions, and further with each
+/// recovery fence.
 const IDS_PER_VERSION: u64 = 1000;
 
 const CURSORS_STAY: &str = "warning: the coordinator keeps its safe point, so watches do not notice the lost writes: begin each \
@@ -107,7 +109,8 @@ pub(super) async fn start_successors(
     .await
 }
 
-/// The order for the system region, or for the first region of a static cluster. Its ids lie above all that the lost one has given.
+/// The order for the system region, or for the first region of a static cluster. Its ids lie above all that the lost
+/// one has given.
 async fn first_order(
     stores: &Stores,
     survey: &Survey,

@@ -184,7 +184,8 @@ impl Survey {
         self.reports.values().map(field).max().unwrap_or(0)
     }
 
-    /// The latest time of day that most survivors have reached. One wrong clock must not carry timestamps into the future (C13).
+    /// The latest time of day that most survivors have reached. One wrong clock must not carry timestamps into the
+    /// future (C13).
     pub(super) fn unix_ms(&self) -> u64 {
         let known_ms = self.largest(|report| report.timestamp_bound_ms);
         agreed_time_ms(self.reports.values().map(|report| report.unix_ms), known_ms)
@@ -201,8 +202,8 @@ impl Survey {
         self.descriptors().filter(|region| !region.is_system()).map(|region| voters(region) as usize).max()
     }
 
-    /// Whether the descriptors show how many replicas the cluster keeps. Unknown keys may have had more, and a successor begins
-    /// with one.
+    /// Whether the descriptors show how many replicas the cluster keeps. Unknown keys may have had more, and a
+    /// successor begins with one.
     pub(super) fn shows_replicas(&self) -> bool {
         let regions =
             self.descriptors().filter(|region| !region.is_system() && region.epoch.version < RECOVERY_FENCE_STEP);

@@ -26,7 +26,8 @@ use super::survey::Survey;
 use super::{Directory, Listed, Loss, RecoverError, Recovery, RecoveryEnv, Timing, records, recover};
 use crate::discovery::{Destination, Wire, refusal};
 
-/// The answer of each store, from store 1 on; `None` for a store that is off. Time passes when the driver has nothing else to do.
+/// The answer of each store, from store 1 on; `None` for a store that is off. Time passes when the driver has nothing
+/// else to do.
 #[derive(Clone)]
 struct Fake {
     answers: Vec<Option<Answer>>,
@@ -173,7 +174,8 @@ fn an_unknown_store_may_be_named_only_if_the_coordinator_is_lost() {
     assert_usage(&refusal_of(vec![answer(report(1, &[]))], &[2, 3, 1009], false), "knows no store 1009");
 }
 
-/// The report of store 1, which serves all keys but so many ranges with long borders. An interrupted run has fenced off these.
+/// The report of store 1, which serves all keys but so many ranges with long borders. An interrupted run has fenced off
+/// these.
 fn with_gaps(count: u32) -> Report {
     let border = |number: u32| Bytes::from([&number.to_be_bytes()[..], &[0; 8000]].concat());
     let lost: KeySet = (0..count).map(|at| KeyRange::new(border(2 * at), border(2 * at + 1))).collect();

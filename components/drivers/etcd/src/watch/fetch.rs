@@ -1,7 +1,7 @@
 //! Reads events that are older than the hub's ring, for one watcher.
 //!
-//! A task reads them and holds them, and the watcher's stream only borrows them. So a client that stops reading keeps no memory, and
-//! stops no other fetch.
+//! A task reads them and holds them, and the watcher's stream only borrows them. So a client that stops reading keeps
+//! no memory, and stops no other fetch.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -21,7 +21,8 @@ use crate::{records, revision};
 
 /// The most fetches of a front that have events in memory.
 const LANES: usize = 8;
-/// A revision above this size and above the memory of a lane is *large*. Only one fetch at a time holds large revisions.
+/// A revision above this size and above the memory of a lane is *large*. Only one fetch at a time holds large
+/// revisions.
 const LARGE_BYTES: usize = 1 << 20;
 /// How long a task holds its events. A slower client has them read again.
 const HOLD: Duration = Duration::from_secs(5);
@@ -43,7 +44,8 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    /// Reads the events of a client's range above a revision, until the hub's ring has the next ones or the memory is used.
+    /// Reads the events of a client's range above a revision, until the hub's ring has the next ones or the memory is
+    /// used.
     pub fn start(hub: &Arc<Hub>, keys: KeyRange, wants_previous: bool, after: i64) -> Self {
         let (running, ended) = oneshot::channel::<()>();
         let (sender, result) = oneshot::channel();

@@ -213,7 +213,8 @@ impl Hub {
 }
 
 impl Subscription {
-    /// Has the stream woken by the next event in `keys`, or by the next mark. False if the ring has passed `position` already.
+    /// Has the stream woken by the next event in `keys`, or by the next mark. False if the ring has passed `position`
+    /// already.
     pub fn sleep(&self, position: i64, keys: Option<KeyRange>, waker: &Waker) -> bool {
         let mut state = self.hub.state.lock();
         let is_current = state.reader.as_ref().is_none_or(|(ring, _)| ring.mark <= position);

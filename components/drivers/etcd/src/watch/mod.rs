@@ -1,7 +1,8 @@
 //! etcd's watches (E6, E7).
 //!
-//! A front has one reader of all its keys, the `hub`. The hub keeps the recent events in a `ring`, and each `stream` takes the events
-//! of its `watchers` from there. A watcher that is behind the ring gets the older events from a `fetch`.
+//! A front has one reader of all its keys, the `hub`. The hub keeps the recent events in a `ring`, and each `stream`
+//! takes the events of its `watchers` from there. A watcher that is behind the ring gets the older events from a
+//! `fetch`.
 
 mod fetch;
 mod hub;

@@ -114,7 +114,8 @@ impl Assembly {
     }
 }
 
-/// `None` for the delete of an absent key. The event gets its own bytes: a slice would keep a whole answer of a store in memory.
+/// `None` for the delete of an absent key. The event gets its own bytes: a slice would keep a whole answer of a store
+/// in memory.
 fn event(Change { key, value, commit, previous, .. }: Change) -> Option<Event> {
     let key = types::range::copied(key);
     let pair =

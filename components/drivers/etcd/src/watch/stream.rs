@@ -101,7 +101,8 @@ impl WatchStream {
         !self.watchers.behind().is_empty()
     }
 
-    /// Ends the reads of older events. Call it before a wait for memory: the streams that have memory may need these reads' turns.
+    /// Ends the reads of older events. Call it before a wait for memory: the streams that have memory may need these
+    /// reads' turns.
     pub fn rest(&mut self) {
         self.watchers.fetches.clear();
     }

@@ -16,7 +16,8 @@ use crate::context::Context;
 
 /// A stream takes no further revision when its answers have so many bytes.
 const READY_BYTES: usize = 256 << 10;
-/// The most events of one revision that the watchers of ranges take together. Beyond that they take it one after the other (E6).
+/// The most events of one revision that the watchers of ranges take together. Beyond that they take it one after the
+/// other (E6).
 const MAX_SHARED_EVENTS: usize = 64 << 10;
 /// The same for the bytes that watchers get beyond one copy of a revision.
 const MAX_SHARED_BYTES: usize = 4 << 20;
@@ -47,7 +48,8 @@ impl Watcher {
     }
 }
 
-/// Most watchers are *joined*: they have all events up to `position`, and take the next ones together. The others are *behind*.
+/// Most watchers are *joined*: they have all events up to `position`, and take the next ones together. The others are
+/// *behind*.
 pub struct Watchers {
     context: Arc<Context>,
     pub all: BTreeMap<i64, Watcher>,
@@ -163,7 +165,8 @@ impl Watchers {
         }
     }
 
-    /// Gives a watcher that is behind revisions that follow its own position. It joins the others when it has reached them.
+    /// Gives a watcher that is behind revisions that follow its own position. It joins the others when it has reached
+    /// them.
     pub fn catch_up(&mut self, id: i64, piece: &Piece, memory: Memory<'_>) {
         let Selection { events, mark, .. } = select(&self.all, piece, memory, |_| [id].into_iter());
         self.send(events, mark);
@@ -215,7 +218,8 @@ struct Selection {
     events: BTreeMap<i64, Vec<Event>>,
     /// The revision up to which the events are complete.
     mark: i64,
-    /// Whether the revision behind the mark is too large for its watchers together. That never happens to a single watcher.
+    /// Whether the revision behind the mark is too large for its watchers together. That never happens to a single
+    /// watcher.
     is_crowded: bool,
 }
 

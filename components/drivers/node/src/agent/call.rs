@@ -9,8 +9,8 @@ use proto::metapb;
 use proto::pdpb::{ErrorType, SplitReason, StoreHeartbeatResponse, StoreReport, StoreStats};
 use types::{ClusterId, ClusterKind, InstanceId, NewRegionIds, RegionDescriptor, RegionId, StoreId};
 
-/// A call to the coordinator. The driver finds the coordinator's leader, may repeat the call, and gives exactly one [`Outcome`]
-/// within a bounded time.
+/// A call to the coordinator. The driver finds the coordinator's leader, may repeat the call, and gives exactly one
+/// [`Outcome`] within a bounded time.
 #[derive(Clone, Debug)]
 pub enum Call {
     /// Takes an id. Gives [`Answer::Id`].

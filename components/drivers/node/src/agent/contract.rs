@@ -62,8 +62,8 @@ impl fmt::Debug for Job {
     }
 }
 
-/// Which program the coordinator is. Only ours gives bounds in its answer to a store's heartbeat. Before the first answer, the
-/// agent takes the coordinator for ours.
+/// Which program the coordinator is. Only ours gives bounds in its answer to a store's heartbeat. Before the first
+/// answer, the agent takes the coordinator for ours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum CoordinatorKind {
     #[default]

@@ -20,7 +20,8 @@ use super::splits::{IdCalls, SplitRequests};
 
 /// Reports a running store to the coordinator, and carries out the coordinator's operator steps.
 ///
-/// The driver calls [`step`](Self::step) with each input, at the [`deadline`](Self::deadline), and after the inbox has woken it.
+/// The driver calls [`step`](Self::step) with each input, at the [`deadline`](Self::deadline), and after the inbox has
+/// woken it.
 pub struct Agent {
     env: AgentEnv,
     registration: Registration,
@@ -36,7 +37,8 @@ pub struct Agent {
 impl Agent {
     /// The agent of a store. From now on the store gets the ids for its splits through the agent.
     ///
-    /// `unregistered` describes a store whose start has not reached the coordinator. The agent then registers the store.
+    /// `unregistered` describes a store whose start has not reached the coordinator. The agent then registers the
+    /// store.
     pub fn new(now: Instant, config: AgentConfig, env: AgentEnv, unregistered: Option<metapb::Store>) -> Self {
         env.store.attach_split_ids(Arc::new(env.inbox.clone()));
         let requests = SplitRequests::default();

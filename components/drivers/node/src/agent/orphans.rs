@@ -1,4 +1,5 @@
-//! Peers that miss their leader. The coordinator may know their regions' members, and a removed peer learns so of its removal.
+//! Peers that miss their leader. The coordinator may know their regions' members, and a removed peer learns so of its
+//! removal.
 
 use std::collections::BTreeSet;
 

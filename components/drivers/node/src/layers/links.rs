@@ -101,8 +101,8 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
                 store.miss_leader(region);
             }
             match answer {
-                // A network says "busy" of a store that it cannot reach, and no peer here hears of the next election. So the host
-                // must ask another voter.
+                // A network says "busy" of a store that it cannot reach, and no peer here hears of the next election.
+                // So the host must ask another voter.
                 Err(RequestError::ServerIsBusy { .. }) if !is_held => {
                     Err(RequestError::NotLeader { region, leader: None })
                 }
@@ -133,8 +133,8 @@ fn decode<A: Wire>(response: RegionResponse) -> Result<A, RequestError> {
     answer.ok_or(RequestError::Undetermined { reason: "the answer of the leader's store does not decode" })
 }
 
-/// Checks a host's route against the member's own peer, which hears of each election. A call to a guessed leader that is dead would
-/// end with an unknown outcome.
+/// Checks a host's route against the member's own peer, which hears of each election. A call to a guessed leader that
+/// is dead would end with an unknown outcome.
 fn check_leader(store: &StoreHandle, region: RegionId, to: StoreId) -> Result<(), RequestError> {
     match store.region(region).ok_or(RequestError::RegionNotFound { region })?.leader {
         Some(leader) if leader.store_id == to => Ok(()),

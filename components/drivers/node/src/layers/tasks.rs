@@ -21,8 +21,8 @@ type Task = BoxFuture<'static, ()>;
 pub struct Tasks(UnboundedReceiver<Task>);
 
 impl Tasks {
-    /// One future that runs all tasks, the later ones too. Dropping it drops them. A task that panics ends alone, and `on_panic`
-    /// gets the panic.
+    /// One future that runs all tasks, the later ones too. Dropping it drops them. A task that panics ends alone, and
+    /// `on_panic` gets the panic.
     pub fn run(self, on_panic: impl Fn(Box<dyn Any + Send>) + Send + 'static) -> BoxFuture<'static, ()> {
         let ends = self.0.map(|task| AssertUnwindSafe(task).catch_unwind()).buffer_unordered(usize::MAX);
         Box::pin(ends.for_each(move |end| {
@@ -54,7 +54,8 @@ impl Executor for MemberExecutor {
         let mut sleep = self.timers.sleep_until(at);
         let mut has_yielded = false;
         Box::pin(std::future::poll_fn(move |context| match sleep.poll_unpin(context) {
-            // The timers are closed. A task that sleeps in a loop must let its thread go, so that the thread can drop it.
+            // The timers are closed. A task that sleeps in a loop must let its thread go, so that the thread can drop
+            // it.
             Poll::Ready(Err(_)) if !has_yielded => {
                 has_yielded = true;
                 context.waker().wake_by_ref();

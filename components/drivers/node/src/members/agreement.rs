@@ -1,11 +1,11 @@
 //! What the members of a static cluster must agree on (D14).
 //!
-//! Each member creates the first regions by itself, from its own list of members and split keys. If two members had different
-//! lists, one region id would stand for different keys or voters, and acknowledged writes would be lost.
+//! Each member creates the first regions by itself, from its own list of members and split keys. If two members had
+//! different lists, one region id would stand for different keys or voters, and acknowledged writes would be lost.
 //!
-//! A member describes the regions on its disk, not its configuration: the lists count only when the store is created. A region
-//! with its first epoch is still as it was created. All regions of a new member are such regions, so new members compare
-//! everything. This also needs no record, and so works with the directories of every release.
+//! A member describes the regions on its disk, not its configuration: the lists count only when the store is created. A
+//! region with its first epoch is still as it was created. All regions of a new member are such regions, so new members
+//! compare everything. This also needs no record, and so works with the directories of every release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,8 @@ use xxhash_rust::xxh3::Xxh3;
 /// Most bytes of [`Setup::ends`]. Members send them to each other again and again.
 const MAX_END_BYTES: usize = 64 << 10;
 
-/// What a member was created with, as far as its regions still show that, and the settings that all members should share.
+/// What a member was created with, as far as its regions still show that, and the settings that all members should
+/// share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Setup {
     /// The voters of the first regions; empty when they are not known.
@@ -28,7 +29,8 @@ pub struct Setup {
     pub split_keys: Option<Digest>,
     /// Members with different timeouts are safe (P3), but lose their leaders without need. `None` when it is not known.
     pub election_timeout: Option<Duration>,
-    /// The [digest](types::KeyGroups::digest) of its groups of keys. Members differ while a new rule reaches one after the other.
+    /// The [digest](types::KeyGroups::digest) of its groups of keys. Members differ while a new rule reaches one after
+    /// the other.
     pub groups: u64,
 }
 

@@ -59,8 +59,8 @@ impl MemberConfig {
         self.layer.as_ref().map_or(Ok(ClusterKind::Raw), AnyLayer::kind)
     }
 
-    /// The identity of the store in `engines`, which must be this member. Bootstraps empty engines, with `instance`, if the
-    /// configuration allows it.
+    /// The identity of the store in `engines`, which must be this member. Bootstraps empty engines, with `instance`, if
+    /// the configuration allows it.
     ///
     /// # Errors
     /// Engines of another member or layer, empty engines at a later start, and the engines' own.

@@ -11,8 +11,8 @@ use types::{Peer, RegionDescriptor, StoreId};
 use super::member::Member;
 use super::network::AskResponder;
 
-/// A member's way to the hosted coordinator. Only a member that is opened with `replicas` has one. The crate `coordinator`
-/// implements it. No method blocks.
+/// A member's way to the hosted coordinator. Only a member that is opened with `replicas` has one. The crate
+/// `coordinator` implements it. No method blocks.
 pub trait Coordination: Send + Sync + 'static {
     /// Answers a question that has come to `member` by [`Network::ask`](super::Network::ask).
     fn answer(&self, member: &Member, from: StoreIdent, question: Bytes, responder: AskResponder);

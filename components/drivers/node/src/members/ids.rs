@@ -2,10 +2,10 @@
 //!
 //! The counter is a key in the first region of the key space: the [reserved key](types::reserved), which users can
 //! neither read nor write. A member takes a block of ids with a compare-and-swap through that region's log. If several
-//! members expect the same value, exactly one succeeds, also when leaders change, members stop and messages are lost. The value
-//! only grows, so each block is given once. A member needs to remember nothing (D16): it only keeps a guess of the
-//! counter's value, and the unused ids of its own block. If a member does not know whether it got a block, no member uses
-//! the block, because there are enough ids.
+//! members expect the same value, exactly one succeeds, also when leaders change, members stop and messages are lost.
+//! The value only grows, so each block is given once. A member needs to remember nothing (D16): it only keeps a guess
+//! of the counter's value, and the unused ids of its own block. If a member does not know whether it got a block, no
+//! member uses the block, because there are enough ids.
 //!
 //! Ids from blocks are unique, but not in order. That is enough for the peers of a new region. A later peer of a region
 //! needs an id above those of its earlier peers (D7), so it gets the first id of a block that is taken for it.
@@ -41,8 +41,8 @@ const TRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most compare-and-swaps for one block: each fails only because another member has just taken one.
 const MAX_SWAPS: u32 = 16;
 
-/// Hands out ids from the counter that the members of a static cluster share. Never blocks and starts no thread: answers
-/// come on the store's.
+/// Hands out ids from the counter that the members of a static cluster share. Never blocks and starts no thread:
+/// answers come on the store's.
 ///
 /// It does not try again by itself when the counter's region has no leader or cannot be reached: the caller does.
 #[derive(Clone)]

@@ -1,22 +1,24 @@
 //! Who the members of a static cluster are: disks, not ids (D14).
 //!
 //! A store that has lost its disk looks like a new one, and does not know what it has promised. The other members know:
-//! each remembers the disks of the others from the day when they met, and refuses every other disk that comes under one of
-//! their ids. Three rules make sure that a lost disk is found, whichever members are there when its store comes back:
+//! each remembers the disks of the others from the day when they met, and refuses every other disk that comes under one
+//! of their ids. Three rules make sure that a lost disk is found, whichever members are there when its store comes
+//! back:
 //!
-//! - **A cluster begins when all of its members are there.** A new member takes part in nothing before all others remember its disk:
-//!   each disk that has voted is known to all others.
-//! - **A cluster that has begun takes in no new disk,** not even under an id that no member has met. The members of a cluster
-//!   from the time when they did not remember each other, 0.1.0, cannot tell such a disk from a lost one.
-//! - **A member that joins later says so,** and comes under an id that has never had a voter. It, too, takes part only when all others remember
-//!   its disk.
+//! - **A cluster begins when all of its members are there.** A new member takes part in nothing before all others
+//!   remember its disk: each disk that has voted is known to all others.
+//! - **A cluster that has begun takes in no new disk,** not even under an id that no member has met. The members of a
+//!   cluster from the time when they did not remember each other, 0.1.0, cannot tell such a disk from a lost one.
+//! - **A member that joins later says so,** and comes under an id that has never had a voter. It, too, takes part only
+//!   when all others remember its disk.
 //!
 //! Before a new member remembers another one, the two [compare](Member::compare) what they were created with.
 //!
-//! Members of one process are [introduced](introduce) together. Those of different processes tell each other their [`Card`]s
-//! and [`Setup`]s.
+//! Members of one process are [introduced](introduce) together. Those of different processes tell each other their
+//! [`Card`]s and [`Setup`]s.
 //!
-//! With `replicas`, only the first members meet in this way. The coordinator [admits](Member::admit) later members (C8).
+//! With `replicas`, only the first members meet in this way. The coordinator [admits](Member::admit) later members
+//! (C8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,8 +66,8 @@ struct Inner {
 pub struct Card {
     /// The store and its disk.
     pub ident: StoreIdent,
-    /// The stores on which its regions live. Without a store that has only learners and that it has not met: that is a member that
-    /// still joins. Its disk has not voted, because it takes no part before this member remembers it.
+    /// The stores on which its regions live. Without a store that has only learners and that it has not met: that is a
+    /// member that still joins. Its disk has not voted, because it takes no part before this member remembers it.
     pub hosts: BTreeSet<StoreId>,
     /// The other members that its configuration names.
     pub named: BTreeSet<StoreId>,
@@ -107,7 +109,8 @@ impl Card {
         self.is_new() && self.others().next().is_some()
     }
 
-    /// Whether it refuses the other as the successor of a lost disk. That says more than a difference between their lists.
+    /// Whether it refuses the other as the successor of a lost disk. That says more than a difference between their
+    /// lists.
     fn takes_for_successor(&self, other: &Self) -> bool {
         self.refuses(other) && (self.met.contains_key(&other.ident.store) || !self.hosts.is_subset(&other.hosts))
     }
@@ -171,8 +174,8 @@ impl Member {
         self.0.store.ident().store
     }
 
-    /// Whether it is out of its cluster for good: another member knows that the disk which voted under this id was another one,
-    /// or disagrees with it.
+    /// Whether it is out of its cluster for good: another member knows that the disk which voted under this id was
+    /// another one, or disagrees with it.
     pub fn is_refused(&self) -> bool {
         self.0.status.refusal().is_some()
     }
@@ -207,11 +210,12 @@ impl Member {
         if self.goes_by_membership_list() { BTreeSet::new() } else { self.card().others().collect() }
     }
 
-    /// Compares its setup with those of other members, and logs the differences. A network calls this before [`greet`](Self::greet)
-    /// and [`meet`](Self::meet), with the same cards. Members of earlier releases tell no setup. May block on the disk.
+    /// Compares its setup with those of other members, and logs the differences. A network calls this before
+    /// [`greet`](Self::greet) and [`meet`](Self::meet), with the same cards. Members of earlier releases tell no setup.
+    /// May block on the disk.
     ///
-    /// A new member [is refused](Self::is_refused) by any difference. A member that may have served is refused only when most of
-    /// its cluster differ from it: earlier releases let such clusters form, and the majority goes on.
+    /// A new member [is refused](Self::is_refused) by any difference. A member that may have served is refused only
+    /// when most of its cluster differ from it: earlier releases let such clusters form, and the majority goes on.
     pub fn compare(&self, others: &[(Card, Option<Setup>)]) {
         let own = self.card();
         let mut against = Vec::new();
@@ -298,7 +302,8 @@ impl Member {
         logged.insert(line)
     }
 
-    /// Remembers a member that runs in another process and joins the cluster. Gives its own card back. Blocks on the log engine.
+    /// Remembers a member that runs in another process and joins the cluster. Gives its own card back. Blocks on the
+    /// log engine.
     pub fn greet(&self, guest: &Card) -> Card {
         let own = self.card();
         let is_welcome = own.has_begun && guest.joins && own.is_with(guest) && !own.refuses(guest);
@@ -312,8 +317,8 @@ impl Member {
         own
     }
 
-    /// Takes the cards of members that run in other processes, as they are now. Says whether it has nothing to wait for. Blocks on the
-    /// log engine.
+    /// Takes the cards of members that run in other processes, as they are now. Says whether it has nothing to wait
+    /// for. Blocks on the log engine.
     pub fn meet(&self, cards: &[Card]) -> bool {
         if self.is_refused() || self.goes_by_membership_list() {
             return true;
@@ -393,8 +398,8 @@ impl Member {
 
 /// A member of a cluster with `replicas`.
 impl Member {
-    /// Answers a question that has come by [`Network::ask`](super::Network::ask). Does not block. The answer is `Invalid` if the
-    /// member was opened without `replicas`, unless a recovery asks.
+    /// Answers a question that has come by [`Network::ask`](super::Network::ask). Does not block. The answer is
+    /// `Invalid` if the member was opened without `replicas`, unless a recovery asks.
     pub fn answer(&self, question: Sealed<Bytes>, responder: AskResponder) {
         let (from, question) = question.unseal();
         let refusal = match self.0.status.coordination() {
@@ -430,7 +435,8 @@ impl Member {
         self.0.joins && !self.has_begun() && self.0.status.coordination().is_some()
     }
 
-    /// Says that the coordinator has recorded the member's disk. The member takes part from now on. Blocks on the log engine.
+    /// Says that the coordinator has recorded the member's disk. The member takes part from now on. Blocks on the log
+    /// engine.
     pub fn admit(&self) {
         self.remember(&[self.0.store.ident()]);
         self.0.status.set(State::Met);
@@ -451,8 +457,8 @@ impl Member {
         }
     }
 
-    /// Why a guest that comes with its card cannot join. A network asks this before it [greets](Self::greet) the guest, and has the
-    /// guest [turned away](Self::turn_away).
+    /// Why a guest that comes with its card cannot join. A network asks this before it [greets](Self::greet) the guest,
+    /// and has the guest [turned away](Self::turn_away).
     pub fn turns_away(&self, guest: &Card) -> Option<String> {
         let is_stranger = guest.joins && !guest.has_begun && self.0.store.instance_of(guest.ident.store).is_none();
         let comes_here = guest.ident.cluster == self.0.store.ident().cluster && guest.knows(self.id());
@@ -463,7 +469,8 @@ impl Member {
         })
     }
 
-    /// Any caller gets a membership list. So a founder goes on with its cards until it has begun: only they can refuse it.
+    /// Any caller gets a membership list. So a founder goes on with its cards until it has begun: only they can refuse
+    /// it.
     fn goes_by_membership_list(&self) -> bool {
         self.awaits_admission() || (self.has_begun() && self.0.status.coordinator().is_some())
     }
@@ -475,8 +482,8 @@ fn has_voter(store: &StoreHandle, host: StoreId) -> bool {
     store.regions().iter().any(|view| view.descriptor.peers.iter().any(votes_there))
 }
 
-/// Has all members that are on a network meet, each time that one has come. A member that another one [refuses](Member::is_refused)
-/// is told so, and does not belong on the network any more.
+/// Has all members that are on a network meet, each time that one has come. A member that another one
+/// [refuses](Member::is_refused) is told so, and does not belong on the network any more.
 ///
 /// Blocks on the log engines of members that meet for the first time: not to be called where messages come through.
 pub fn introduce(members: &[Member]) {

@@ -17,10 +17,11 @@ pub type AskResponder = Responder<Result<Bytes, RequestError>>;
 
 /// Connects a store with the other members.
 ///
-/// Everything that members send each other is [`Sealed`], and opens only where its sender was [introduced](super::member::introduce).
+/// Everything that members send each other is [`Sealed`], and opens only where its sender was
+/// [introduced](super::member::introduce).
 pub trait Network: Send + Sync + 'static {
-    /// Takes a store in, when it has been opened, and introduces it. What others send to it is handed to it from now on,
-    /// unless it [is refused](Member::is_refused): then it is not taken in. May block.
+    /// Takes a store in, when it has been opened, and introduces it. What others send to it is handed to it from now
+    /// on, unless it [is refused](Member::is_refused): then it is not taken in. May block.
     fn join(&self, member: Member);
 
     /// Lets a store go, before it stops. Another disk may have joined under its id meanwhile, and stays.
@@ -32,19 +33,19 @@ pub trait Network: Send + Sync + 'static {
     /// Pushes out what was sent; called once a round.
     fn flush(&self) {}
 
-    /// Takes a liveness heartbeat or its response to [`StoreHandle::receive_signal`] of a store, at once. Must not block, and may lose the
-    /// signal. Returns whether the network carries signals to this store at all. Without signals each read asks a quorum, and
-    /// no region sleeps.
+    /// Takes a liveness heartbeat or its response to [`StoreHandle::receive_signal`] of a store, at once. Must not
+    /// block, and may lose the signal. Returns whether the network carries signals to this store at all. Without
+    /// signals each read asks a quorum, and no region sleeps.
     fn signal(&self, _: StoreId, _: Sealed<Signal>) -> bool {
         false
     }
 
-    /// Takes a snapshot to a store that the log cannot help any more. Must not block: it is driven elsewhere. One that is
-    /// dropped did not arrive; networks that drop all of them leave such members behind.
+    /// Takes a snapshot to a store that the log cannot help any more. Must not block: it is driven elsewhere. One that
+    /// is dropped did not arrive; networks that drop all of them leave such members behind.
     fn carry(&self, _: StoreId, _: Sealed<Shipment>) {}
 
-    /// Carries a request to another store, at most once, and its answer back. The answer is `Undetermined` when the connection broke
-    /// after a write, and `ServerIsBusy` when the store could not be reached at all.
+    /// Carries a request to another store, at most once, and its answer back. The answer is `Undetermined` when the
+    /// connection broke after a write, and `ServerIsBusy` when the store could not be reached at all.
     fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder);
 
     /// Reads a snapshot of a region that another store leads. Only networks within a process can; the others answer
@@ -54,16 +55,16 @@ pub trait Network: Send + Sync + 'static {
         responder.respond(Err(RequestError::Invalid { reason }));
     }
 
-    /// Carries a question about the cluster to [`Member::answer`] of another member, at most once, and its answer back. Must not
-    /// block. Fails like [`call`](Self::call). A member asks before it [takes part](Member::takes_part), too.
+    /// Carries a question about the cluster to [`Member::answer`] of another member, at most once, and its answer back.
+    /// Must not block. Fails like [`call`](Self::call). A member asks before it [takes part](Member::takes_part), too.
     ///
     /// Returns whether the network carries questions at all, also before a member has joined. `replicas` needs them.
     fn ask(&self, _: StoreId, _: Sealed<Bytes>, _: AskResponder) -> bool {
         false
     }
 
-    /// Where the others reach this member, which is about to join. The membership list tells them, by [`Member::address_of`]. `None` in a
-    /// network without addresses.
+    /// Where the others reach this member, which is about to join. The membership list tells them, by
+    /// [`Member::address_of`]. `None` in a network without addresses.
     fn own_address(&self, _: StoreId) -> Option<String> {
         None
     }

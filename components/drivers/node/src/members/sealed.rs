@@ -4,8 +4,8 @@ use engine::StoreIdent;
 use store::StoreHandle;
 use types::StoreId;
 
-/// Something on its way from one member to another. It opens only at a store that has [met](super::member::introduce) its
-/// sender, and with the same disk: a [`Network`](super::Network) carries it and cannot forget to compare.
+/// Something on its way from one member to another. It opens only at a store that has [met](super::member::introduce)
+/// its sender, and with the same disk: a [`Network`](super::Network) carries it and cannot forget to compare.
 #[derive(Clone, Debug)]
 pub struct Sealed<T> {
     from: StoreIdent,
@@ -32,8 +32,8 @@ impl<T> Sealed<T> {
         Self { from, content }
     }
 
-    /// The content, for the store that it has come to; `None` when that store knows the sender by another disk, or not at
-    /// all. Does not block.
+    /// The content, for the store that it has come to; `None` when that store knows the sender by another disk, or not
+    /// at all. Does not block.
     pub fn open(self, at: &StoreHandle) -> Option<T> {
         (at.instance_of(self.from.store) == Some(self.from.instance)).then_some(self.content)
     }

@@ -11,7 +11,8 @@ use super::upgrades::Upgrades;
 use crate::error::Error;
 use crate::failure::StoreFailure;
 
-/// Called once when a member stops by itself. Must not block: the calling thread may step regions, or hold locks of the network.
+/// Called once when a member stops by itself. Must not block: the calling thread may step regions, or hold locks of the
+/// network.
 pub type OnFailure = Arc<dyn Fn(&StoreFailure) + Send + Sync>;
 
 /// The status of one member, shared with its operations. Clones are the same status.

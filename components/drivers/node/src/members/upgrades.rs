@@ -1,7 +1,8 @@
 //! Which members of a static cluster run version 0.2 or later, and so know guarded batches and reads of many keys.
 //!
-//! Such a member tells its [`Setup`](super::agreement::Setup) with each card, and earlier releases tell none. A member keeps this
-//! knowledge over a restart: otherwise it would refuse these operations for as long as another member is down.
+//! Such a member tells its [`Setup`](super::agreement::Setup) with each card, and earlier releases tell none. A member
+//! keeps this knowledge over a restart: otherwise it would refuse these operations for as long as another member is
+//! down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +34,8 @@ impl Upgrades {
         }
     }
 
-    /// Takes the upgraded members of the last run, and records all differences from them. The introductions of this run are newer.
+    /// Takes the upgraded members of the last run, and records all differences from them. The introductions of this run
+    /// are newer.
     pub(crate) fn keep(&self, recorded: &BTreeSet<StoreId>, record: RecordUpgrade) {
         let mut slot = self.record.lock();
         let met = self.known.read().clone();

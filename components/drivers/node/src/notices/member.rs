@@ -1,5 +1,5 @@
-//! A member's way to the stores, for its watches of raw keys. A poll travels as a layer's call that names no region, so every
-//! [`Network`](crate::members::Network) carries it.
+//! A member's way to the stores, for its watches of raw keys. A poll travels as a layer's call that names no region, so
+//! every [`Network`](crate::members::Network) carries it.
 
 use std::sync::Arc;
 use std::time::Duration;

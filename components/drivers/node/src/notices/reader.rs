@@ -1,8 +1,9 @@
-//! The reader of a watch of raw keys (W17). It polls each store that leads a part of its range, and reads the keys that they name.
+//! The reader of a watch of raw keys (W17). It polls each store that leads a part of its range, and reads the keys that
+//! they name.
 //!
 //! Invariants:
-//! - A value is read after its notice, and only when the caller wants the next item. So no value is older than one that came before,
-//!   or than a scan that the caller has made for an earlier rescan.
+//! - A value is read after its notice, and only when the caller wants the next item. So no value is older than one that
+//!   came before, or than a scan that the caller has made for an earlier rescan.
 //! - The reader never waits in silence for a part of the range without a leader: it ends with an error at its timeout.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -44,7 +45,8 @@ pub enum Notice {
         /// Its value at a moment after the write; `None` if it has none.
         value: Option<Bytes>,
     },
-    /// Any key of this range may have changed. Forget your copy of the range, and scan it before you take the next notice.
+    /// Any key of this range may have changed. Forget your copy of the range, and scan it before you take the next
+    /// notice.
     Rescan(KeyRange),
 }
 

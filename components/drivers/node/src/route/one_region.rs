@@ -16,8 +16,8 @@ use crate::serve::request::{RegionRequest, RegionResponse};
 pub struct OneRegion(pub(crate) Routing);
 
 impl OneRegion {
-    /// Has the region that holds `key` serve the request that `build` makes for the region's range. Returns the range of the region
-    /// that was asked last. A write with an unknown outcome is not sent again.
+    /// Has the region that holds `key` serve the request that `build` makes for the region's range. Returns the range
+    /// of the region that was asked last. A write with an unknown outcome is not sent again.
     pub fn request<'a>(
         &'a self,
         key: Bytes,

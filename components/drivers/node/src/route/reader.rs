@@ -193,8 +193,8 @@ async fn next_piece(
     Ok(pairs)
 }
 
-/// Lets the thread's other tasks run now and then. A read under a lease never waits, and a task that reads until another task
-/// has written would keep that task from running.
+/// Lets the thread's other tasks run now and then. A read under a lease never waits, and a task that reads until
+/// another task has written would keep that task from running.
 async fn share_thread() {
     thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
     let reads = READS.replace(READS.get().wrapping_add(1));

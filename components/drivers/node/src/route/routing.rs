@@ -1,6 +1,7 @@
 //! Takes one request to the leader of its region, and retries it when that is harmless.
 //!
-//! A member finds the regions that it holds in its store's own table. Only the other regions need a cache and the coordinator.
+//! A member finds the regions that it holds in its store's own table. Only the other regions need a cache and the
+//! coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +127,8 @@ impl Routing {
         Ok(self.retry(Seek::At(key), deadline, OnUnknown::RetryRead, false, ask).await?.1)
     }
 
-    /// Refuses a request that a member of the region may not know. An earlier release stops at an unknown command in its log.
+    /// Refuses a request that a member of the region may not know. An earlier release stops at an unknown command in
+    /// its log.
     fn check_upgraded(&self, region: &RegionDescriptor, request: &RegionRequest) -> Result<(), Error> {
         let operation = match request {
             RegionRequest::Write(Command { kind: Some(command::Kind::Guarded(_)) }) => "a guarded batch",
@@ -160,7 +162,8 @@ impl Routing {
             let found = match view {
                 Some(RegionView { descriptor, leader: Some(leader), peer, .. }) => {
                     let route = Route { region: descriptor, peer: if asks_replica { peer } else { leader } };
-                    // A replica that cannot serve takes turns with the leader. Only the replica may be able to give a snapshot.
+                    // A replica that cannot serve takes turns with the leader. Only the replica may be able to give a
+                    // snapshot.
                     asks_replica = self.replica_read && !(asks_replica && leader_can_serve);
                     Ok((route, Source::OwnPeer))
                 }
@@ -284,8 +287,8 @@ impl Routing {
     }
 }
 
-/// The wanted region, from a store's own table. In static mode every member has every region. During a split, a part of the range
-/// may be missing for a moment.
+/// The wanted region, from a store's own table. In static mode every member has every region. During a split, a part of
+/// the range may be missing for a moment.
 pub(crate) fn find(store: &StoreHandle, seek: Seek<'_>) -> Option<RegionView> {
     match seek {
         Seek::At(key) => store.region_at(key),

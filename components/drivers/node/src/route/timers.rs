@@ -1,4 +1,5 @@
-//! Waiting for a moment, without an asynchronous runtime. A thread or the simulator wakes the sleepers by [`Timers::beat`].
+//! Waiting for a moment, without an asynchronous runtime. A thread or the simulator wakes the sleepers by
+//! [`Timers::beat`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use types::Instant;
 /// How often a thread calls [`Timers::beat`] while operations wait. Waits are rounded up to it.
 pub const RESOLUTION: Duration = Duration::from_millis(5);
 
-/// The waits of a store's operations. The driver of an attached store calls [`beat`](Self::beat). Clones are the same timers.
+/// The waits of a store's operations. The driver of an attached store calls [`beat`](Self::beat). Clones are the same
+/// timers.
 #[derive(Clone)]
 pub struct Timers {
     clock: Arc<dyn Clock>,
@@ -65,8 +67,8 @@ impl Timers {
         self.waiting.lock().sleepers.first_key_value().map(|((moment, _), _)| *moment)
     }
 
-    /// How long the driver's thread may pause before its next beat; `None` until it is notified. While new sleepers come, the pause
-    /// is the resolution, so that they need not notify the thread.
+    /// How long the driver's thread may pause before its next beat; `None` until it is notified. While new sleepers
+    /// come, the pause is the resolution, so that they need not notify the thread.
     #[doc(hidden)]
     pub fn pause(&self) -> Option<Duration> {
         let mut waiting = self.waiting.lock();

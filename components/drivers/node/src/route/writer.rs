@@ -91,8 +91,8 @@ impl Writer {
         Operation::new(async move { propose(&routing, apply::build::batch(batch.operations)).await.map(drop) })
     }
 
-    /// Applies operations atomically if all guards hold. All keys must lie in one region. `ttls_ms` is empty, or has the
-    /// time to live of each put.
+    /// Applies operations atomically if all guards hold. All keys must lie in one region. `ttls_ms` is empty, or has
+    /// the time to live of each put.
     pub fn guarded(&self, guards: Vec<Guard>, operations: Vec<KeyOperation>, ttls_ms: Vec<u64>) -> Operation<()> {
         let applied = self.command(apply::build::with_ttls(apply::build::guarded(guards.clone(), operations), ttls_ms));
         Operation::new(async move {
@@ -186,7 +186,8 @@ impl Writer {
         })
     }
 
-    /// Moves the peers of all regions from store `from` to store `to`. Each region has the whole timeout. May be repeated.
+    /// Moves the peers of all regions from store `from` to store `to`. Each region has the whole timeout. May be
+    /// repeated.
     pub fn replace(&self, from: StoreId, to: StoreId) -> Operation<()> {
         let routing = self.routing.clone();
         Operation::new(async move {
@@ -195,7 +196,8 @@ impl Writer {
                 let build = |_: &RegionDescriptor| Ok(RegionRequest::Replace { from, to });
                 let (_, response) = routing.request(seek, routing.deadline(), OnUnknown::RetryChange, build).await?;
                 let RegionResponse::Replaced(region) = response else { return Err(unexpected(&response)) };
-                // The answer has the range of the region after the change. A part that was split off before is still to do.
+                // The answer has the range of the region after the change. A part that was split off before is still to
+                // do.
                 if seek.fits(&region.range) {
                     walk.advance(&region.range, None);
                 }

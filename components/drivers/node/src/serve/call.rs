@@ -14,8 +14,8 @@ pub struct Call {
     pub header: RequestHeader,
     /// What the client wants.
     pub request: Request,
-    /// When the client stops waiting, by [the store's clock](store::StoreHandle::now). A write or read whose turn comes later is
-    /// refused as busy.
+    /// When the client stops waiting, by [the store's clock](store::StoreHandle::now). A write or read whose turn comes
+    /// later is refused as busy.
     pub deadline: Option<Instant>,
     /// Whether a follower or a learner may serve a read.
     pub replica_read: bool,

@@ -1,7 +1,7 @@
 //! The one entrance for requests to a region. The gRPC service, embedded stores and the simulator all call [`serve`].
 //!
-//! Each of them turns its own form of a request into a [`Call`], and the [`Response`] into its own form of an answer. A new kind of
-//! request is one variant of [`Request`], one of [`Response`], and one arm in [`serve`].
+//! Each of them turns its own form of a request into a [`Call`], and the [`Response`] into its own form of an answer. A
+//! new kind of request is one variant of [`Request`], one of [`Response`], and one arm in [`serve`].
 //!
 //! Invariants:
 //! - Each call is answered exactly once. If the store stops first, the answer is `Undetermined`.
@@ -18,10 +18,11 @@ use types::{RequestError, RequestHeader, Responder};
 
 pub use call::{Admin, Call, Request, Response};
 
-/// Serves a call at this store. `reply` gets the result within this function, or later on a thread of the store, and must not
-/// block.
+/// Serves a call at this store. `reply` gets the result within this function, or later on a thread of the store, and
+/// must not block.
 ///
-/// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`]. Only `Undetermined` leaves the outcome open.
+/// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`]. Only `Undetermined` leaves the outcome
+/// open.
 pub fn serve(store: &StoreHandle, call: Call, reply: impl FnOnce(Result<Response, RequestError>) + Send + 'static) {
     let Call { header, request, deadline, replica_read, budget } = call;
     match request {

@@ -1,7 +1,7 @@
 //! A store's first start: its identity and its first regions. A crash is harmless at each step (D14).
 //!
-//! The order is: one batch of the state engine, a flush fence, one synced batch of the log engine that ends with the ident.
-//! If the log engine has no ident, the next start begins again. If it has one, the store is complete.
+//! The order is: one batch of the state engine, a flush fence, one synced batch of the log engine that ends with the
+//! ident. If the log engine has no ident, the next start begins again. If it has one, the store is complete.
 
 pub mod layout;
 
@@ -35,8 +35,8 @@ pub fn bootstrap(engines: &Engines, ident: StoreIdent, regions: &[RegionDescript
     make(engines, ident, regions, Content::Nothing)
 }
 
-/// [`bootstrap`] of a store whose regions hold data from the beginning: keys and values of column family `default`. They are
-/// there with the regions or not at all, and take the place of what an interrupted call left.
+/// [`bootstrap`] of a store whose regions hold data from the beginning: keys and values of column family `default`.
+/// They are there with the regions or not at all, and take the place of what an interrupted call left.
 ///
 /// # Errors
 /// As [`bootstrap`].
@@ -49,11 +49,12 @@ pub fn bootstrap_holding(
     make(engines, ident, regions, Content::Data(data))
 }
 
-/// [`bootstrap`] of the store that founds a cluster with a hosted coordinator. One of the regions is the system region. Its first
-/// records and the store's membership list are there with the regions, or not at all (C3).
+/// [`bootstrap`] of the store that founds a cluster with a hosted coordinator. One of the regions is the system region.
+/// Its first records and the store's membership list are there with the regions, or not at all (C3).
 ///
 /// # Errors
-/// As [`bootstrap`]; [`StoreError::SystemRegion`] unless the regions have exactly one system region, which [`check_birth`] accepts.
+/// As [`bootstrap`]; [`StoreError::SystemRegion`] unless the regions have exactly one system region, which
+/// [`check_birth`] accepts.
 pub fn bootstrap_system(
     engines: &Engines,
     ident: StoreIdent,
@@ -120,7 +121,8 @@ fn make(
         flush_fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
     }
     fail_point!("bootstrap-fenced");
-    // After the flush fence: with the identity in L the store counts as complete, so S must keep its regions from then on (D14).
+    // After the flush fence: with the identity in L the store counts as complete, so S must keep its regions from then
+    // on (D14).
     engines.log.write(log_batch, Durability::Synced)?;
     fail_point!("bootstrap-log-written");
     Ok(())
@@ -137,8 +139,8 @@ fn own_peers(store: StoreId, regions: &[RegionDescriptor]) -> Result<Vec<PeerId>
     regions.iter().map(peer).collect()
 }
 
-/// Without an ident in L, S may hold nothing but what an interrupted bootstrap left: regions that have applied nothing, and
-/// where regions begin with data, data.
+/// Without an ident in L, S may hold nothing but what an interrupted bootstrap left: regions that have applied nothing,
+/// and where regions begin with data, data.
 fn refuse_foreign_state(engines: &Engines, with_data: bool) -> Result<(), StoreError> {
     let used = |cause: String| Err(StoreError::Ident { cause });
     for region in meta::read_regions(&*engines.state)? {

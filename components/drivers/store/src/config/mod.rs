@@ -31,8 +31,8 @@ pub struct StoreConfig {
     pub messages_per_round: usize,
     /// Most messages that wait for one region; raft messages beyond are dropped, requests refused as busy.
     pub mailbox_capacity: usize,
-    /// Most bytes of appends, writes and committed entries that wait for the engines, in all regions together. At the bound appends
-    /// are dropped, and writes are refused as busy.
+    /// Most bytes of appends, writes and committed entries that wait for the engines, in all regions together. At the
+    /// bound appends are dropped, and writes are refused as busy.
     pub max_unwritten_bytes: u64,
     /// Bytes in the entry caches of all regions from which on a leader keeps no entries in memory for members that lag.
     pub max_cached_entry_bytes: u64,
@@ -46,13 +46,13 @@ pub struct StoreConfig {
     pub max_unflushed_log_bytes: u64,
     /// Age of the oldest unflushed round at which a flush is forced.
     pub max_unflushed_age: Duration,
-    /// Most deletions of one region's log that wait for the flush watermark, from 2. With fewer than the region has between two
-    /// flushes, entries stay for one more flush.
+    /// Most deletions of one region's log that wait for the flush watermark, from 2. With fewer than the region has
+    /// between two flushes, entries stay for one more flush.
     pub max_deferred_deletions: usize,
     /// How much of the disk is kept back for what the store itself has to write.
     pub reserve: Reserve,
-    /// Whether the regions refuse what makes their data grow once the rest of the disk is taken. For a store whose records are
-    /// few and small, a coordinator's, what is kept back lasts.
+    /// Whether the regions refuse what makes their data grow once the rest of the disk is taken. For a store whose
+    /// records are few and small, a coordinator's, what is kept back lasts.
     pub refuses_growth: bool,
     /// How long an operation waits for others to share its flush (D4).
     pub fence_wait: Duration,
@@ -97,7 +97,8 @@ impl Default for StoreConfig {
 }
 
 impl StoreConfig {
-    /// The same settings with the threads for so many processor cores. The default has the threads for up to four cores.
+    /// The same settings with the threads for so many processor cores. The default has the threads for up to four
+    /// cores.
     #[must_use]
     pub fn with_cores(mut self, cores: usize) -> Self {
         self.raft_pollers = (cores / 4).clamp(1, 8);
@@ -120,8 +121,9 @@ impl StoreConfig {
         self.regions_per_round.div_ceil(sharing)
     }
 
-    /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region.
-    /// Returns a warning if a size was larger. Such a size is not refused, because earlier releases started with it.
+    /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its
+    /// region. Returns a warning if a size was larger. Such a size is not refused, because earlier releases started
+    /// with it.
     pub fn fit_to_transport(&mut self) -> Option<String> {
         let region = &mut self.region;
         let most = MAX_APPEND_BYTES as u64;

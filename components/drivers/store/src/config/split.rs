@@ -25,8 +25,8 @@ pub struct SplitConfig {
     pub busy_bytes_per_second: u64,
     /// How many times one after the other a region must be found busy before it is cut.
     pub busy_checks: u32,
-    /// How long nothing must have happened in a region and its left neighbour before the region ends in the neighbour, if both
-    /// are small. Zero where a coordinator plans merges, or none are wanted.
+    /// How long nothing must have happened in a region and its left neighbour before the region ends in the neighbour,
+    /// if both are small. Zero where a coordinator plans merges, or none are wanted.
     pub merge_quiet_after: Duration,
 }
 

@@ -11,7 +11,8 @@ use types::Instant;
 pub(crate) struct GarbageWatch(Mutex<Option<(BlobGarbage, Instant)>>);
 
 impl GarbageWatch {
-    /// Notes what the engine tells. Beside an obstacle a deleted file is no progress: a file of garbage alone needs no collection.
+    /// Notes what the engine tells. Beside an obstacle a deleted file is no progress: a file of garbage alone needs no
+    /// collection.
     pub(crate) fn note(&self, garbage: Option<BlobGarbage>, now: Instant) {
         let mut seen = self.0.lock();
         *seen = garbage.map(|garbage| match *seen {

@@ -10,7 +10,8 @@ use types::{InstanceId, StoreId, planted};
 /// What is remembered of other stores: which life of each was met first.
 pub(crate) struct Instances {
     known: RwLock<BTreeMap<StoreId, InstanceId>>,
-    /// Held while some are written, so that of two lives that come at once one is remembered. Readers do not wait for that.
+    /// Held while some are written, so that of two lives that come at once one is remembered. Readers do not wait for
+    /// that.
     writing: Mutex<()>,
     /// Spares each message the lock, in a cluster that never had a recovery.
     has_bans: AtomicBool,

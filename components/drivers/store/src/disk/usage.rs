@@ -18,12 +18,12 @@ use crate::liveness::Liveness;
 /// What a byte of the log may come to on the disk: itself, and later the same in the state engine.
 const BYTES_PER_BYTE_LOGGED: u64 = 2;
 
-/// Entries take at most one in so many bytes of their space at a time. Their copies in both engines count as backlog too, and the
-/// state engine gets its copies later.
+/// Entries take at most one in so many bytes of their space at a time. Their copies in both engines count as backlog
+/// too, and the state engine gets its copies later.
 const SHARE_OF_ENTRY_SPACE: u64 = 4 * BYTES_PER_BYTE_LOGGED;
 
-/// After their compactions, the logs of all busy regions take at most one in so many bytes of the log engine's memtable. A flush
-/// writes these entries a second time (D5).
+/// After their compactions, the logs of all busy regions take at most one in so many bytes of the log engine's
+/// memtable. A flush writes these entries a second time (D5).
 const SHARE_OF_MEMTABLE: u64 = 8;
 
 /// A store's disk at the last check.
@@ -122,7 +122,8 @@ impl DiskWatch {
         self.log_share.load(Ordering::Relaxed)
     }
 
-    /// Divides the space for logs among the regions that are awake. Followers count too: their leaders' stores are about as busy.
+    /// Divides the space for logs among the regions that are awake. Followers count too: their leaders' stores are
+    /// about as busy.
     pub(crate) fn share_log(&self) {
         let Env { engines, config, metrics, .. } = &*self.env;
         let all = engines.log.memtable_bytes().min(config.max_unflushed_log_bytes) / SHARE_OF_MEMTABLE;
@@ -152,8 +153,8 @@ impl DiskWatch {
         spend(&self.for_entries, bytes);
     }
 
-    /// Checks the disk, and renews the space for entries. On a full disk a check after a write does not renew it: the state engine
-    /// has not got those entries yet.
+    /// Checks the disk, and renews the space for entries. On a full disk a check after a write does not renew it: the
+    /// state engine has not got those entries yet.
     pub(crate) fn begin_pass(&self) {
         self.refresh();
         let last = self.last.lock();
@@ -165,7 +166,8 @@ impl DiskWatch {
         let before = self.usage();
         self.measure();
         if self.usage() != before {
-            // After the new usage is stored: a woken peer reads it, and tells its leader or transfers its leadership (D18).
+            // After the new usage is stored: a woken peer reads it, and tells its leader or transfers its leadership
+            // (D18).
             self.liveness.wake_all();
         }
     }
@@ -260,8 +262,8 @@ impl DiskWatch {
         left.min(left.saturating_add(self.env.config.reserve.for_compactions(status.capacity)) / 2)
     }
 
-    /// Whether a file of so many bytes may be written for a while: what moves a region away from a full disk may take half of
-    /// what is kept back.
+    /// Whether a file of so many bytes may be written for a while: what moves a region away from a full disk may take
+    /// half of what is kept back.
     pub(crate) fn fits_temporary_file(&self, bytes: u64) -> bool {
         let Some(DiskSpace { capacity, available }) = self.env.engines.disk.space() else { return true };
         bytes.saturating_add(self.env.config.reserve.of(capacity) / 2) <= available

@@ -138,7 +138,8 @@ impl Watermark {
 /// Most marks of an [`UnflushedLog`]. Its size is too high by about one part in so many of its bound.
 const LOG_MARKS: usize = 16;
 
-/// The size of the log behind the watermark (D5). Places in the log are counts of the bytes that the log engine has written.
+/// The size of the log behind the watermark (D5). Places in the log are counts of the bytes that the log engine has
+/// written.
 #[derive(Default)]
 pub(crate) struct UnflushedLog {
     start: u64,
@@ -169,9 +170,9 @@ const FENCE_FLUSHES: usize = 100;
 
 /// Waits until the rounds are durable (D4): flushes and reads the watermark, until each writer's is there.
 ///
-/// The rounds must be written already. A flush makes everything durable that was written before it, so one is enough nearly
-/// always; but RocksDB was seen to let a flush return while another one, of the same memtables, had yet to show what
-/// it had written. So it is read, and asked for again.
+/// The rounds must be written already. A flush makes everything durable that was written before it, so one is enough
+/// nearly always; but RocksDB was seen to let a flush return while another one, of the same memtables, had yet to show
+/// what it had written. So it is read, and asked for again.
 ///
 /// # Errors
 /// The engine's, or `Corruption` when flushes do not move the watermark.

@@ -63,8 +63,8 @@ impl Stepper {
         StoreHandle::new(Arc::clone(&self.parts))
     }
 
-    /// Lets one tick pass. The regions' work waits for [`step`](Self::step), and a region gets no further tick before that.
-    /// Leases are safe only if two ticks are at least `StoreConfig::tick` apart by the store's clock.
+    /// Lets one tick pass. The regions' work waits for [`step`](Self::step), and a region gets no further tick before
+    /// that. Leases are safe only if two ticks are at least `StoreConfig::tick` apart by the store's clock.
     pub fn tick(&mut self) {
         self.parts.liveness.tick();
         self.parts.layers.tick();
@@ -72,7 +72,8 @@ impl Stepper {
         self.parts.notices.tick();
     }
 
-    /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.
+    /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual
+    /// time.
     ///
     /// # Panics
     /// When there is no such poller.
@@ -80,8 +81,8 @@ impl Stepper {
         self.raft[poller].set_busy(is_busy);
     }
 
-    /// One round of each raft poller, of each log writer and of each apply poller, and a job of each other part. False when
-    /// there was nothing to do.
+    /// One round of each raft poller, of each log writer and of each apply poller, and a job of each other part. False
+    /// when there was nothing to do.
     pub fn step(&mut self) -> bool {
         let mut stepped = false;
         for poller in 0..self.raft.len() {
@@ -110,8 +111,8 @@ impl Stepper {
         self.parts.reads.step(|error| self.parts.supervisor.fail(error))
     }
 
-    /// Whether anything waits for the lifecycle's queue or is on its way through it. It may have to wait for a flush fence, see
-    /// [`lifecycle_due`](Self::lifecycle_due), or for another poller.
+    /// Whether anything waits for the lifecycle's queue or is on its way through it. It may have to wait for a flush
+    /// fence, see [`lifecycle_due`](Self::lifecycle_due), or for another poller.
     pub fn has_lifecycle_work(&self) -> bool {
         self.lifecycle.has_work()
     }
@@ -180,8 +181,8 @@ impl Stepper {
         self.parts.router.raft().poll_picking(&mut self.raft[poller], pick)
     }
 
-    /// The same round with a pause between its steps and its write, as a thread has during its fsync. The regions have announced
-    /// their changes by then, and `meanwhile` may step the parts that have their own threads.
+    /// The same round with a pause between its steps and its write, as a thread has during its fsync. The regions have
+    /// announced their changes by then, and `meanwhile` may step the parts that have their own threads.
     ///
     /// # Panics
     /// When there is no such poller.
@@ -208,14 +209,15 @@ impl Stepper {
         self.bystanders().step_apply(poller, pick)
     }
 
-    /// Lets a region take only half of its messages at a time. The others come in a later pass or round, as if another thread had
-    /// sent them meanwhile.
+    /// Lets a region take only half of its messages at a time. The others come in a later pass or round, as if another
+    /// thread had sent them meanwhile.
     pub fn halve_raft_inboxes(&mut self) {
         self.raft.iter_mut().for_each(RaftPoller::halve_inboxes);
     }
 
-    /// Makes two steps of each round of apply: the write, and then the answers and reports. Readers see the data between the
-    /// two, as they do beside a thread. Has no effect with several apply pollers, whose reports could overtake each other.
+    /// Makes two steps of each round of apply: the write, and then the answers and reports. Readers see the data
+    /// between the two, as they do beside a thread. Has no effect with several apply pollers, whose reports could
+    /// overtake each other.
     pub fn halve_apply_rounds(&mut self) {
         if let [poller] = &mut self.apply[..] {
             poller.stop_halfway();

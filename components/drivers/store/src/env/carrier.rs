@@ -7,8 +7,8 @@ use types::{Responder, StoreId};
 /// Told `Some` when a snapshot arrived, `None` when it did not.
 pub type DeliveryResponder = Responder<Option<()>>;
 
-/// Carries snapshots to other stores, beside the [`Outbox`](crate::Outbox) that carries messages: on a stream of their own,
-/// with flow control.
+/// Carries snapshots to other stores, beside the [`Outbox`](crate::Outbox) that carries messages: on a stream of their
+/// own, with flow control.
 pub trait SnapshotCarrier: Send + Sync + 'static {
     /// Transfers a snapshot to its receiver. Must not block: the transfer runs elsewhere, and ends with
     /// [`Shipment::end`].

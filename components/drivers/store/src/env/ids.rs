@@ -11,11 +11,12 @@ pub type SplitIdsAnswer = Vec<NewRegionIds>;
 /// as the store: an implementation that needs the store's handle holds a
 /// [`WeakStoreHandle`](crate::WeakStoreHandle).
 pub trait SplitIds: Send + Sync + 'static {
-    /// Asks for the ids of `count` new regions that are to be cut off from `region`, each with a peer beside each of its.
+    /// Asks for the ids of `count` new regions that are to be cut off from `region`, each with a peer beside each of
+    /// its.
     ///
-    /// Must not block: it is called on the store's threads and on those of its users. The answer may come on any thread,
-    /// at once or much later; nothing (also by dropping the responder) means that there are none now, and the store asks
-    /// again later. Ids that are not used in the end are lost.
+    /// Must not block: it is called on the store's threads and on those of its users. The answer may come on any
+    /// thread, at once or much later; nothing (also by dropping the responder) means that there are none now, and the
+    /// store asks again later. Ids that are not used in the end are lost.
     fn ask(&self, region: &RegionDescriptor, count: usize, responder: Responder<Option<SplitIdsAnswer>>);
 
     /// Asks for the id of a new peer of `region`. Answers like [`ask`](Self::ask).

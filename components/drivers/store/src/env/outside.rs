@@ -35,13 +35,14 @@ pub trait Outbox: Send + Sync + 'static {
     fn send(&self, message: RegionMessage) -> bool;
     /// Sends the queued messages. Called once a round.
     fn flush(&self);
-    /// Sends a liveness heartbeat or its response at once, ahead of the queued messages. The signal may get lost. Returns false
-    /// if signals never reach this store, for example because the store runs an earlier release: regions then keep their
-    /// heartbeats.
+    /// Sends a liveness heartbeat or its response at once, ahead of the queued messages. The signal may get lost.
+    /// Returns false if signals never reach this store, for example because the store runs an earlier release: regions
+    /// then keep their heartbeats.
     fn signal(&self, _: Signal) -> bool {
         false
     }
-    /// Whether another store understands the log entries and messages of merges. An older build stops when it meets such an entry.
+    /// Whether another store understands the log entries and messages of merges. An older build stops when it meets
+    /// such an entry.
     fn understands_merges(&self, _store: StoreId) -> bool {
         true
     }
@@ -49,8 +50,9 @@ pub trait Outbox: Send + Sync + 'static {
 
 /// Gets the events of a store, on the thread of the event. Implementations must return at once.
 pub trait StoreObserver: Send + Sync + 'static {
-    /// A region's role, leader, term or descriptor changed, or it is new on this store. The report of a split may come from a log
-    /// writer's thread, and then after a newer report of the same region: the store's table has the present view.
+    /// A region's role, leader, term or descriptor changed, or it is new on this store. The report of a split may come
+    /// from a log writer's thread, and then after a newer report of the same region: the store's table has the present
+    /// view.
     fn region_changed(&self, view: &RegionView);
     /// This store no longer serves a region, because its peer was removed.
     fn region_gone(&self, _: RegionId) {}

@@ -1,4 +1,5 @@
-//! Notes for each watcher which regions have changed. A watcher that does not read costs one note for each region, and delays no poller.
+//! Notes for each watcher which regions have changed. A watcher that does not read costs one note for each region, and
+//! delays no poller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};

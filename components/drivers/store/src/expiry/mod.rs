@@ -1,7 +1,8 @@
 //! Raw keys that expire: whether TTL is on, the time, and the entries that delete keys (X3 to X7).
 //!
 //! Invariants:
-//! - Only an entry of the log deletes a key, and apply compares the stored end. So all that is read here is only a hint.
+//! - Only an entry of the log deletes a key, and apply compares the stored end. So all that is read here is only a
+//!   hint.
 //! - No entry with a time is proposed before all stores are ready for it.
 //! - A store that is not ready pays one flag for each tick, and one for each read.
 //!

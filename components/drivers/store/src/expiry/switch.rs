@@ -14,7 +14,8 @@ use types::{ClusterKind, Instant, RequestError, StoreId, planted};
 use crate::env::Env;
 use crate::error::StoreError;
 
-/// For so long a TTL gets "busy" because of one missing store, and only then the store's name. The store may just have started.
+/// For so long a TTL gets "busy" because of one missing store, and only then the store's name. The store may just have
+/// started.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Gives the stores of the cluster that were not removed; `None` while they are not known. Must not block.

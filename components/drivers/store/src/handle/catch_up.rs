@@ -1,11 +1,11 @@
 //! Finds out when a started store has caught up with the leaders of its regions.
 //!
-//! A follower cannot see how far it is behind: a heartbeat tells only commits that the follower has, and a snapshot may wait in
-//! its leader's queue for minutes. So each follower asks for the grant of a read (V6). The grant comes when the follower has
-//! applied all that the leader had committed. No data are read.
+//! A follower cannot see how far it is behind: a heartbeat tells only commits that the follower has, and a snapshot may
+//! wait in its leader's queue for minutes. So each follower asks for the grant of a read (V6). The grant comes when the
+//! follower has applied all that the leader had committed. No data are read.
 //!
-//! The check follows keys, and not regions. Regions may have split and merged while the store was away, and the peers of missed
-//! splits appear only after the snapshot of their parent.
+//! The check follows keys, and not regions. Regions may have split and merged while the store was away, and the peers
+//! of missed splits appear only after the snapshot of their parent.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -39,8 +39,8 @@ pub struct Backlog {
 pub struct CatchUp {
     store: StoreHandle,
     open: VecDeque<Part>,
-    /// When a snapshot was last seen on its way here, or a region was found to have lost keys; at the earliest, when the
-    /// check began.
+    /// When a snapshot was last seen on its way here, or a region was found to have lost keys; at the earliest, when
+    /// the check began.
     last_change: Instant,
 }
 
@@ -89,8 +89,8 @@ impl CatchUp {
         self.open.is_empty()
     }
 
-    /// What the store waits for; `None` if it has caught up as far as it can. A region without a quorum has no leader to catch
-    /// up with, and a full disk takes no entries: both count again when that is over.
+    /// What the store waits for; `None` if it has caught up as far as it can. A region without a quorum has no leader
+    /// to catch up with, and a full disk takes no entries: both count again when that is over.
     pub fn backlog(&self) -> Option<Backlog> {
         if self.is_over() || self.store.disk().is_full {
             return None;

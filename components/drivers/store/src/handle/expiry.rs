@@ -19,13 +19,14 @@ pub struct ExpiryStatus {
 }
 
 impl StoreHandle {
-    /// Tells the store which stores must be ready before TTL is on (X7). Call it once, before the store runs. Without a census, only
-    /// the members of the store's own regions count, which is right for a static cluster.
+    /// Tells the store which stores must be ready before TTL is on (X7). Call it once, before the store runs. Without a
+    /// census, only the members of the store's own regions count, which is right for a static cluster.
     pub fn attach_census(&self, census: Census) {
         self.parts.expiry.switch.attach(census);
     }
 
-    /// Whether the store still reads its census. An open cluster does, also while it takes a TTL: further stores may join.
+    /// Whether the store still reads its census. An open cluster does, also while it takes a TTL: further stores may
+    /// join.
     pub fn needs_census(&self) -> bool {
         let switch = &self.parts.expiry.switch;
         switch.is_ready() && !switch.is_on()
@@ -34,7 +35,8 @@ impl StoreHandle {
     /// Checks that the store takes keys with a time to live.
     ///
     /// # Errors
-    /// `Invalid` with the setting and a store that lacks it. `ServerIsBusy` while that store may only not have answered yet.
+    /// `Invalid` with the setting and a store that lacks it. `ServerIsBusy` while that store may only not have answered
+    /// yet.
     pub fn check_ttl(&self) -> Result<(), RequestError> {
         self.parts.expiry.switch.check()
     }

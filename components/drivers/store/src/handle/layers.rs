@@ -30,11 +30,12 @@ impl<L: Layer> LayerHandle<L> {
         &self.layer
     }
 
-    /// Has the layer serve a request, if this store leads the region or the call [is for the store](Call::is_for_store). The answer may
-    /// come within this call. The deadline is a moment of [the store's clock](StoreHandle::now).
+    /// Has the layer serve a request, if this store leads the region or the call [is for the
+    /// store](Call::is_for_store). The answer may come within this call. The deadline is a moment of [the store's
+    /// clock](StoreHandle::now).
     ///
-    /// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`], and `Invalid` in a cluster of another kind. Only
-    /// `Undetermined` leaves the outcome open.
+    /// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`], and `Invalid` in a cluster of another
+    /// kind. Only `Undetermined` leaves the outcome open.
     pub fn call(&self, call: Call<L::Request>, responder: Responder<Result<L::Answer, RequestError>>) {
         self.call_within(call, None, responder);
     }
@@ -56,7 +57,8 @@ impl<L: Layer> LayerHandle<L> {
         store.call_layer(L::NAME, call.map(work), budget);
     }
 
-    /// The layer's memory of each region that the store leads, and that has had a request in this tenure. This wakes no region.
+    /// The layer's memory of each region that the store leads, and that has had a request in this tenure. This wakes no
+    /// region.
     pub fn memories(&self) -> Vec<(RegionId, Arc<L::Memory>)> {
         let memories = self.store.upgrade().map(|store| store.parts.layers.memories()).unwrap_or_default();
         memories.into_iter().filter_map(|(region, memory)| Some((region, memory.downcast().ok()?))).collect()
@@ -95,8 +97,8 @@ impl StoreHandle {
         self.parts.env.kind.get()
     }
 
-    /// Gives the store its layer. The layer serves when the store's [kind](Self::kind) has the layer's name. Before this call, a store
-    /// that is not raw splits no region.
+    /// Gives the store its layer. The layer serves when the store's [kind](Self::kind) has the layer's name. Before
+    /// this call, a store that is not raw splits no region.
     ///
     /// # Panics
     /// When the store has a layer already.
@@ -117,8 +119,9 @@ impl StoreHandle {
         self.parts.env.taps.add(tap);
     }
 
-    /// [`LayerHandle::call`] for a caller that does not know the layer's type: request and answer are in the layer's encoding.
-    /// Without a layer, a call [for the store](Call::is_for_store) is a [poll for notices](Self::poll_notices).
+    /// [`LayerHandle::call`] for a caller that does not know the layer's type: request and answer are in the layer's
+    /// encoding. Without a layer, a call [for the store](Call::is_for_store) is a [poll for
+    /// notices](Self::poll_notices).
     pub fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
         match self.parts.layers.encoded() {
             Some(serve) => serve(call, responder),
@@ -127,14 +130,14 @@ impl StoreHandle {
         }
     }
 
-    /// Answers a poll of a watch of raw keys, when the watch has news, or after a second (W17). Request and answer are the encoded
-    /// messages `NoticePoll` and `NoticeAnswer`.
+    /// Answers a poll of a watch of raw keys, when the watch has news, or after a second (W17). Request and answer are
+    /// the encoded messages `NoticePoll` and `NoticeAnswer`.
     pub fn poll_notices(&self, poll: &[u8], responder: Responder<Result<Bytes, RequestError>>) {
         self.parts.notices.poll(poll, responder);
     }
 
-    /// The nearest key at or below this one that may be a border: its row, or in a raw store the key itself (T7). `None` if the key
-    /// belongs to no row.
+    /// The nearest key at or below this one that may be a border: its row, or in a raw store the key itself (T7).
+    /// `None` if the key belongs to no row.
     pub fn border(&self, key: &Bytes) -> Option<Bytes> {
         self.parts.layers.border(key)
     }

@@ -113,7 +113,8 @@ impl StoreHandle {
         StoreCounts { regions, leaders, peers, replaying }
     }
 
-    /// Its regions that have had no leader for ten election timeouts, as far as the store sees: see [`region::Condition`].
+    /// Its regions that have had no leader for ten election timeouts, as far as the store sees: see
+    /// [`region::Condition`].
     pub fn leaderless(&self) -> Vec<RegionId> {
         self.parts.regions.totals().leaderless()
     }
@@ -143,13 +144,14 @@ impl StoreHandle {
     ///
     /// The answer is `Invalid` when the command breaks the limits of `types::limits` or names the
     /// [reserved key](types::reserved), which a delete-range leaves out, `RegionNotFound` when the region is not here,
-    /// `ServerIsBusy` when its queue is full, too many bytes wait for the disk, or the store stops; otherwise the region's.
+    /// `ServerIsBusy` when its queue is full, too many bytes wait for the disk, or the store stops; otherwise the
+    /// region's.
     pub fn write(&self, header: RequestHeader, command: Command, responder: WriteResponder) {
         self.write_by(header, command, None, responder);
     }
 
-    /// Does the same for a client that waits until `deadline`, by [`now`](Self::now). A write that comes to its turn later is
-    /// refused as busy, and never takes effect.
+    /// Does the same for a client that waits until `deadline`, by [`now`](Self::now). A write that comes to its turn
+    /// later is refused as busy, and never takes effect.
     pub fn write_by(
         &self,
         header: RequestHeader,
@@ -204,8 +206,8 @@ impl StoreHandle {
         self.transfer(region, to, responder, |to, responder| Request::TransferLeader { to, responder });
     }
 
-    /// [`transfer_leader`](Self::transfer_leader), as soon as the other peer has shown that it has caught up (B7). The region
-    /// serves until then. After four election timeouts the answer is "busy".
+    /// [`transfer_leader`](Self::transfer_leader), as soon as the other peer has shown that it has caught up (B7). The
+    /// region serves until then. After four election timeouts the answer is "busy".
     pub fn transfer_leader_when_caught_up(&self, region: RegionId, to: StoreId, responder: TransferResponder) {
         self.transfer(region, to, responder, |to, responder| Request::TransferWhenCaughtUp { to, responder });
     }
@@ -237,10 +239,10 @@ impl StoreHandle {
         self.request(region, Request::Split(Box::new(SplitRequest { epoch, plan, responder })));
     }
 
-    /// Has a region end in its neighbour, which gets its keys. Only on the store of the region's leader, under the epoch for
-    /// which the neighbour was chosen. The answer comes when the region serves no more and waits for the neighbour; if the
-    /// neighbour changes in another way before, the region serves again. All stores with a peer of the region must understand
-    /// merges.
+    /// Has a region end in its neighbour, which gets its keys. Only on the store of the region's leader, under the
+    /// epoch for which the neighbour was chosen. The answer comes when the region serves no more and waits for the
+    /// neighbour; if the neighbour changes in another way before, the region serves again. All stores with a peer of
+    /// the region must understand merges.
     pub fn merge(&self, region: RegionId, epoch: RegionEpoch, into: RegionId, responder: MergeResponder) {
         let Some(target) = self.region(into) else {
             return responder.respond(Err(RequestError::RegionNotFound { region: into }));
@@ -265,9 +267,9 @@ impl StoreHandle {
         self.request(region, Request::Merge(Box::new(MergeRequest { epoch, target, responder })));
     }
 
-    /// Lets a region serve again that is frozen by this entry of its log. For people, where no store can prove the neighbour's
-    /// decision and the store of a voter is lost. They must know that no other region has the keys: if one has, its data and this
-    /// region's part from here on.
+    /// Lets a region serve again that is frozen by this entry of its log. For people, where no store can prove the
+    /// neighbour's decision and the store of a voter is lost. They must know that no other region has the keys: if one
+    /// has, its data and this region's part from here on.
     pub fn thaw(&self, region: RegionId, freeze: LogIndex) {
         self.parts.router.ask(region, Input::Range(RangeInput::Decline { freeze, evidence: Evidence::Proof }));
     }
@@ -284,8 +286,8 @@ impl StoreHandle {
         self.request(region, Request::ChangeMembers(MembersRequest { epoch, changes, responder }));
     }
 
-    /// Has a region's replicas compared. Does nothing where it is not led; what is found is told to the observer and the
-    /// metrics.
+    /// Has a region's replicas compared. Does nothing where it is not led; what is found is told to the observer and
+    /// the metrics.
     pub fn check_consistency(&self, region: RegionId) {
         self.parts.router.ask(region, Input::Range(RangeInput::CheckConsistency));
     }
@@ -295,8 +297,8 @@ impl StoreHandle {
         self.parts.router.ask(region, Input::Members { epoch, members });
     }
 
-    /// Tells a region's peer that a client did not find the leader. The peer asks whether its leader still leads, and an
-    /// election of this region comes before those of unused regions (Q5).
+    /// Tells a region's peer that a client did not find the leader. The peer asks whether its leader still leads, and
+    /// an election of this region comes before those of unused regions (Q5).
     pub fn miss_leader(&self, region: RegionId) {
         // If the mailbox is full, the client tries again, and then says so again.
         self.parts.router.send(region, Input::Lease(LeaseInput::LeaderMissed));
@@ -325,8 +327,8 @@ impl StoreHandle {
         self.parts.regions.table().all()
     }
 
-    /// At most `count` regions behind a cursor, in a round over all regions. Moves the cursor. For periodic work that must
-    /// not take all regions at once.
+    /// At most `count` regions behind a cursor, in a round over all regions. Moves the cursor. For periodic work that
+    /// must not take all regions at once.
     pub fn next_regions(&self, cursor: &mut RegionId, count: usize) -> Vec<RegionView> {
         self.parts.regions.table().next(cursor, count)
     }

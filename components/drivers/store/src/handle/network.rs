@@ -12,8 +12,8 @@ use crate::env::{StoreState, metrics};
 use crate::peer::Undelivered;
 
 impl StoreHandle {
-    /// Takes a message that came from another store; dropped when its mailbox is full, too many bytes wait, or its region is
-    /// not here.
+    /// Takes a message that came from another store; dropped when its mailbox is full, too many bytes wait, or its
+    /// region is not here.
     pub fn receive(&self, message: RegionMessage) {
         let message = Box::new(message);
         let metrics = &self.parts.env.metrics;
@@ -22,7 +22,8 @@ impl StoreHandle {
         let here = message.to.store_id == self.parts.env.ident.store;
         // A snapshot's message comes with its data, and is judged before that: see `offer_snapshot`.
         let bare_snapshot = message.note.is_none() && message.raft.get_msg_type() == MessageType::MsgSnapshot;
-        // A store that replays its logs, stops or hangs wants no leadership (B7). Its other pollers would still say yes.
+        // A store that replays its logs, stops or hangs wants no leadership (B7). Its other pollers would still say
+        // yes.
         let unwanted =
             message.is_pre_transfer() && (self.state() != StoreState::Serving || self.parts.liveness.hangs());
         // A connection may be older than the ban, and a request to absorb older than the recovery fence (U3, U4).
@@ -48,15 +49,16 @@ impl StoreHandle {
         }
     }
 
-    /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this call.
+    /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this
+    /// call.
     pub fn receive_signal(&self, signal: Signal) {
         if !self.is_banned(signal.from) {
             self.parts.liveness.receive(signal);
         }
     }
 
-    /// Judges a snapshot that another store offers, by its head: raft's message and its manifest. What it gives takes the
-    /// data in.
+    /// Judges a snapshot that another store offers, by its head: raft's message and its manifest. What it gives takes
+    /// the data in.
     ///
     /// # Errors
     /// What to answer the sender when it is not wanted, or not now.
@@ -69,8 +71,8 @@ impl StoreHandle {
         self.parts.lifecycle.offer_snapshot(from, message, manifest)
     }
 
-    /// Takes a snapshot whose data is there and verified: its message goes to its peer, which decides about it. Until it is
-    /// applied the transfer counts as in flight.
+    /// Takes a snapshot whose data is there and verified: its message goes to its peer, which decides about it. Until
+    /// it is applied the transfer counts as in flight.
     pub fn snapshot_received(&self, message: RegionMessage, received: Received, transfer: Transfer) {
         self.parts.snapshots.arrive(message, received, transfer);
     }

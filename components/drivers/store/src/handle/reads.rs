@@ -13,8 +13,9 @@ use crate::reads::{FastRead, UncheckedRead};
 impl StoreHandle {
     /// Reads a region as it is at some moment between the call and its answer.
     ///
-    /// The answer is `RegionNotFound` when the region is not here, `ServerIsBusy` when a queue is full, the deadline has passed or
-    /// the store stops, `Invalid` when the answer would be too large or the data cannot be read; otherwise the region's.
+    /// The answer is `RegionNotFound` when the region is not here, `ServerIsBusy` when a queue is full, the deadline
+    /// has passed or the store stops, `Invalid` when the answer would be too large or the data cannot be read;
+    /// otherwise the region's.
     pub fn query(&self, request: ReadRequest, responder: AnswerResponder) {
         self.parts.reads.query(request, responder);
     }
@@ -40,7 +41,8 @@ impl StoreHandle {
         self.parts.reads.lease(region)
     }
 
-    /// The region of a request, if the store has it in the request's version. Under a read lease this takes no lock (V3).
+    /// The region of a request, if the store has it in the request's version. Under a read lease this takes no lock
+    /// (V3).
     pub fn addressed_region(&self, header: &RequestHeader) -> Option<Arc<RegionDescriptor>> {
         self.parts.reads.addressed_region(header)
     }

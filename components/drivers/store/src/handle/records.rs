@@ -26,8 +26,8 @@ impl StoreHandle {
         Ok(self.instance_of(store).unwrap_or(instance))
     }
 
-    /// [`remember_instance`](Self::remember_instance) of several stores that are met together, in one write: a crash leaves
-    /// all of them or none.
+    /// [`remember_instance`](Self::remember_instance) of several stores that are met together, in one write: a crash
+    /// leaves all of them or none.
     ///
     /// # Errors
     /// The log engine's; the store fails by it as well.
@@ -73,8 +73,8 @@ impl StoreHandle {
         self.write_log(LogOp::PutTold(told)).map_err(|error| self.fail_by_log(error))
     }
 
-    /// Replaces the store's membership list, durably. From the first call on, releases without system regions refuse the store (C1).
-    /// Only one caller at a time. "Roster" is the released name of the list.
+    /// Replaces the store's membership list, durably. From the first call on, releases without system regions refuse
+    /// the store (C1). Only one caller at a time. "Roster" is the released name of the list.
     ///
     /// Blocks on the log engine.
     ///
@@ -87,8 +87,8 @@ impl StoreHandle {
             .map_err(|error| self.fail_by_log(error))
     }
 
-    /// Takes the kind that the coordinator has decided, if the store still believes its cluster open. Returns the store's
-    /// kind afterwards. Only one caller at a time.
+    /// Takes the kind that the coordinator has decided, if the store still believes its cluster open. Returns the
+    /// store's kind afterwards. Only one caller at a time.
     ///
     /// Blocks on the log engine when the kind is new.
     ///

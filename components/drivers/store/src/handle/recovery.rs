@@ -101,8 +101,8 @@ impl StoreHandle {
         self.parts.instances.ban(stores, &*self.engines().log).map_err(|error| self.fail_by_log(error))
     }
 
-    /// Another store says that it has banned this one, or a single coordinator does, with the id 0. The store marks its disk and
-    /// stops, unless it has banned the other store too. Blocks on the disk.
+    /// Another store says that it has banned this one, or a single coordinator does, with the id 0. The store marks its
+    /// disk and stops, unless it has banned the other store too. Blocks on the disk.
     pub fn hear_of_ban(&self, by: StoreId) {
         if self.is_banned(by) || !self.parts.env.status.is_running() {
             return;
@@ -119,7 +119,8 @@ impl StoreHandle {
         self.parts.lifecycle.recovery_fences().cover_range(&KeyRange::system(), 0)
     }
 
-    /// How many of the store's regions a recovery has fenced off, and not ended yet (U4). Walks over all regions after a recovery.
+    /// How many of the store's regions a recovery has fenced off, and not ended yet (U4). Walks over all regions after
+    /// a recovery.
     pub fn cordoned(&self) -> usize {
         // A store whose engines cannot be read has a graver problem, and says so itself.
         self.parts.lifecycle.recovery_fenced().unwrap_or(0)

@@ -6,12 +6,12 @@ use types::{MemberChange, PeerId, PeerRole, RegionEpoch, RegionId, RequestError,
 use super::StoreHandle;
 
 impl StoreHandle {
-    /// Has a region live on store `to` instead of store `from`, under a peer id that the store asks for by itself. Only on the
-    /// leader's store. A region that does not live on `from` stays as it is, unless a recovery has banned `from`: the
-    /// region then gets the new member in place of the one that it has lost.
+    /// Has a region live on store `to` instead of store `from`, under a peer id that the store asks for by itself. Only
+    /// on the leader's store. A region that does not live on `from` stays as it is, unless a recovery has banned
+    /// `from`: the region then gets the new member in place of the one that it has lost.
     ///
-    /// Answers as [`change_members`](Self::change_members) does: when the new member has the data and votes, and the old one is
-    /// gone. `ServerIsBusy` when there are no ids now.
+    /// Answers as [`change_members`](Self::change_members) does: when the new member has the data and votes, and the
+    /// old one is gone. `ServerIsBusy` when there are no ids now.
     pub fn replace_peer(
         &self,
         region: RegionId,
@@ -44,8 +44,9 @@ impl StoreHandle {
                 let store = self.downgrade();
                 let answer = Responder::new(move |id: Option<PeerId>| match (store.upgrade(), id, old) {
                     (Some(store), Some(id), _) => store.change_members(region, epoch, changes(old, id), responder),
-                    // A store that leaves may have lost its way to the ids with an earlier region. A leader never removes
-                    // itself: this request only hands the leadership over, and sends the caller to the successor.
+                    // A store that leaves may have lost its way to the ids with an earlier region. A leader never
+                    // removes itself: this request only hands the leadership over, and sends the caller to the
+                    // successor.
                     (Some(store), None, Some(old)) if from == store.ident().store && has_successor => {
                         store.change_members(region, epoch, vec![MemberChange::remove(old, from)], responder);
                     }

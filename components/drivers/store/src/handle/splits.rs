@@ -46,8 +46,9 @@ impl StoreHandle {
         self.groups().border_near(self.border(key)?, region)
     }
 
-    /// Rounds ascending keys to at most `most` borders inside a region (T7). A key becomes the start of its row or group. If a
-    /// part begins there already, the key becomes the end. So a large row or group gets a region of its own, and stays whole.
+    /// Rounds ascending keys to at most `most` borders inside a region (T7). A key becomes the start of its row or
+    /// group. If a part begins there already, the key becomes the end. So a large row or group gets a region of its
+    /// own, and stays whole.
     ///
     /// # Errors
     /// The engine's.
@@ -93,12 +94,12 @@ impl StoreHandle {
         self.parts.layers.check_border(key)
     }
 
-    /// Cuts a region at keys, under ids that the store asks for by itself. Only on the leader's store, under the epoch for
-    /// which the keys were chosen.
+    /// Cuts a region at keys, under ids that the store asks for by itself. Only on the leader's store, under the epoch
+    /// for which the keys were chosen.
     ///
-    /// Keys come in any order. Those at which the region begins or ends are cut already, and count as done. The answer has
-    /// the regions behind the split in the order of their keys. It is `KeyNotInRegion` for a key that lies elsewhere,
-    /// `ServerIsBusy` when there are no ids now; otherwise as [`split`](Self::split) answers.
+    /// Keys come in any order. Those at which the region begins or ends are cut already, and count as done. The answer
+    /// has the regions behind the split in the order of their keys. It is `KeyNotInRegion` for a key that lies
+    /// elsewhere, `ServerIsBusy` when there are no ids now; otherwise as [`split`](Self::split) answers.
     pub fn split_at(&self, region: RegionId, epoch: RegionEpoch, mut keys: Vec<Bytes>, responder: SplitResponder) {
         let Some(view) = self.region(region) else {
             return responder.respond(Err(RequestError::RegionNotFound { region }));
@@ -157,8 +158,8 @@ impl StoreHandle {
         ids.ask(region, count, answer);
     }
 
-    /// Swaps what the store itself keeps under the [reserved key](types::reserved), if it is what is expected. Only the region
-    /// that begins at the start of the key space has it. Answers like [`write`](Self::write).
+    /// Swaps what the store itself keeps under the [reserved key](types::reserved), if it is what is expected. Only the
+    /// region that begins at the start of the key space has it. Answers like [`write`](Self::write).
     pub fn swap_reserved(
         &self,
         header: RequestHeader,
@@ -181,7 +182,8 @@ impl StoreHandle {
         self.parts.regions.flows().take_news(Reader::StoreReports)
     }
 
-    /// As [`take_used_regions`](Self::take_used_regions), for one other caller, which reports the regions under load (C10).
+    /// As [`take_used_regions`](Self::take_used_regions), for one other caller, which reports the regions under load
+    /// (C10).
     pub fn take_regions_with_traffic(&self) -> BTreeSet<RegionId> {
         self.parts.regions.flows().take_news(Reader::RegionReports)
     }
@@ -191,8 +193,8 @@ impl StoreHandle {
         self.parts.regions.flows().get(region).map(|counters| counters.flow())
     }
 
-    /// About how much a region holds, as it was when the store measured it last. Measured is what the store leads: `None`
-    /// says that it does not know yet.
+    /// About how much a region holds, as it was when the store measured it last. Measured is what the store leads:
+    /// `None` says that it does not know yet.
     pub fn region_size(&self, region: RegionId) -> Option<RegionSize> {
         self.parts.regions.flows().get(region).and_then(|counters| counters.size())
     }

@@ -16,7 +16,8 @@ impl StoreHandle {
         self.parts.regions.table().system()
     }
 
-    /// [`counts`](Self::counts) for people: `regions` and `leaders` are without the system region, which holds no keys (C1).
+    /// [`counts`](Self::counts) for people: `regions` and `leaders` are without the system region, which holds no keys
+    /// (C1).
     pub fn user_counts(&self) -> StoreCounts {
         let mut counts = self.counts();
         if let Some(system) = self.system_region() {
@@ -33,15 +34,15 @@ impl StoreHandle {
         regions
     }
 
-    /// Creates this store's first peer of a system region, with the region's first records (C2, C3). All first members must get the
-    /// same arguments, from one durable decision. Does nothing if the descriptor names no peer here, or if the store has or had a
-    /// peer of the region.
+    /// Creates this store's first peer of a system region, with the region's first records (C2, C3). All first members
+    /// must get the same arguments, from one durable decision. Does nothing if the descriptor names no peer here, or if
+    /// the store has or had a peer of the region.
     ///
     /// Blocks on both engines, for a flush.
     ///
     /// # Errors
-    /// [`StoreError::SystemRegion`] if [`check_birth`] refuses the arguments, or the store has stopped. A failure of an engine stops
-    /// the store, and gives the same error.
+    /// [`StoreError::SystemRegion`] if [`check_birth`] refuses the arguments, or the store has stopped. A failure of an
+    /// engine stops the store, and gives the same error.
     pub fn create_system_peer(&self, descriptor: RegionDescriptor, records: Records) -> Result<(), StoreError> {
         check_birth(&descriptor, &records).map_err(|cause| StoreError::SystemRegion { cause })?;
         let created = self.parts.supervisor.guard(|| self.parts.lifecycle.create_system_peer(descriptor, &records));
@@ -49,8 +50,9 @@ impl StoreHandle {
         created.ok_or_else(|| StoreError::SystemRegion { cause: cause.to_owned() })
     }
 
-    /// Changes records of the system region, atomically. The changes enter the log only while this store leads in exactly `term`
-    /// (C5). They pass a full disk (D18). The caller keeps to [`MAX_RECORDS_BYTES`](types::system::MAX_RECORDS_BYTES).
+    /// Changes records of the system region, atomically. The changes enter the log only while this store leads in
+    /// exactly `term` (C5). They pass a full disk (D18). The caller keeps to
+    /// [`MAX_RECORDS_BYTES`](types::system::MAX_RECORDS_BYTES).
     ///
     /// The answer is `StaleCommand` in another term, and otherwise as that of [`write`](Self::write).
     pub fn write_records(&self, term: Term, changes: RecordChanges, responder: WriteResponder) {
@@ -65,8 +67,8 @@ impl StoreHandle {
         self.request(header.region_id, Request::Write(Box::new(proposal)));
     }
 
-    /// Reads all records of the system region, ordered by key, if this store leads the region. The answer also has the term of the
-    /// leadership. The records hold every write of earlier terms that will ever take effect (D16).
+    /// Reads all records of the system region, ordered by key, if this store leads the region. The answer also has the
+    /// term of the leadership. The records hold every write of earlier terms that will ever take effect (D16).
     ///
     /// The errors are those of [`query`](Self::query). The caller bounds the number of its unanswered calls.
     pub fn read_records(&self, responder: Responder<Result<(Term, Records), RequestError>>) {
@@ -76,10 +78,11 @@ impl StoreHandle {
         }
     }
 
-    /// Confirms that this store led a region in exactly `term`, at a moment after this call began (C5). Under a lease the answer
-    /// comes within the call. Otherwise all callers that wait share one question to a quorum.
+    /// Confirms that this store led a region in exactly `term`, at a moment after this call began (C5). Under a lease
+    /// the answer comes within the call. Otherwise all callers that wait share one question to a quorum.
     ///
-    /// The answer is `StaleCommand` if the store leads in another term, and otherwise as that of [`query`](Self::query).
+    /// The answer is `StaleCommand` if the store leads in another term, and otherwise as that of
+    /// [`query`](Self::query).
     pub fn confirm_leader(&self, region: RegionId, term: Term, responder: Responder<Result<(), RequestError>>) {
         self.parts.reads.confirm_leader(region, term, responder);
     }

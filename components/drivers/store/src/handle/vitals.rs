@@ -1,4 +1,5 @@
-//! The evidence that a store gives for the health of its cluster. Collecting it wakes no region and waits for no poller or disk.
+//! The evidence that a store gives for the health of its cluster. Collecting it wakes no region and waits for no poller
+//! or disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +18,8 @@ pub struct Vitals {
     pub led: Vec<RegionId>,
     /// The regions with a problem.
     pub troubles: BTreeMap<RegionId, RegionProblem>,
-    /// The other stores that have members of the store's regions, and for how long each has been silent. Zero for a store that is
-    /// heard, or takes no liveness heartbeats.
+    /// The other stores that have members of the store's regions, and for how long each has been silent. Zero for a
+    /// store that is heard, or takes no liveness heartbeats.
     pub neighbours: BTreeMap<StoreId, Duration>,
     /// See [`StoreHandle::hangs_for`].
     pub hangs_for: Duration,
@@ -58,14 +59,14 @@ impl StoreHandle {
         self.parts.liveness.neighbours().silent()
     }
 
-    /// How long the oldest unfinished round of a poller or of the log writer has lasted, in whole ticks. A round that lasts
-    /// usually waits for the disk.
+    /// How long the oldest unfinished round of a poller or of the log writer has lasted, in whole ticks. A round that
+    /// lasts usually waits for the disk.
     pub fn hangs_for(&self) -> Duration {
         self.parts.liveness.hangs_for()
     }
 
-    /// The longest wait for the log or for apply since the last call, unfinished ones included (B7). For one caller, which
-    /// reports whether the store is slow.
+    /// The longest wait for the log or for apply since the last call, unfinished ones included (B7). For one caller,
+    /// which reports whether the store is slow.
     pub fn take_longest_wait(&self) -> Duration {
         self.parts.liveness.take_longest_wait()
     }

@@ -47,7 +47,8 @@ pub struct RegionWatch {
 }
 
 impl StoreHandle {
-    /// Events that tell the present state of all regions with keys, and then each difference from the state that was told.
+    /// Events that tell the present state of all regions with keys, and then each difference from the state that was
+    /// told.
     pub fn watch(&self) -> RegionWatch {
         let watcher = self.parts.env.watchers.add();
         // After the watcher gets notes, so that no region falls between the two steps.

@@ -1,8 +1,8 @@
 //! The cover: the ranges that the store leads with a tenure and a read lease that holds (W6).
 //!
 //! Invariants:
-//! - The end of a member's read lease, range guard or tenure posts a notice before anything follows from that end. So a member
-//!   without a notice has not ended, and a look at the cover visits only the notices.
+//! - The end of a member's read lease, range guard or tenure posts a notice before anything follows from that end. So a
+//!   member without a notice has not ended, and a look at the cover visits only the notices.
 //! - Members with the same backing form a group, and one of their read leases says whether the supports of all hold.
 //! - The ranges of the members do not overlap.
 
@@ -96,7 +96,8 @@ impl Cover for LeaseCover {
         changed.append(&mut self.unseen);
         let newest: Vec<_> = changed.iter().filter_map(|region| layers.regions.table().leased(*region)).collect();
         if !newest.is_empty() {
-            // After the look at the table: a member that overlaps one of these read leases has ended before that one began.
+            // After the look at the table: a member that overlaps one of these read leases has ended before that one
+            // began.
             changed.append(&mut self.notices.peek());
         }
         changed.into_iter().for_each(|region| self.remove(region, &mut changes));

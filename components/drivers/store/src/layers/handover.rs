@@ -1,4 +1,5 @@
-//! The handover: the layer writes its memory before a planned end of its tenure (T27). The region's machine decides when.
+//! The handover: the layer writes its memory before a planned end of its tenure (T27). The region's machine decides
+//! when.
 
 use std::sync::Arc;
 

@@ -2,19 +2,22 @@
 //!
 //! A request goes round these steps until it is answered:
 //!
-//! 1. A lease or a quorum confirms the region's tenure, as for a read (T5). Between two tenures the request waits in the machine.
+//! 1. A lease or a quorum confirms the region's tenure, as for a read (T5). Between two tenures the request waits in
+//!    the machine.
 //! 2. The layer declares, and the request waits for the tenure's latches (T3, T4).
 //! 3. The store takes a snapshot and checks the tenure (V1). The layer evaluates.
 //! 4. A batch is proposed under the tenure (T2). Only its outcome frees the latches.
 //!
-//! A follower serves a read that the layer allows in the same steps, under its range guard in the place of a tenure (V9).
+//! A follower serves a read that the layer allows in the same steps, under its range guard in the place of a tenure
+//! (V9).
 //!
 //! Invariants:
 //! - Each request is answered exactly once, and the number of unanswered requests has a bound.
 //! - A request that has waited continues on a read worker. No layer evaluates on a poller (T6).
 //! - A waiting request does not keep the store open.
 //!
-//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task` with `replica`, `handover`; then `cover` and `local`.
+//! Reading order: `work`, `tenure`, `sleeper`, this file with `remembered`, `task` with `replica`, `handover`; then
+//! `cover` and `local`.
 
 mod cover;
 mod handover;

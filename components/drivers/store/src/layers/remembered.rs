@@ -1,4 +1,5 @@
-//! Each thread remembers the tenures that it has served, so a request takes no lock of the store's table of tenures (V3).
+//! Each thread remembers the tenures that it has served, so a request takes no lock of the store's table of tenures
+//! (V3).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -100,8 +100,8 @@ impl Layers {
         Box::new(task).confirm(self);
     }
 
-    /// Runs the store's own work on a worker, in this tenure and in no later one. No caller reads its answer, so the tenure needs no
-    /// confirmation (T5).
+    /// Runs the store's own work on a worker, in this tenure and in no later one. No caller reads its answer, so the
+    /// tenure needs no confirmation (T5).
     pub(super) fn run_in(&self, tenure: Arc<TenureState<Claiming>>, work: Box<dyn Work>) {
         let region = tenure.region();
         let task = Task {
@@ -260,7 +260,8 @@ impl Holding {
         // First: the snapshot must have each write that the layer sees as settled.
         self.running.task.work.prepare(&*self.running.tenure.memory);
         let data = layers.env.engines.state.snapshot();
-        // After the snapshot: if the tenure still lasts, the snapshot has all of the region and every earlier write (V1, T5).
+        // After the snapshot: if the tenure still lasts, the snapshot has all of the region and every earlier write
+        // (V1, T5).
         if self.running.tenure.has_ended() {
             return self.release(layers).task.restart(layers);
         }
@@ -414,7 +415,8 @@ fn kind(claim: &Claim, has_written: bool) -> RequestKind {
     }
 }
 
-/// Where a request lies, for splits by load. Most scans end long before their range does, so a scan counts at its start.
+/// Where a request lies, for splits by load. Most scans end long before their range does, so a scan counts at its
+/// start.
 fn sample(claim: &Claim, tenure: &TenureState<Claiming>) -> KeyRange {
     let ends = match claim {
         Claim::Scan(ranges, _) => ranges.first().map(|range| (&range.start, &range.start)),

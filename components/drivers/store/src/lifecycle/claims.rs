@@ -24,12 +24,12 @@
 //!
 //! A snapshot, and a split for a peer without a log, are also refused below the region's floor (D13).
 //!
-//! A decision makes a first peer of the system region Creating, if the region never had a peer here (C2). A recovery does the same
-//! for a successor, and makes a drained Merging peer Leaving unless a target's log awaits it (U8).
+//! A decision makes a first peer of the system region Creating, if the region never had a peer here (C2). A recovery
+//! does the same for a successor, and makes a drained Merging peer Leaving unless a target's log awaits it (U8).
 //!
-//! Splitting, Creating and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
-//! peer's state stays as it was. A restart reads the states from both engines, and continues unfinished operations
-//! (`restart`).
+//! Splitting, Creating and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not
+//! free, the peer's state stays as it was. A restart reads the states from both engines, and continues unfinished
+//! operations (`restart`).
 
 mod recovery;
 
@@ -298,8 +298,8 @@ impl Claims {
         None
     }
 
-    /// Claims a first peer of the system region. False if the region has or had a peer here: the first members have the region's
-    /// lowest ids, so this one would vote again without its promises (C2, D7).
+    /// Claims a first peer of the system region. False if the region has or had a peer here: the first members have the
+    /// region's lowest ids, so this one would vote again without its promises (C2, D7).
     pub(super) fn creates(&self, region: RegionId, peer: PeerId) -> bool {
         let mut inner = self.inner.lock();
         let claim = inner.claim(region);
@@ -428,7 +428,8 @@ impl Claims {
         true
     }
 
-    /// Notes that S holds everything that the peer of a merged region applied. False if the peer is being removed by now.
+    /// Notes that S holds everything that the peer of a merged region applied. False if the peer is being removed by
+    /// now.
     pub(super) fn drained(&self, region: RegionId) -> bool {
         let mut inner = self.inner.lock();
         if let Some(PeerState::Merging { is_drained }) = inner.regions.get_mut(&region).map(|claim| &mut claim.state) {
@@ -486,7 +487,8 @@ impl Claims {
         self.inner.lock().ends.get(region)
     }
 
-    /// Notes that a region has ended. If the target is known, the target gets no state from before the merge from now on.
+    /// Notes that a region has ended. If the target is known, the target gets no state from before the merge from now
+    /// on.
     pub(super) fn note_end(&self, end: End) {
         self.inner.lock().note_end(end);
     }
@@ -496,7 +498,8 @@ impl Claims {
         self.inner.lock().ends.floor(region)
     }
 
-    /// The regions that have ended in this one up to a version: those of its list, and others that still have a peer here.
+    /// The regions that have ended in this one up to a version: those of its list, and others that still have a peer
+    /// here.
     pub(super) fn sources(&self, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
         self.inner.lock().ends.complete(region, version, listed)
     }

@@ -1,7 +1,8 @@
 //! The regions that had a peer on this store and have ended in others (D13).
 //!
-//! A region's list of ended regions is bounded, and a store may miss any number of merges. So no list decides alone. Each store
-//! keeps a record of every ended region of which it had a peer, and tells the peers that have missed the end.
+//! A region's list of ended regions is bounded, and a store may miss any number of merges. So no list decides alone.
+//! Each store keeps a record of every ended region of which it had a peer, and tells the peers that have missed the
+//! end.
 //!
 //! An *heir* of an ended region is a region that got its keys: the target of the merge, or the target of a later merge.
 
@@ -9,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{End, EndedRegion, RegionId};
 
-/// What a store knows about the end of one region. The two facts may name different heirs, and neither replaces the other.
+/// What a store knows about the end of one region. The two facts may name different heirs, and neither replaces the
+/// other.
 #[derive(Default)]
 struct Record {
     /// The end as a merge on this store, S or another store has stated it. It has raised the floor of its heir.
@@ -75,13 +77,14 @@ impl Ends {
         std::iter::successors(Some(region), next).take(self.by_region.len() + 1).last().unwrap_or(region)
     }
 
-    /// The lowest version at which a region may get its state on this store. From an older state its log would lead to a merge
-    /// whose source may be gone here.
+    /// The lowest version at which a region may get its state on this store. From an older state its log would lead to
+    /// a merge whose source may be gone here.
     pub(super) fn floor(&self, region: RegionId) -> u64 {
         self.floors.get(&region).copied().unwrap_or(0)
     }
 
-    /// The regions of a list, and those with a peer here that have ended in `region` up to a version, directly or through others.
+    /// The regions of a list, and those with a peer here that have ended in `region` up to a version, directly or
+    /// through others.
     pub(super) fn complete(&self, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
         let mut all = listed.to_vec();
         let mut found: BTreeSet<RegionId> = listed.iter().map(|ended| ended.region).chain([region]).collect();

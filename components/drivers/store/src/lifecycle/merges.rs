@@ -6,7 +6,8 @@
 //! 3. Apply gives the keys to the neighbour in one batch, and the table of regions changes.
 //! 4. The rest of the frozen peer is [removed](super::removal), without the keys.
 //!
-//! A peer that has missed the merge hears of it from another store, and stays only while the neighbour's peer may need it.
+//! A peer that has missed the merge hears of it from another store, and stays only while the neighbour's peer may need
+//! it.
 
 use region::{AbsorbRequest, Absorbed, Drain, Evidence, Note, RangeInput, RegionMessage, Yielded};
 use slog::info;
@@ -15,8 +16,8 @@ use types::{End, RangeChanges};
 use super::{Lifecycle, PeerState, Task};
 
 impl Lifecycle {
-    /// Gives a frozen peer's request to the neighbour's peer on this store. If the neighbour has itself ended in another
-    /// region, that region's peer gets the request.
+    /// Gives a frozen peer's request to the neighbour's peer on this store. If the neighbour has itself ended in
+    /// another region, that region's peer gets the request.
     pub(super) fn ask_to_absorb(&self, request: Box<AbsorbRequest>) {
         let target = request.freeze.target;
         // A peer applies all committed entries that it knows of before it goes (D9).
@@ -59,18 +60,19 @@ impl Lifecycle {
         let source = ended.region;
         info!(self.env.logger, "region has ended in its neighbour";
             "region_id" => source.0, "peer_id" => source_peer.0, "target_id" => descriptor.id.0, "range" => %descriptor.range);
-        // The claims before the table: as soon as the table changes, others may ask for these keys, and must find the new
-        // owner (D11).
+        // The claims before the table: as soon as the table changes, others may ask for these keys, and must find the
+        // new owner (D11).
         self.claims.absorbs(descriptor.id, descriptor.range.clone(), *ended);
         self.regions.merge(source, descriptor);
         // Last: this removes the source's peer, which must own no key by then (D13).
         self.push(Task::RemoveMerged { region: source, peer: *source_peer });
     }
 
-    /// Notes that a peer's region has ended, and lets the peer go unless the target's peer may still come to the merge in its
-    /// log. The peer asks again from time to time.
+    /// Notes that a peer's region has ended, and lets the peer go unless the target's peer may still come to the merge
+    /// in its log. The peer asks again from time to time.
     pub(super) fn settle_ended(&self, end: End) {
-        // Before the target is checked: from here on no split and no snapshot gives it a state from before the merge (D13).
+        // Before the target is checked: from here on no split and no snapshot gives it a state from before the merge
+        // (D13).
         self.claims.note_end(end);
         let is_needed = match self.claims.state(end.heir).0 {
             PeerState::Absent | PeerState::Uninitialized => false,
@@ -83,8 +85,8 @@ impl Lifecycle {
         }
     }
 
-    /// Answers a peer without a leader, if this store knows that the peer's region has ended. An ended region has no leader
-    /// that could answer. False if the store does not know of such an end.
+    /// Answers a peer without a leader, if this store knows that the peer's region has ended. An ended region has no
+    /// leader that could answer. False if the store does not know of such an end.
     pub(super) fn answer_for_ended(&self, message: &RegionMessage) -> bool {
         let end = self.claims.end(message.region).filter(|_| message.note == Some(Note::WhoAreMembers));
         let Some(end) = end else { return false };

@@ -11,13 +11,13 @@
 //! The first peers of the system region come from a decision outside the store ([`system`]). So do the steps of a
 //! [`recovery`] after a lost quorum.
 //!
-//! Several operations can be under way at once, and those that wait for a flush fence (D4) share one flush. Each operation
-//! reserves its key ranges from beginning to end, so two operations never touch the same keys.
+//! Several operations can be under way at once, and those that wait for a flush fence (D4) share one flush. Each
+//! operation reserves its key ranges from beginning to end, so two operations never touch the same keys.
 //!
 //! Invariants:
 //! - Each key is owned or reserved by one claim at a time, and only this module changes the claims (D11).
-//! - While a region's machine runs, only the region's poller writes the region's log. While the machine rests, the poller leaves
-//!   the log to this module.
+//! - While a region's machine runs, only the region's poller writes the region's log. While the machine rests, the
+//!   poller leaves the log to this module.
 
 mod claims;
 mod early;
@@ -142,8 +142,8 @@ impl Lifecycle {
         self.queue.len()
     }
 
-    /// Carries out an effect of a split or a merge. A split goes to `splits`, and waits there for the write of its round (D7).
-    /// Returns why the peer's machine has ended, if it has.
+    /// Carries out an effect of a split or a merge. A split goes to `splits`, and waits there for the write of its
+    /// round (D7). Returns why the peer's machine has ended, if it has.
     pub(crate) fn carry_out(&self, effect: RangeEffect, splits: &mut Vec<PendingSplit>) -> Option<Ending> {
         match effect {
             RangeEffect::Split(split) => splits.push(PendingSplit::new(split, self)),
@@ -184,8 +184,8 @@ impl Lifecycle {
             Ending::Retire(_) => unreachable!("no effect of a machine retires its peer"),
             Ending::Yield(yielded) => self.claims.yields(yielded.region),
         };
-        // Otherwise a split needs the peer and takes it over (D11). Later the peer is told to go again, and is removed with its
-        // data.
+        // Otherwise a split needs the peer and takes it over (D11). Later the peer is told to go again, and is removed
+        // with its data.
         if may_end { Next::End(ending) } else { Next::Renew }
     }
 

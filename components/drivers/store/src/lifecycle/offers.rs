@@ -69,8 +69,8 @@ impl Lifecycle {
         self.snapshots.begin_reception(from_store, announced, manifest, replaces_data)
     }
 
-    /// Whether a peer has not applied what its log engine knows to be committed. Its machine would decline every snapshot until
-    /// then (D10), with all of the data here.
+    /// Whether a peer has not applied what its log engine knows to be committed. Its machine would decline every
+    /// snapshot until then (D10), with all of the data here.
     fn is_behind_its_log(&self, region: RegionId) -> Result<bool, EngineError> {
         if planted!("split-skipped") {
             return Ok(false);

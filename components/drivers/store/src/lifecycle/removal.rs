@@ -7,8 +7,8 @@
 //! | L: log and records deleted | L has only the smallest id for a future peer | the restart clears the data |
 //! | S: data cleared | nothing more | the restart clears the data again |
 //!
-//! A peer whose region has ended in a neighbour takes the same steps from the flush fence on, but its keys stay: apply has
-//! written `gone` in one batch with the neighbour's new range.
+//! A peer whose region has ended in a neighbour takes the same steps from the flush fence on, but its keys stay: apply
+//! has written `gone` in one batch with the neighbour's new range.
 
 use engine::{Durability, Family, LogBatch, LogOp, StateBatch, StateRead, meta};
 use slog::info;
@@ -158,8 +158,8 @@ impl Removal {
     }
 
     fn forget(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
-        // After the flush fence: if L lost the log first, and a crash then undid the note in S, S would have a region without
-        // a log, and the store would not start (D8).
+        // After the flush fence: if L lost the log first, and a crash then undid the note in S, S would have a region
+        // without a log, and the store would not start (D8).
         let mut batch = LogBatch::default();
         for leaver in &self.leavers {
             context.lifecycle.watermark.forget(leaver.region);

@@ -87,8 +87,8 @@ impl Replacement {
             self.sources = Sources::new(Vec::new());
         }
         let Some(sources) = self.sources.gather(lifecycle, region) else { return Ok(Step::Blocked) };
-        // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot would take the
-        // whole claim, and clear it.
+        // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot
+        // would take the whole claim, and clear it.
         let mut regions = sources.iter().map(|(source, _)| *source).chain([region]);
         let has_pending_children = regions.any(|region| lifecycle.claims.has_pending_children(region));
         planted!("snapshot-before-births", has_pending_children = false);
@@ -122,9 +122,9 @@ impl Replacement {
         if planted!("snapshot-unfenced") {
             return Ok(Step::Done);
         }
-        // The reservation comes before the flush fence. So no other operation can change the keys after the flush fence, and the
-        // flush fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
-        // files (D6).
+        // The reservation comes before the flush fence. So no other operation can change the keys after the flush
+        // fence, and the flush fence makes every earlier change durable: a crash cannot bring back an older owner on
+        // top of the ingested files (D6).
         Ok(Step::FlushFence)
     }
 
@@ -204,8 +204,8 @@ impl Replacement {
         let ApplySnapshot { peer, descriptor, apply_state, .. } = &self.apply;
         let lifecycle = context.lifecycle;
         let region = descriptor.id;
-        // After the second flush fence: without the marker, nothing would repeat an installation that a crash has undone in S
-        // (D10).
+        // After the second flush fence: without the marker, nothing would repeat an installation that a crash has
+        // undone in S (D10).
         let batch = LogBatch { ops: vec![LogOp::DropMarker { region }] };
         lifecycle.env.engines.log.write(batch, Durability::Synced)?;
         if let Some((received, transfer)) = self.arrived.take() {

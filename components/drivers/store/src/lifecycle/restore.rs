@@ -1,5 +1,5 @@
-//! Reads the state of one peer from both engines, and checks that the two fit each other (D8). Every machine starts from this
-//! state: at a restart, after a split, and after a rest.
+//! Reads the state of one peer from both engines, and checks that the two fit each other (D8). Every machine starts
+//! from this state: at a restart, after a split, and after a rest.
 
 use engine::{ApplyState, Birth, HardState, Lifecycle, RegionLog, SnapshotMarker, StoreIdent, meta};
 use region::Restored;

@@ -1,11 +1,11 @@
 //! Peers of merged regions, on a store that never applies the merge (D13).
 //!
 //! A peer that installs a snapshot, or is removed, may skip merges in its region's log. The peers of the regions that
-//! ended in these merges would then wait for ever, and keep their keys. So a snapshot, and a message that removes a peer, carry
-//! a list of these regions. The list is bounded, so the store adds the regions whose peers have heard of their end from other
-//! stores. All these peers end first. Then the snapshot replaces them too, or they are removed together with the other peer. If
-//! the snapshot or the removal is given up, they keep their keys and rest, because the other region's log or its next snapshot
-//! will need them.
+//! ended in these merges would then wait for ever, and keep their keys. So a snapshot, and a message that removes a
+//! peer, carry a list of these regions. The list is bounded, so the store adds the regions whose peers have heard of
+//! their end from other stores. All these peers end first. Then the snapshot replaces them too, or they are removed
+//! together with the other peer. If the snapshot or the removal is given up, they keep their keys and rest, because the
+//! other region's log or its next snapshot will need them.
 
 use engine::{StateBatch, meta};
 use region::RangeInput;
@@ -14,8 +14,8 @@ use types::{End, EndedRegion, Instant, PeerId, RegionId};
 use super::Lifecycle;
 use crate::error::StoreError;
 
-/// Adds to a batch how a region has ended, if the store knows of an end. The record must be durable before the region's log goes:
-/// it holds the target's floor, and other stores may have to ask for it.
+/// Adds to a batch how a region has ended, if the store knows of an end. The record must be durable before the region's
+/// log goes: it holds the target's floor, and other stores may have to ask for it.
 pub(super) fn record_end(lifecycle: &Lifecycle, batch: &mut StateBatch, region: RegionId) {
     if let Some(end) = lifecycle.claims.end(region) {
         meta::put_end(batch, &end);

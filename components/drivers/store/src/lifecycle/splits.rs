@@ -45,7 +45,8 @@ impl PendingSplit {
 
     /// The records that must be durable in L before any child starts (D7).
     pub(crate) fn log_ops(&self, lifecycle: &Lifecycle) -> Vec<LogOp> {
-        // Only a child that has not started keeps a removal or a snapshot from writing the parent's records meanwhile (D11).
+        // Only a child that has not started keeps a removal or a snapshot from writing the parent's records meanwhile
+        // (D11).
         if !self.children.iter().any(|child| child.created) {
             return Vec::new();
         }

@@ -32,8 +32,8 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Starts a first peer of a region that no split has created. The region must be durable in S: a store does not start with such a
-    /// peer in L alone (D8).
+    /// Starts a first peer of a region that no split has created. The region must be durable in S: a store does not
+    /// start with such a peer in L alone (D8).
     pub(super) fn start_newborn(&self, region: &RegionDescriptor, peer: PeerId) -> Result<(), StoreError> {
         self.env.engines.log.write(LogBatch { ops: birth_records(region, peer).into() }, Durability::Synced)?;
         let restored = restore::from_engines(&self.env, region.id, self.claims.next_generation(region.id))?;
@@ -45,13 +45,15 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Gives a resting peer its next machine, built from the contents of both engines. Returns whether the peer shall campaign.
+    /// Gives a resting peer its next machine, built from the contents of both engines. Returns whether the peer shall
+    /// campaign.
     pub(crate) fn renew(&self, actor: &mut RaftActor) -> Result<bool, StoreError> {
         let id = actor.id();
         let generation = self.claims.next_generation(id);
         let Handover { fortification, take_over, waiting } =
             actor.resting().expect("only a resting peer is renewed").hand_over();
-        // Before the next `RawNode` starts: the record of a split's child must be in L before the child's first write (D7).
+        // Before the next `RawNode` starts: the record of a split's child must be in L before the child's first write
+        // (D7).
         if let Some(take_over) = &take_over {
             self.record_take_over(id, take_over)?;
         }
@@ -69,8 +71,8 @@ impl Lifecycle {
         Ok(take_over.is_some_and(|take_over| take_over.campaign))
     }
 
-    /// Writes the lifecycle record of a split's child. The parent's commit floor was raised before. The region's machine rests,
-    /// so nothing else writes for the region now.
+    /// Writes the lifecycle record of a split's child. The parent's commit floor was raised before. The region's
+    /// machine rests, so nothing else writes for the region now.
     fn record_take_over(&self, region: RegionId, take_over: &TakeOver) -> Result<(), StoreError> {
         let ops = vec![LogOp::PutLifecycle { region, lifecycle: take_over.lifecycle }];
         Ok(self.env.engines.log.write(LogBatch { ops }, Durability::Synced)?)

@@ -48,7 +48,8 @@ impl StateWriter {
     }
 }
 
-/// Adds a note for each range that a batch deletes from `default`. The notes and the tombstones are durable together (D2).
+/// Adds a note for each range that a batch deletes from `default`. The notes and the tombstones are durable together
+/// (D2).
 fn note_cleared(batch: &mut StateBatch, round: Round) {
     let deleted = |op: &StateOp| match op {
         StateOp::DeleteRange(Family::User(ColumnFamily::Default), range) => Some(range.clone()),
@@ -65,7 +66,8 @@ fn note_cleared(batch: &mut StateBatch, round: Round) {
 pub(crate) fn birth_records(descriptor: &RegionDescriptor, peer: PeerId) -> [LogOp; 2] {
     let region = descriptor.id;
     let mut hard_state = HardState::BORN;
-    // Stores order the coordinator's leaders by term, so a successor's terms must lie above those of the lost region (U7).
+    // Stores order the coordinator's leaders by term, so a successor's terms must lie above those of the lost region
+    // (U7).
     if descriptor.is_system() {
         hard_state.term = hard_state.term.max(Term(descriptor.epoch.version));
     }
@@ -81,8 +83,8 @@ pub(crate) fn clear(batch: &mut StateBatch, range: &KeyRange) {
 }
 
 /// Adds range tombstones only where the range has keys. The caller has reserved the range, so no key is added
-/// meanwhile. An uninitialized peer's range is usually empty: an unnecessary tombstone would need a flush, and RocksDB would then
-/// put the ingested files into its first level.
+/// meanwhile. An uninitialized peer's range is usually empty: an unnecessary tombstone would need a flush, and RocksDB
+/// would then put the ingested files into its first level.
 fn clear_keys(state: &dyn StateEngine, batch: &mut StateBatch, range: &KeyRange) -> Result<(), StoreError> {
     for family in Family::OF_REGIONS {
         if holds_keys_of(state, family, range)? {

@@ -7,7 +7,8 @@
 //! | flush fence | S has the region | the restart writes the records of L (D8) |
 //! | L: lifecycle and hard state | all | the peer starts like any other |
 //!
-//! The region has no keys, so no step can meet another operation of the lifecycle. So the caller's thread does the steps.
+//! The region has no keys, so no step can meet another operation of the lifecycle. So the caller's thread does the
+//! steps.
 
 use bytes::Bytes;
 use engine::{ApplyState, StateBatch, WriterId, meta};
@@ -19,7 +20,8 @@ use crate::disk::{flush_fence, read_round};
 use crate::error::StoreError;
 
 impl Lifecycle {
-    /// Creates and starts this store's peer, unless the store has or had a peer of the region. The birth must be checked.
+    /// Creates and starts this store's peer, unless the store has or had a peer of the region. The birth must be
+    /// checked.
     pub(crate) fn create_system_peer(
         &self,
         descriptor: RegionDescriptor,

@@ -11,8 +11,8 @@ use crate::error::StoreError;
 use crate::peer::RaftMessage;
 
 impl Lifecycle {
-    /// Makes each peer that holds a sender's keys on this store ask whether it is still a member. Its own region may have
-    /// ended, or moved to other stores, while this store was away.
+    /// Makes each peer that holds a sender's keys on this store ask whether it is still a member. Its own region may
+    /// have ended, or moved to other stores, while this store was away.
     pub(super) fn contest(&self, message: &RegionMessage, range: &KeyRange, ended: &[EndedRegion]) {
         for rival in self.claims.rivals(message.region, range, ended) {
             self.router.send(rival, Input::Range(RangeInput::Contested(message.from)));
@@ -33,8 +33,8 @@ impl Lifecycle {
         {
             return Ok(());
         }
-        // An uninitialized peer would keep the decision out, and a majority of such peers could never elect a leader (C2). A
-        // campaign beyond the first term has passed a pre-vote, so a majority of the voters has the decision.
+        // An uninitialized peer would keep the decision out, and a majority of such peers could never elect a leader
+        // (C2). A campaign beyond the first term has passed a pre-vote, so a majority of the voters has the decision.
         let is_vote = message.raft.get_msg_type() != MessageType::MsgHeartbeat;
         if range.is_system() && is_vote && message.raft.term <= INITIAL_LOG_TERM + 1 {
             return Ok(());
@@ -64,8 +64,8 @@ impl Lifecycle {
             LogOp::PutLifecycle { region, lifecycle },
             LogOp::Append { region, peer: to.id, entries: Vec::new(), hard_state },
         ];
-        // Before the peer starts: after a crash the store must remember the peer, and every vote that the peer has given
-        // (D7).
+        // Before the peer starts: after a crash the store must remember the peer, and every vote that the peer has
+        // given (D7).
         self.env.engines.log.write(LogBatch { ops }, Durability::Synced)?;
         info!(self.env.logger, "peer made by a message";
             "region_id" => region.0, "peer_id" => to.id.0, "from_peer" => message.from.id.0);

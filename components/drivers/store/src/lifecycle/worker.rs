@@ -79,8 +79,8 @@ pub(crate) struct LifecycleWorker {
     writer: StateWriter,
     /// In the order of their arrival.
     operations: VecDeque<Operation>,
-    /// When the next flush fence is due: a short time after the first operation began to wait, so that others can share the
-    /// flush fence (D4).
+    /// When the next flush fence is due: a short time after the first operation began to wait, so that others can share
+    /// the flush fence (D4).
     fence_at: Option<Instant>,
 }
 

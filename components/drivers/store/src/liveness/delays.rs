@@ -47,15 +47,15 @@ impl Delays {
 
     /// Whether a raft poller or the log writer is in a round that has lasted more than so many ticks.
     fn raft_hangs_beyond(&self, ticks: u32) -> bool {
-        // The first number needs no lock, but it outlives its round until the next tick. On a slow disk, each round sends its
-        // appends in that time.
+        // The first number needs no lock, but it outlives its round until the next tick. On a slow disk, each round
+        // sends its appends in that time.
         self.raft_ticks.load(Ordering::Relaxed) > ticks && self.raft.longest() > ticks
     }
 }
 
 impl Liveness {
-    /// Watches a raft poller or the log writer. While such a thread hangs, the store sends no liveness heartbeats, and other
-    /// stores take its leaderships over (P8).
+    /// Watches a raft poller or the log writer. While such a thread hangs, the store sends no liveness heartbeats, and
+    /// other stores take its leaderships over (P8).
     pub(crate) fn watch_raft(&self) -> Watched {
         self.delays.raft.watch()
     }
@@ -75,8 +75,8 @@ impl Liveness {
         self.delays.hung_ticks.load(Ordering::Relaxed) > self.neighbours.timing().promise_ticks() / 2
     }
 
-    /// Whether a message must not leave (P8). While the log hangs for long, each client's request would otherwise make a heartbeat
-    /// or an append, and each of those would restart the election timers of the followers.
+    /// Whether a message must not leave (P8). While the log hangs for long, each client's request would otherwise make
+    /// a heartbeat or an append, and each of those would restart the election timers of the followers.
     pub(crate) fn withholds(&self, message: &RegionMessage) -> bool {
         self.delays.raft_hangs_beyond(2 * self.neighbours.timing().promise_ticks())
             && message.note.is_none()

@@ -1,8 +1,8 @@
-//! Sends and answers the liveness heartbeats between stores, and wakes the regions that a neighbour's change concerns (P8, Q3,
-//! Q4).
+//! Sends and answers the liveness heartbeats between stores, and wakes the regions that a neighbour's change concerns
+//! (P8, Q3, Q4).
 //!
-//! All of this runs on the ticker and on the receiving threads, never on a poller. Questions are answered from the table of
-//! regions, so a sleeping leader stays asleep.
+//! All of this runs on the ticker and on the receiving threads, never on a poller. Questions are answered from the
+//! table of regions, so a sleeping leader stays asleep.
 
 use std::time::Duration;
 
@@ -51,8 +51,8 @@ impl Liveness {
         }
     }
 
-    /// Checks the next few regions. A sleeping follower may have been removed, with all messages about that lost. A sleeping
-    /// leader may keep a log for an absent member while the disk gets fuller.
+    /// Checks the next few regions. A sleeping follower may have been removed, with all messages about that lost. A
+    /// sleeping leader may keep a log for an absent member while the disk gets fuller.
     fn sweep(&self) {
         let neighbours = &self.neighbours;
         let table = self.regions.table();
@@ -70,7 +70,8 @@ impl Liveness {
         }
     }
 
-    /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this call.
+    /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this
+    /// call.
     pub(crate) fn receive(&self, signal: Signal) {
         let Signal { from, to, kind } = signal;
         if to != self.env.ident.store || !self.env.status.is_running() {
@@ -98,8 +99,8 @@ impl Liveness {
         }
     }
 
-    /// Answers a follower's question. The table shows a leadership before its first message leaves, and until its read lease has
-    /// ended. So a leadership that the follower knows and the table does not show is over.
+    /// Answers a follower's question. The table shows a leadership before its first message leaves, and until its read
+    /// lease has ended. So a leadership that the follower knows and the table does not show is over.
     fn answer(&self, question: &Question) -> Option<Denial> {
         let Question { region, term, asker, wants_heartbeat } = *question;
         let led = self.regions.table().get(region).filter(|view| view.role == Role::Leader && view.term == term);

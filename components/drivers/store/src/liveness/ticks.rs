@@ -1,7 +1,7 @@
 //! Ticks for the regions that want them (Q1, Q5).
 //!
-//! A region orders one tick at a time, at the end of a round. So a sleeping region costs nothing here, and ticks never pile
-//! up behind a slow poller, where a burst of them would end in a needless election.
+//! A region orders one tick at a time, at the end of a round. So a sleeping region costs nothing here, and ticks never
+//! pile up behind a slow poller, where a burst of them would end in a needless election.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use region::Pace;
 use types::{Capacities, RegionId};
 
-/// A spare tick may leave its region awake for a second or more. This bound keeps the ticks of these regions affordable.
+/// A spare tick may leave its region awake for a second or more. This bound keeps the ticks of these regions
+/// affordable.
 const MOST_AWAKE: usize = 16 << 10;
 /// One of so many spare ticks is given even on a store that is always busy.
 const LEAST_SPARE_SHARE: usize = 16;

@@ -1,7 +1,9 @@
-//! The store's side of the watches of raw keys: it lists the changed keys of the regions that it leads, until a poll takes them (W17).
+//! The store's side of the watches of raw keys: it lists the changed keys of the regions that it leads, until a poll
+//! takes them (W17).
 //!
 //! Invariants:
-//! - A change of a key that a subscription is told of comes as the key, or inside a rescan. The telling of a key begins with a rescan.
+//! - A change of a key that a subscription is told of comes as the key, or inside a rescan. The telling of a key begins
+//!   with a rescan.
 //! - Apply waits for no reader, and without a subscription the tap is off.
 //! - Nothing here sends a message to a region, so regions sleep on.
 

@@ -32,7 +32,8 @@ pub(super) struct Subscription {
     /// The last look at the leaders; `None` if the next look must count even without a change.
     pub(super) leaders: Option<Arc<Leaders>>,
     pub(super) next_look: Instant,
-    /// The keys whose changes this store tells: those that it leads, or has led until an election or a split that has no winner yet.
+    /// The keys whose changes this store tells: those that it leads, or has led until an election or a split that has
+    /// no winner yet.
     told: KeySet,
     keys: BTreeSet<Bytes>,
     rescans: KeySet,
@@ -122,7 +123,8 @@ impl Subscription {
         !self.keys.is_empty() || !self.rescans.is_empty() || self.new_led.is_some()
     }
 
-    /// The answer for the poll that waits. A lost answer needs no copy: the next poll then has old numbers, and begins anew.
+    /// The answer for the poll that waits. A lost answer needs no copy: the next poll then has old numbers, and begins
+    /// anew.
     pub(super) fn answer(&mut self, id: u64) -> Option<(PollResponder, NoticeAnswer)> {
         let responder = self.waiting.take()?;
         let list = |set: KeySet| -> Vec<kvrpcpb::KeyRange> {

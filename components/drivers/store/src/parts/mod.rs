@@ -1,7 +1,7 @@
 //! The parts of one store, put together.
 //!
-//! Each part holds the earlier parts that it uses, and no part holds a later one. So the store closes its engines when the last
-//! handle and the last worker are gone.
+//! Each part holds the earlier parts that it uses, and no part holds a later one. So the store closes its engines when
+//! the last handle and the last worker are gone.
 
 mod supervisor;
 
@@ -23,7 +23,8 @@ use crate::snapshots::Snapshots;
 
 pub(crate) use self::supervisor::Supervisor;
 
-/// The list of a store's parts. Only the handle and the drivers keep the list; a worker takes from it the parts that it uses.
+/// The list of a store's parts. Only the handle and the drivers keep the list; a worker takes from it the parts that it
+/// uses.
 #[derive(Clone)]
 pub(crate) struct StoreParts {
     pub(crate) env: Arc<Env>,

@@ -45,7 +45,8 @@ impl Supervisor {
         self.env.status.is_running().then(|| self.check(catch(step), RegionId(0))).flatten()
     }
 
-    /// Returns the result of a step that ran under [`catch`], or stops the store. `region` is the last region of the step.
+    /// Returns the result of a step that ran under [`catch`], or stops the store. `region` is the last region of the
+    /// step.
     pub(crate) fn check<T>(&self, outcome: Result<Result<T, StoreError>, String>, region: RegionId) -> Option<T> {
         let result = outcome.unwrap_or_else(|cause| Err(StoreError::Panic { region, cause }));
         result.map_err(|error| self.fail(error)).ok()

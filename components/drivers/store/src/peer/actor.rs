@@ -154,7 +154,8 @@ impl RaftActor {
             Machine::Runs(region) => {
                 self.deferred.note(&input);
                 region.step(input, effects)?;
-                // At once, because the next input in the mailbox may be a completion that the resting peer waits for (D10).
+                // At once, because the next input in the mailbox may be a completion that the resting peer waits for
+                // (D10).
                 if region.has_ended() {
                     self.rest(table, effects);
                 }
@@ -174,8 +175,8 @@ impl RaftActor {
 
     /// Ends the running machine, if there is one. From now on the peer neither leads nor follows.
     ///
-    /// Requests that were never proposed are refused. The others end as *unknown*, or wait for apply. Unsent messages are
-    /// never sent.
+    /// Requests that were never proposed are refused. The others end as *unknown*, or wait for apply. Unsent messages
+    /// are never sent.
     pub(crate) fn rest(&mut self, table: &RegionTable, effects: &mut Vec<Effect>) -> &mut Rest {
         let view = table.get(self.id).filter(|view| view.role != Role::Follower);
         if let Machine::Runs(region) = &self.machine {
@@ -210,8 +211,8 @@ impl RaftActor {
         std::mem::take(&mut self.charge)
     }
 
-    /// Ends the charge of inputs that the machine has refused. The charge stays while the machine keeps entries or writes until the
-    /// log engine has caught up.
+    /// Ends the charge of inputs that the machine has refused. The charge stays while the machine keeps entries or
+    /// writes until the log engine has caught up.
     pub(crate) fn release_charge(&mut self) {
         if !self.running().is_some_and(|region| region.has_unstable_entries() || region.holds_writes()) {
             self.charge.release();
@@ -231,7 +232,8 @@ impl RaftActor {
         self.deferred.take(most_deferred, || matches!(&self.machine, Machine::Runs(region) if can_wait(region)))
     }
 
-    /// The tick to order, if the peer wants one that it has not ordered yet (Q1). A resting peer waits for messages only.
+    /// The tick to order, if the peer wants one that it has not ordered yet (Q1). A resting peer waits for messages
+    /// only.
     pub(crate) fn take_wanted_tick(&mut self) -> Option<Pace> {
         let pace = self.running()?.pace();
         if pace == Pace::Idle {

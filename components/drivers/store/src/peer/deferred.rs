@@ -1,7 +1,7 @@
 //! A follower gives plain writes to apply in batches.
 //!
-//! No client waits for a follower's apply. A batch of entries needs one task, one apply state and one completion, and its keys are
-//! neighbours in the memtable. To the region, deferred entries only look like a slow apply poller.
+//! No client waits for a follower's apply. A batch of entries needs one task, one apply state and one completion, and
+//! its keys are neighbours in the memtable. To the region, deferred entries only look like a slow apply poller.
 
 use raft::eraftpb::MessageType;
 use region::{Apply, Completion, Input, StoreInput};

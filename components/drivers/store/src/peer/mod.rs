@@ -1,7 +1,7 @@
 //! The peers of a store in their mailboxes, and the way to them.
 //!
-//! Each peer has two mailboxes under the id of its region: one for raft ([`RaftActor`]) and one for apply ([`ApplyActor`]).
-//! All other parts reach a peer only through the [`Router`].
+//! Each peer has two mailboxes under the id of its region: one for raft ([`RaftActor`]) and one for apply
+//! ([`ApplyActor`]). All other parts reach a peer only through the [`Router`].
 //!
 //! Invariants:
 //! - An actor belongs to its mailbox, or to the one poller that holds it.

@@ -1,8 +1,9 @@
 //! One bound for the bytes that a store has received and not written.
 //!
-//! Each region bounds its own queues, but a store has thousands of regions. So appends and clients' writes count here from the
-//! mailbox until the log engine has them, and committed entries count from their hand-out until the state engine has them. At the
-//! bound the store drops appends, which raft sends again, and refuses writes as busy. Messages without entries always pass.
+//! Each region bounds its own queues, but a store has thousands of regions. So appends and clients' writes count here
+//! from the mailbox until the log engine has them, and committed entries count from their hand-out until the state
+//! engine has them. At the bound the store drops appends, which raft sends again, and refuses writes as busy. Messages
+//! without entries always pass.
 //!
 //! Nothing that is counted waits for further input. So the count falls as soon as the engines work.
 
@@ -22,7 +23,8 @@ pub(super) struct Unwritten {
     logger: Logger,
 }
 
-/// Bytes that count until this value is dropped. The value travels with the bytes, so no way out of a queue can forget them.
+/// Bytes that count until this value is dropped. The value travels with the bytes, so no way out of a queue can forget
+/// them.
 #[derive(Default)]
 pub(crate) struct Charge(Option<(Arc<Unwritten>, u64)>);
 
@@ -32,8 +34,8 @@ impl Unwritten {
         Arc::new(Self { bytes: AtomicU64::new(0), bound: bound.max(1), gauge, refused, logger })
     }
 
-    /// Counts new bytes, unless the bound is reached. The last ones may go beyond the bound. So the largest entry always fits, and
-    /// small entries cannot keep a large one out.
+    /// Counts new bytes, unless the bound is reached. The last ones may go beyond the bound. So the largest entry
+    /// always fits, and small entries cannot keep a large one out.
     pub(super) fn admit(self: &Arc<Self>, bytes: u64) -> Option<Charge> {
         let add = |held: u64| (held < self.bound).then(|| held + bytes);
         if let Err(held) = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {

@@ -131,7 +131,8 @@ impl ApplyPoller {
             self.watermark.deleted_range(self.writer, round);
         }
         self.regions.flows().wrote(written);
-        // Before the completions: a removal or a snapshot may follow them, and its flush fence must cover this round (D4).
+        // Before the completions: a removal or a snapshot may follow them, and its flush fence must cover this round
+        // (D4).
         self.watermark.wrote(self.writer, round, clock.now());
         for (responder, result) in answers {
             responder.respond(result);

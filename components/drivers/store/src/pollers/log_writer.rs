@@ -69,15 +69,16 @@ impl LogWriter {
         self.queue.is_none()
     }
 
-    /// Gives a round to the writers' threads, which tell the regions later. Without such threads the round stays with the caller.
+    /// Gives a round to the writers' threads, which tell the regions later. Without such threads the round stays with
+    /// the caller.
     pub(super) fn hand_over(&self, round: &mut RaftRound) {
         if let Some(queue) = self.queue.as_ref().filter(|_| !round.is_empty()) {
             queue.push(std::mem::take(round));
         }
     }
 
-    /// Writes one batch with one fsync for all regions of the round, ordered by region as in the log engine's index. Then
-    /// the children of the round's splits start.
+    /// Writes one batch with one fsync for all regions of the round, ordered by region as in the log engine's index.
+    /// Then the children of the round's splits start.
     pub(super) fn write_synced(&self, round: RaftRound) -> Result<Vec<Written>, StoreError> {
         let RaftRound { mut persists, charge, splits, split_answers } = round;
         // A stable sort: the writes of one region keep their order (D1).

@@ -97,7 +97,8 @@ impl RaftPoller {
         self.watched.set_busy(is_busy);
     }
 
-    /// Lets a step take only half of the region's messages. For a driver without threads, in which no message comes during a round.
+    /// Lets a step take only half of the region's messages. For a driver without threads, in which no message comes
+    /// during a round.
     pub(crate) fn halve_inboxes(&mut self) {
         self.halves_inboxes = true;
     }
@@ -184,8 +185,8 @@ impl RaftPoller {
         Ok(actor.step(input, self.regions.table(), &mut self.effects)?)
     }
 
-    /// Gives a region an input that may be an append. All regions share the disk's space for entries, and one round may bring
-    /// more (D18).
+    /// Gives a region an input that may be an append. All regions share the disk's space for entries, and one round may
+    /// bring more (D18).
     fn take_from_mailbox(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
         let message = match &input {
             Input::Message(message) if !message.raft.entries.is_empty() => message,
@@ -204,7 +205,8 @@ impl RaftPoller {
         Ok(())
     }
 
-    /// Ends a region's step. A resting peer goes on as soon as both engines have completed the writes of its last machine (D10).
+    /// Ends a region's step. A resting peer goes on as soon as both engines have completed the writes of its last
+    /// machine (D10).
     fn finish(&mut self, actor: &mut RaftActor) -> Result<(), StoreError> {
         self.finish_round(actor)?;
         // After the effects: a `Persist` has taken the charge along.
@@ -232,7 +234,8 @@ impl RaftPoller {
             let again = self.carry_out(actor);
             assert!(again.is_none(), "a machine ends once");
         }
-        // After the rest has begun: a resting peer defers no entries, because it waits until apply has reported all of them (D10).
+        // After the rest has begun: a resting peer defers no entries, because it waits until apply has reported all of
+        // them (D10).
         if let Some(apply) = actor.take_committed(self.env.config.region.capacities.deferred_entries) {
             self.router.send_to_apply(apply);
         }
@@ -332,8 +335,8 @@ impl Handler<RaftActor> for RaftPoller {
         self.supervisor.check(outcome, self.current);
     }
 
-    /// A message that misses this round waits for the fsync, and may then need another one. A log writer's thread merges rounds by
-    /// itself. The children of a split must not wait.
+    /// A message that misses this round waits for the fsync, and may then need another one. A log writer's thread
+    /// merges rounds by itself. The children of a split must not wait.
     fn wants_more(&mut self) -> bool {
         let syncs = !self.round.persists.is_empty() && self.writer.is_inline();
         let wants_more = syncs && self.round.splits.is_empty() && self.env.status.is_running();

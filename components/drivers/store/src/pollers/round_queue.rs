@@ -1,7 +1,8 @@
 //! The rounds that wait for the log writers, and the rule by which a writer takes them (D19).
 //!
-//! A region has at most one write on its way. So the number of regions bounds the queue, no poller waits, and any two batches can be
-//! written at the same time. Only a split writes records of a region beside that region's own write, so its batch is written alone.
+//! A region has at most one write on its way. So the number of regions bounds the queue, no poller waits, and any two
+//! batches can be written at the same time. Only a split writes records of a region beside that region's own write, so
+//! its batch is written alone.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -158,8 +159,8 @@ impl RoundQueue {
 
     /// After how many writes an idle writer takes no further round. `None` if it must wait.
     ///
-    /// A second batch cannot join the first one's fsync, and later rounds cannot join that batch. So it begins only for a backlog,
-    /// whose inserts are worth another core. Even shares of a backlog end their inserts at the same time.
+    /// A second batch cannot join the first one's fsync, and later rounds cannot join that batch. So it begins only for
+    /// a backlog, whose inserts are worth another core. Even shares of a backlog end their inserts at the same time.
     fn share(&self, state: &State) -> Option<usize> {
         let is_alone = state.has_split || state.is_splitting;
         let idle = self.writers - state.batches;

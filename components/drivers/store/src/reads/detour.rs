@@ -1,4 +1,5 @@
-//! Keeps slow reads from filling the threads of the network, which also carry liveness heartbeats and raft's messages (V8).
+//! Keeps slow reads from filling the threads of the network, which also carry liveness heartbeats and raft's messages
+//! (V8).
 
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The snapshots that backups read page by page (K1).
 //!
-//! A snapshot is named by its region and its applied index. That [`Moment`] means the same data on every store and after every
-//! restart, so no page can come from another moment than the one that was asked for.
+//! A snapshot is named by its region and its applied index. That [`Moment`] means the same data on every store and
+//! after every restart, so no page can come from another moment than the one that was asked for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use super::query::{Found, Scan};
 const MAX_KEPT: usize = 8;
 /// A snapshot ends after this time without a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// After this time without a request, a snapshot gives its place to a new one. Its reader may have gone to another leader.
+/// After this time without a request, a snapshot gives its place to a new one. Its reader may have gone to another
+/// leader.
 const YIELD_AFTER: Duration = Duration::from_secs(5);
 
 /// A page ends with the pair that reaches one of these bounds.
@@ -37,7 +38,8 @@ pub(super) struct OpenPage {
 }
 
 impl Exports {
-    /// The snapshot and the scan for a page. `present` is the region at this moment. `None` if the wanted moment is lost.
+    /// The snapshot and the scan for a page. `present` is the region at this moment. `None` if the wanted moment is
+    /// lost.
     pub(super) fn open(
         &self,
         export: Export,

@@ -12,8 +12,8 @@ use super::unchecked::{self, Unchecked, Value};
 use super::{Reads, read_leases};
 use crate::regions::{Leased, RequestKind};
 
-/// [`StoreHandle::get_leased`](crate::StoreHandle::get_leased) after the first of its three steps (V1). A thread may stand
-/// still between any two steps, so the simulator takes them one at a time. All steps must get the same store.
+/// [`StoreHandle::get_leased`](crate::StoreHandle::get_leased) after the first of its three steps (V1). A thread may
+/// stand still between any two steps, so the simulator takes them one at a time. All steps must get the same store.
 ///
 /// `K` is the key or a reference to it.
 pub struct FastRead<K> {

@@ -24,7 +24,8 @@ impl Reads {
         self.regions.table().leased(region).filter(|leased| self.holds(leased)).map(|leased| leased.read_lease.term)
     }
 
-    /// The read lease for a request, if it holds now. The data may be read later: they only get newer while the range guard lasts.
+    /// The read lease for a request, if it holds now. The data may be read later: they only get newer while the range
+    /// guard lasts.
     pub(crate) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
         read_leases::of_region(&self.regions, header.region_id)
             .filter(|leased| leased.read_lease.admits(header) && self.holds(leased))
@@ -53,8 +54,8 @@ impl Reads {
         }
     }
 
-    /// Whether the first slice of a scan has a bound (V8). Each range costs a seek. One move passes every key of a deleted range that
-    /// is not flushed yet, and a backward move does so even beyond the region's start.
+    /// Whether the first slice of a scan has a bound (V8). Each range costs a seek. One move passes every key of a
+    /// deleted range that is not flushed yet, and a backward move does so even beyond the region's start.
     fn has_short_slice(&self, scan: &Scan) -> bool {
         let is_bounded = scan.ranges.len() == 1 && !scan.reverse && !self.watermark.has_unflushed_range_delete();
         is_bounded && self.may_read_here(scan.limit.clamp(1, Slice::QUICK.pairs))

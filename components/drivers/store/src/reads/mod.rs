@@ -2,25 +2,26 @@
 //!
 //! A [`ReadRequest`] names a region and what to read. It has three stages:
 //!
-//! 1. The read gets a [grant](region::ReadGrant). A valid lease gives the grant at once (`local`). Otherwise the region's
-//!    machine asks a quorum, or as a follower its leader, and waits until it has applied all entries that the read must
-//!    see. The machine does not know what will be read, and pollers read no user data (V5).
-//! 2. A **quick worker** reads one key or takes a snapshot, checks the region's range guard, and reads a short first slice.
-//!    Under a lease, the calling thread does this for a few keys and for most scans (V8). If the guard has ended, the request
-//!    goes back to the machine once, which knows the region's present range. Most reads end in this stage.
+//! 1. The read gets a [grant](region::ReadGrant). A valid lease gives the grant at once (`local`). Otherwise the
+//!    region's machine asks a quorum, or as a follower its leader, and waits until it has applied all entries that the
+//!    read must see. The machine does not know what will be read, and pollers read no user data (V5).
+//! 2. A **quick worker** reads one key or takes a snapshot, checks the region's range guard, and reads a short first
+//!    slice. Under a lease, the calling thread does this for a few keys and for most scans (V8). If the guard has
+//!    ended, the request goes back to the machine once, which knows the region's present range. Most reads end in this
+//!    stage.
 //! 3. A **long worker** continues an unfinished read at its position, on the same snapshot. So a get waits only for
 //!    other short reads, however many scans must pass deleted keys.
 //!
-//! A [`FastRead`] is the first two stages for one key, without a request. Under [`Stepper`](crate::Stepper) the driver of the
-//! store does the workers' jobs, one at a time.
+//! A [`FastRead`] is the first two stages for one key, without a request. Under [`Stepper`](crate::Stepper) the driver
+//! of the store does the workers' jobs, one at a time.
 //!
 //! Invariants:
 //! - No user data leave the store before the check of the range guard (V1). `unchecked` is the one place of this rule.
 //! - Both kinds of workers have a bounded queue. When it is full, the answer is "busy".
 //!
-//! Reading order: [`query`], `unchecked`, `local` with `read_leases` and `detour`, `fast`, `worker`, `cursor` with `pairs`,
-//! `scanner`. The reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`. `unexpired`
-//! finds the keys that are due.
+//! Reading order: [`query`], `unchecked`, `local` with `read_leases` and `detour`, `fast`, `worker`, `cursor` with
+//! `pairs`, `scanner`. The reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`.
+//! `unexpired` finds the keys that are due.
 
 mod checksum;
 mod cursor;
@@ -276,7 +277,8 @@ pub fn get(region: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result
     Ok(cursor::value(region, family, key)?)
 }
 
-/// Reads pairs of a snapshot, on this thread, however many they are. Also tells whether it was seen that there are no others.
+/// Reads pairs of a snapshot, on this thread, however many they are. Also tells whether it was seen that there are no
+/// others.
 ///
 /// # Errors
 /// `Invalid` with the engine's words when reading fails.

@@ -12,7 +12,8 @@ use super::query::{MemoryBudget, Pair};
 /// Most bytes of keys and values in an answer without a shared memory budget.
 const MAX_OWN_BYTES: usize = 64 << 20;
 
-/// The same for a layer. Its answer must fit a message between members, where a larger one would end as an unknown outcome.
+/// The same for a layer. Its answer must fit a message between members, where a larger one would end as an unknown
+/// outcome.
 const MAX_LAYER_BYTES: usize = 24 << 20;
 /// Most bytes in any other. No message of gRPC holds more than four times as many.
 const MAX_SHARED_BYTES: usize = 1 << 30;
@@ -26,7 +27,8 @@ const SMALL_BYTES: usize = 64 << 10;
 /// The budget is taken in steps that double, up to so many bytes.
 const STEP_BYTES: usize = 1 << 20;
 
-/// Pairs share buffers of so many bytes at most. A pair above an eighth of it has its own memory, so that little stays unused.
+/// Pairs share buffers of so many bytes at most. A pair above an eighth of it has its own memory, so that little stays
+/// unused.
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// The memory budget of an answer.
@@ -86,7 +88,8 @@ impl AnswerRoom {
     /// Counts one pair with so many bytes.
     ///
     /// # Errors
-    /// `Invalid` when the answer gets too large: a client would take a cut answer for complete. Otherwise the shared budget's error.
+    /// `Invalid` when the answer gets too large: a client would take a cut answer for complete. Otherwise the shared
+    /// budget's error.
     pub(crate) fn take(&mut self, bytes: usize) -> Result<(), RequestError> {
         self.bytes += bytes;
         self.pairs += 1;
@@ -135,7 +138,8 @@ impl Pairs {
         Ok(())
     }
 
-    /// Adds a copy of a pair. Only a server's answers share buffers: a program may keep one key, and would keep its buffer with it.
+    /// Adds a copy of a pair. Only a server's answers share buffers: a program may keep one key, and would keep its
+    /// buffer with it.
     ///
     /// # Errors
     /// Those of [`AnswerRoom::take`].

@@ -1,7 +1,7 @@
 //! Each thread remembers the read leases that it has used, so a read under a lease takes no lock.
 //!
-//! A read lease never changes, it only ends (V2). So no thread has to be told of a change: a thread that finds an ended read lease asks
-//! the table of regions again.
+//! A read lease never changes, it only ends (V2). So no thread has to be told of a change: a thread that finds an ended
+//! read lease asks the table of regions again.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -38,8 +38,8 @@ impl Slice {
 /// Dead entries that the first slice passes over at once: a tenth of a millisecond.
 const FIRST_MAX_DEAD: u64 = 512;
 
-/// Dead entries that the second one passes over at once: a quarter of a second. Each further one passes over four times as
-/// many.
+/// Dead entries that the second one passes over at once: a quarter of a second. Each further one passes over four times
+/// as many.
 const NEXT_MAX_DEAD: u64 = 1 << 20;
 
 /// Pairs of ranges that are still to be looked at.
@@ -86,8 +86,8 @@ impl Scanner {
         self.saw_all
     }
 
-    /// Goes on for one slice, and shows each pair to `visit`, until that breaks off the scan. True when the scan is over. The
-    /// region must be the same snapshot each time.
+    /// Goes on for one slice, and shows each pair to `visit`, until that breaks off the scan. True when the scan is
+    /// over. The region must be the same snapshot each time.
     ///
     /// # Errors
     /// The engine's, and those of `visit`.

@@ -39,14 +39,16 @@ pub(super) fn get<G>(grant: G, state: &dyn StateEngine, family: ColumnFamily, ke
     Unchecked { grant, data }
 }
 
-/// Takes a snapshot. One check is enough for all reads of it, because later changes of the region are not in the snapshot.
+/// Takes a snapshot. One check is enough for all reads of it, because later changes of the region are not in the
+/// snapshot.
 pub(super) fn snapshot<G>(grant: G, state: &dyn StateEngine) -> Unchecked<G, Arc<dyn StateRead>> {
     Unchecked { grant, data: state.snapshot() }
 }
 
 impl<G: Grant, T> Unchecked<G, T> {
-    /// The data, unless the range guard has ended: then the keys may have gone to another region, or may have been cleared,
-    /// before the engine was read (V2). The lease may have ended, because the data only get newer while the guard lasts.
+    /// The data, unless the range guard has ended: then the keys may have gone to another region, or may have been
+    /// cleared, before the engine was read (V2). The lease may have ended, because the data only get newer while the
+    /// guard lasts.
     #[inline]
     pub(super) fn check(self) -> Option<(G, T)> {
         let lasts = !self.grant.range_guard().has_ended();

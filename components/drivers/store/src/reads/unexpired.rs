@@ -1,7 +1,7 @@
 //! A snapshot that leaves the due keys out, and lists them (X3).
 //!
-//! The result of a read counts only if the list stays empty. Otherwise the store has the listed keys deleted, and reads again. A key that
-//! was only hidden could come back under a leader with a slower clock.
+//! The result of a read counts only if the list stays empty. Otherwise the store has the listed keys deleted, and reads
+//! again. A key that was only hidden could come back under a leader with a slower clock.
 
 use std::sync::Arc;
 

@@ -28,7 +28,8 @@ use crate::env::{Env, metrics};
 use crate::expiry::DueKeys;
 use crate::regions::{Leased, RequestKind};
 
-/// Most entries that one read waits for, to delete the due keys in its way. Then it is refused as busy, and its next try goes on.
+/// Most entries that one read waits for, to delete the due keys in its way. Then it is refused as busy, and its next
+/// try goes on.
 const MAX_EXPIRIES: u8 = 64;
 
 /// The clock and the metrics of reads. A read borrows them: all threads would contend for their reference counts.
@@ -155,8 +156,8 @@ impl PendingRead {
         self.refuse(reads.meter(), error.into());
     }
 
-    /// The time at which the read must meet no due key, if its region may have one. A repeated read keeps its time: otherwise further
-    /// keys would be due at each try.
+    /// The time at which the read must meet no due key, if its region may have one. A repeated read keeps its time:
+    /// otherwise further keys would be due at each try.
     fn due_time(&self, reads: &Reads, query: &Query) -> Option<u64> {
         if matches!(query, Query::Export(_) | Query::Snapshot) {
             return None;
@@ -225,7 +226,8 @@ impl Granted {
         }
         let state = &*reads.env.engines.state;
         let now_ms = if reads.expiry.has_ends() { pending.due_time(reads, &query) } else { None };
-        // The end before the value: a value that is written in between is not due yet. A due key takes the way of the other queries.
+        // The end before the value: a value that is written in between is not due yet. A due key takes the way of the
+        // other queries.
         let is_due = |key| now_ms.is_some_and(|now_ms| ends::is_due(state, key, now_ms).unwrap_or(true));
         if let Query::Get { family, key } = &query
             && !is_due(key)

@@ -1,5 +1,5 @@
-//! Counts the reads and writes of each region, and lists the regions that had any. So no reader of the counts walks over
-//! all regions.
+//! Counts the reads and writes of each region, and lists the regions that had any. So no reader of the counts walks
+//! over all regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +17,9 @@ use super::served::{RequestKind, Served, ServedRequests};
 
 /// What passed through a region on this store since the store was opened.
 ///
-/// What is written counts on every member, as it is applied; requests and reads count where they are made, and only from
-/// about the time on when the store began to lead the region. The counts begin again at zero when the region leaves.
+/// What is written counts on every member, as it is applied; requests and reads count where they are made, and only
+/// from about the time on when the store began to lead the region. The counts begin again at zero when the region
+/// leaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RegionFlow {
     /// Keys that were put, deleted or swapped; a delete-range counts as one.
@@ -88,8 +89,8 @@ impl Deletes {
         self.keys.fetch_add(keys, Ordering::Relaxed);
     }
 
-    /// Whether the deleted keys have grown by a quarter since the last count of the living keys. So the cost of all counts stays
-    /// in proportion to the deletes.
+    /// Whether the deleted keys have grown by a quarter since the last count of the living keys. So the cost of all
+    /// counts stays in proportion to the deletes.
     pub(crate) fn is_worth_counting(&self) -> bool {
         let counted_at = self.counted_at.load(Ordering::Relaxed);
         self.get() > counted_at.saturating_add(counted_at / 4)

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use types::RegionId;
 
-/// `None` while the store has no cover. The cover takes the notices at least once a second, and a region has at most one.
+/// `None` while the store has no cover. The cover takes the notices at least once a second, and a region has at most
+/// one.
 #[derive(Default)]
 pub(crate) struct LeaseNotices(Mutex<Option<BTreeSet<RegionId>>>);
 

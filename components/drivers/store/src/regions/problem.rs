@@ -17,8 +17,8 @@ const LAGS_AFTER: Duration = Duration::from_secs(30);
 /// What is wrong with a region, as one peer sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegionProblem {
-    /// The peer leads and does not serve at this moment: it is new, frozen, or has applied nothing for a second. This is normal
-    /// for a short time.
+    /// The peer leads and does not serve at this moment: it is new, frozen, or has applied nothing for a second. This
+    /// is normal for a short time.
     Unproven,
     /// The peer leads, and the region has been frozen for five seconds.
     Frozen,
@@ -37,8 +37,8 @@ enum Halt {
     At(LogIndex),
 }
 
-/// Since when a peer has waited. A change of the leader does not reset a halt: a region can elect again and again, and apply
-/// nothing.
+/// Since when a peer has waited. A change of the leader does not reset a halt: a region can elect again and again, and
+/// apply nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Stopwatch {
     halt: Option<(Halt, Instant)>,

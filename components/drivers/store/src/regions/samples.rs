@@ -12,8 +12,8 @@ const MAX_SAMPLED_KEY_BYTES: usize = 1 << 10;
 
 /// A sample in which every request since it was taken last has the same chance to be.
 ///
-/// One request of each stride is taken, at a place drawn by chance so that no regular pattern hides from it. A full sample
-/// gives up every second request and doubles the stride.
+/// One request of each stride is taken, at a place drawn by chance so that no regular pattern hides from it. A full
+/// sample gives up every second request and doubles the stride.
 pub(super) struct Samples {
     rng: Rng,
     stride: u64,

@@ -18,8 +18,8 @@ pub(crate) struct Leased {
     pub(crate) counters: Arc<Counters>,
 }
 
-/// Regions by id and by start key. Ranges of one store's regions never overlap. The system region has no start key here,
-/// because it would hide the region with the keys behind its own start (C1).
+/// Regions by id and by start key. Ranges of one store's regions never overlap. The system region has no start key
+/// here, because it would hide the region with the keys behind its own start (C1).
 #[derive(Default)]
 pub(crate) struct RegionTable {
     inner: RwLock<Inner>,
@@ -102,8 +102,8 @@ impl RegionTable {
         Some(view)
     }
 
-    /// Swaps a region for what is left of it and what was cut off, in one step. Returns the views that are new. A parent
-    /// that is not shown stays hidden, and one that later entries have changed meanwhile stays as they made it.
+    /// Swaps a region for what is left of it and what was cut off, in one step. Returns the views that are new. A
+    /// parent that is not shown stays hidden, and one that later entries have changed meanwhile stays as they made it.
     pub(super) fn split(
         &self,
         derived: &Arc<RegionDescriptor>,
@@ -122,8 +122,8 @@ impl RegionTable {
         views
     }
 
-    /// Takes a region out and gives its keys to a neighbour, in one step. Returns the last view of the one and the new view of
-    /// the other, where they were shown.
+    /// Takes a region out and gives its keys to a neighbour, in one step. Returns the last view of the one and the new
+    /// view of the other, where they were shown.
     pub(super) fn merge(
         &self,
         source: RegionId,
@@ -189,7 +189,8 @@ impl RegionTable {
         inner.by_id.iter().filter(|(_, view)| view.descriptor.peer_on(store).is_some()).map(|(id, _)| *id).collect()
     }
 
-    /// At most `count` regions behind a cursor in the order of their ids, and then from the first one on. Moves the cursor.
+    /// At most `count` regions behind a cursor in the order of their ids, and then from the first one on. Moves the
+    /// cursor.
     pub(crate) fn next(&self, cursor: &mut RegionId, count: usize) -> Vec<RegionView> {
         let by_id = &self.inner.read().by_id;
         let round = by_id.range((Bound::Excluded(*cursor), Bound::Unbounded)).chain(by_id.range(..=*cursor));

@@ -1,5 +1,5 @@
-//! Sums over all regions of a store. Each region's share is changed where the region changes, so that no sum needs a walk over all
-//! regions.
+//! Sums over all regions of a store. Each region's share is changed where the region changes, so that no sum needs a
+//! walk over all regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -29,15 +29,16 @@ pub(crate) struct Finished {
 pub(crate) fn finish(engines: &Engines, logger: &Logger) -> Result<Finished, StoreError> {
     let mut writer = StateWriter::open(Arc::clone(&engines.state))?;
     let gone = meta::read_gone(&*engines.state)?;
-    // Snapshots, then removals, then keys without an owner: only the first two steps settle which keys have an owner (D8).
+    // Snapshots, then removals, then keys without an owner: only the first two steps settle which keys have an owner
+    // (D8).
     let mut finished = finish_snapshots(engines, &gone, &mut writer, logger)?;
     finish_removals(engines, &gone, &mut writer, &mut finished.fenced, logger)?;
     clear_unowned(&*engines.state, &mut writer, &finished.fenced, logger)?;
     Ok(finished)
 }
 
-/// Does again what a marker in L says was begun, and sweeps away the files that no marker names. A peer that was told to go
-/// behind its marker gets nothing any more: its removal goes on.
+/// Does again what a marker in L says was begun, and sweeps away the files that no marker names. A peer that was told
+/// to go behind its marker gets nothing any more: its removal goes on.
 fn finish_snapshots(
     engines: &Engines,
     gone: &[Gone],
@@ -68,7 +69,8 @@ fn finish_snapshots(
     }
     if !done.is_empty() {
         writer.flush_fence()?;
-        // After the flush fence: without its marker, nothing would repeat an installation that a crash has undone in S (D10).
+        // After the flush fence: without its marker, nothing would repeat an installation that a crash has undone in S
+        // (D10).
         let drops = done.iter().map(|(region, _)| LogOp::DropMarker { region: *region });
         engines.log.write(LogBatch { ops: drops.collect() }, Durability::Synced)?;
         // After the markers are gone: a restart that finds a marker without its files must fence the peer (D10).

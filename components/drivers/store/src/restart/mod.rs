@@ -1,7 +1,7 @@
 //! Compares the two engines at a restart (D8): which peers continue, from which state, or why the store must not start.
 //!
-//! Invariants: all of this happens before any peer starts, and a crash at any point leaves a state from which the next restart
-//! comes to the same result.
+//! Invariants: all of this happens before any peer starts, and a crash at any point leaves a state from which the next
+//! restart comes to the same result.
 
 mod finish;
 pub mod survey;

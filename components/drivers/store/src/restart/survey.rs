@@ -22,8 +22,8 @@ pub struct Survey {
 /// Reads both engines, whether the store runs or not. `None` where no store was made yet.
 ///
 /// # Errors
-/// The engines'; [`StoreError::SystemRegion`] if the store has a membership list, because a second coordinator would repeat ids and
-/// timestamps.
+/// The engines'; [`StoreError::SystemRegion`] if the store has a membership list, because a second coordinator would
+/// repeat ids and timestamps.
 pub fn survey(engines: &Engines) -> Result<Option<Survey>, StoreError> {
     let Some(ident) = engines.log.ident()? else { return Ok(None) };
     if engines.log.membership_list()?.is_some() {
@@ -39,8 +39,8 @@ pub fn survey(engines: &Engines) -> Result<Option<Survey>, StoreError> {
     Ok(Some(Survey { ident, told: engines.log.told()?, largest_id, regions }))
 }
 
-/// The largest id of a region or a peer that the engines and these regions name. Stores do not count, because programs choose the ids
-/// of their members.
+/// The largest id of a region or a peer that the engines and these regions name. Stores do not count, because programs
+/// choose the ids of their members.
 pub(crate) fn largest_id(engines: &Engines, regions: &[RegionDescriptor]) -> Result<u64, StoreError> {
     let in_log = engines.log.regions()?.into_iter().flat_map(ids_in_log);
     let gone = meta::read_gone(&*engines.state)?.into_iter().flat_map(|gone| [gone.region.0, gone.peer.0]);

@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-/// Values that another thread drops. Dropping a snapshot deletes its files, which may take long, and all regions of a poller
-/// would wait. Clones share the queue. Bounded by the limit of snapshots in flight.
+/// Values that another thread drops. Dropping a snapshot deletes its files, which may take long, and all regions of a
+/// poller would wait. Clones share the queue. Bounded by the limit of snapshots in flight.
 #[derive(Clone, Default)]
 pub(super) struct Discards {
     elsewhere: Arc<OnceLock<Sender<Box<dyn Send>>>>,

@@ -1,5 +1,5 @@
-//! The store's outgoing and incoming snapshots, and the hashes of regions. This module connects the machines of the `snapshot`
-//! crate with the regions that need them. The lifecycle decides about an offered snapshot, and installs it.
+//! The store's outgoing and incoming snapshots, and the hashes of regions. This module connects the machines of the
+//! `snapshot` crate with the regions that need them. The lifecycle decides about an offered snapshot, and installs it.
 //!
 //! Invariants:
 //! - A member has at most one outgoing snapshot at a time.

@@ -36,8 +36,9 @@ impl SplitConfig {
     }
 }
 
-/// The key, strictly inside of the region, that divides best what was asked for, the latest last; nothing when no key takes load
-/// away for long: when one key is all that is asked for, most requests need both sides of any cut, or the requests wander.
+/// The key, strictly inside of the region, that divides best what was asked for, the latest last; nothing when no key
+/// takes load away for long: when one key is all that is asked for, most requests need both sides of any cut, or the
+/// requests wander.
 pub(crate) fn split_key(region: &KeyRange, samples: &[KeyRange]) -> Option<Bytes> {
     if samples.len() < MIN_SAMPLES {
         return None;
@@ -62,9 +63,9 @@ pub(crate) fn split_key(region: &KeyRange, samples: &[KeyRange]) -> Option<Bytes
     best.map(|(_, key)| key.clone()).filter(|key| go_on(samples, key))
 }
 
-/// Whether the requests on both sides of a key go on where they were. The middles of what was asked for earlier part each side into
-/// halves, and the latest quarter of the requests must lie in all four. A request lies where it ends: one that looks for the first
-/// entry of a queue begins at the same key for ever.
+/// Whether the requests on both sides of a key go on where they were. The middles of what was asked for earlier part
+/// each side into halves, and the latest quarter of the requests must lie in all four. A request lies where it ends:
+/// one that looks for the first entry of a queue begins at the same key for ever.
 fn go_on(samples: &[KeyRange], key: &Bytes) -> bool {
     let (earlier, latest) = samples.split_at(samples.len() / 4 * 3);
     let end = |range: &KeyRange| (!range.end.is_empty()).then(|| range.end.clone());

@@ -2,8 +2,8 @@
 //!
 //! [`flow`] counts the reads and writes of each region. From time to time the checker visits the regions that the
 //! store leads:
-//! - If a region had enough writes since the last measurement, the checker asks the engine for its estimated size. A region
-//!   that is too large or has too many keys is split ([`size`]).
+//! - If a region had enough writes since the last measurement, the checker asks the engine for its estimated size. A
+//!   region that is too large or has too many keys is split ([`size`]).
 //! - A region with too many requests is split at a key that divides its recent requests into two halves (`load`), if
 //!   there is such a key.
 //!
@@ -13,7 +13,8 @@
 //! A measurement never reads a whole region: it costs a few dozen seeks, and one pass has a bounded number of them.
 //! Afterwards a pass frees the space of deleted data, on leaders and followers alike (`reclaim`).
 //!
-//! The checker is a client of the store: it asks for splits and merges through the handle, and no other part waits for it.
+//! The checker is a client of the store: it asks for splits and merges through the handle, and no other part waits for
+//! it.
 //!
 //! Reading order: [`config`], [`flow`], [`size`], `load`, [`ids`], `checker`, `quiet`, `reclaim`.
 

@@ -2,8 +2,8 @@
 //!
 //! A small region without requests for a long time ends in its left neighbour, if the neighbour had no requests either
 //! and both together are far below the size of a split. Merges go only to the left, so two regions never wait for each
-//! other. A store sees all writes, but only the reads that it serves: it does not see the reads of a neighbour that another
-//! store leads.
+//! other. A store sees all writes, but only the reads that it serves: it does not see the reads of a neighbour that
+//! another store leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,10 +1,11 @@
 //! Frees the space of deleted data and log entries, on every replica.
 //!
-//! An engine with many writes compacts by itself. With few writes, deletions stay in the newest files, and the values that they
-//! hide stay on disk. So each delete plans a check of its region, and the check compacts the region if much of it is gone. Regions
-//! without deletes cost nothing, except for one question to the engine after a start.
+//! An engine with many writes compacts by itself. With few writes, deletions stay in the newest files, and the values
+//! that they hide stay on disk. So each delete plans a check of its region, and the check compacts the region if much
+//! of it is gone. Regions without deletes cost nothing, except for one question to the engine after a start.
 //!
-//! The range of a removed or replaced replica needs no check. Beside blob files it has a note in S, and is always compacted (D20).
+//! The range of a removed or replaced replica needs no check. Beside blob files it has a note in S, and is always
+//! compacted (D20).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -23,13 +24,15 @@ use crate::regions::flow::{Counters, Deletes, RegionFlow, RegionSize};
 /// Most regions that one pass measures, and most that it asks about after a start.
 const MAX_CHECKS: usize = 256;
 
-/// Passes from a delete to its check in a store with keys that expire. Such a store is sized for the keys that live (X6).
+/// Passes from a delete to its check in a store with keys that expire. Such a store is sized for the keys that live
+/// (X6).
 const PASSES_WITH_ENDS: u64 = 6;
 
 /// Sizes at which a region is worth a compaction. A smaller one gives back too little, and a larger one takes too long.
 const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
 
-/// A region is worth a compaction when fewer than so many keys are left for each deleted one: a third of its keys are gone.
+/// A region is worth a compaction when fewer than so many keys are left for each deleted one: a third of its keys are
+/// gone.
 const LIVING_PER_DELETED: u64 = 2;
 
 /// A pass begins no further check after it has read or compacted so many bytes.
@@ -184,8 +187,8 @@ impl Reclaimer {
     }
 }
 
-/// Compacts the ranges that the lifecycle has cleared. RocksDB weighs a range tombstone by the pointers that it hides, and not by their
-/// blobs. A range waits while its compaction does not fit the disk.
+/// Compacts the ranges that the lifecycle has cleared. RocksDB weighs a range tombstone by the pointers that it hides,
+/// and not by their blobs. A range waits while its compaction does not fit the disk.
 fn compact_cleared(state: &dyn StateEngine, fits: impl Fn(u64) -> bool) -> Result<(), StoreError> {
     let mut bytes = 0;
     for cleared in meta::read_cleared(state)?.into_iter().take(MAX_CHECKS) {
@@ -211,8 +214,8 @@ fn is_worth_compacting(size: RegionSize, has_blobs: bool) -> bool {
     HOLLOW_BYTES.contains(&size.bytes) || has_blobs && size.bytes < *HOLLOW_BYTES.start()
 }
 
-/// Whether a third of a region's keys are gone, or a third of the values that may take most of its space. Adds the bytes that it reads
-/// to `read_bytes`.
+/// Whether a third of a region's keys are gone, or a third of the values that may take most of its space. Adds the
+/// bytes that it reads to `read_bytes`.
 fn is_hollow(
     state: &dyn StateEngine,
     plan: &Plan,
@@ -245,7 +248,8 @@ fn is_hollow(
     Ok(has_most_bytes && has_lost_a_third(&counters.deleted_values, &[ColumnFamily::Default])?)
 }
 
-/// Whether some families of a range have so many keys, or more. Reads no further than that, and adds the bytes to `read_bytes`.
+/// Whether some families of a range have so many keys, or more. Reads no further than that, and adds the bytes to
+/// `read_bytes`.
 fn has_keys(
     state: &dyn StateRead,
     families: &[ColumnFamily],

@@ -158,8 +158,8 @@ fn run(stepper: &mut Stepper, holds_reads: bool, holds_apply: bool) {
     {}
 }
 
-/// Takes a snapshot to its receiver, all at once. False when that does not want it: dropping what is left tells the sender that
-/// it did not arrive.
+/// Takes a snapshot to its receiver, all at once. False when that does not want it: dropping what is left tells the
+/// sender that it did not arrive.
 fn ship(shipment: Shipment, to: &StoreHandle, now: Instant) -> bool {
     let (message, mut delivery, outcome) = shipment.into_parts();
     let from = message.from.store_id;

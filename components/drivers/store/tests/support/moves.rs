@@ -136,7 +136,8 @@ pub fn lead(cluster: &mut Cluster, region: RegionId, to: usize) {
     cluster.tick_until("the leadership", |cluster| cluster.leader(region) == Some(to));
 }
 
-/// Three stores with neighbours and 40 acknowledged keys. Their logs are so short that a store that was away needs snapshots.
+/// Three stores with neighbours and 40 acknowledged keys. Their logs are so short that a store that was away needs
+/// snapshots.
 pub fn cluster_of_neighbours(regions: usize, spare: u64) -> Cluster {
     let mut config = config();
     config.region.max_log_bytes = 500;

@@ -16,7 +16,8 @@ use crate::error::Error;
 use crate::transaction::{Cursor, MAX_SKIPPED, Plan, Transaction, TxnOptions};
 use crate::watch::{Start, Watch, WatchError, WatchOptions};
 
-/// No watch shows the end of a lock. So a key that was locked, and has not been deleted since, gets a look after this time.
+/// No watch shows the end of a lock. So a key that was locked, and has not been deleted since, gets a look after this
+/// time.
 const LOCKED_PAUSE: Duration = Duration::from_secs(1);
 /// A consumer that has lost a new key to another consumer leaves the next keys to that consumer for this time.
 const HEAD_START: Duration = Duration::from_millis(100);

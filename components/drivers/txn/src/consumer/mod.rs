@@ -40,14 +40,16 @@ impl Client {
 }
 
 impl<K, V> Consumer<K, V> {
-    /// Waits until the range has a key that no transaction holds, and [locks](crate::Scan::skip_locked) the first such key. Then runs
-    /// `body` in that transaction, and commits as `transact` does. `body` should delete or [reserve](Transaction::reserve) the key.
+    /// Waits until the range has a key that no transaction holds, and [locks](crate::Scan::skip_locked) the first such
+    /// key. Then runs `body` in that transaction, and commits as `transact` does. `body` should delete or
+    /// [reserve](Transaction::reserve) the key.
     ///
-    /// A key that stays in the range is handed out again, as a rule within a second: also after a rollback, and after the lock of a dead
-    /// process has expired. The wait has no timeout, and lasts through outages. To give up, drop the future.
+    /// A key that stays in the range is handed out again, as a rule within a second: also after a rollback, and after
+    /// the lock of a dead process has expired. The wait has no timeout, and lasts through outages. To give up, drop the
+    /// future.
     ///
-    /// A commit goes on if the future is dropped during it. The key may then be gone without a result, as after [`Error::Undetermined`].
-    /// So reserve the key, and revoke the lease in these two cases: the key then comes back.
+    /// A commit goes on if the future is dropped during it. The key may then be gone without a result, as after
+    /// [`Error::Undetermined`]. So reserve the key, and revoke the lease in these two cases: the key then comes back.
     ///
     /// # Errors
     /// Those of `transact`. [`Error::Undecodable`] names a key that stops the queue until you delete it.

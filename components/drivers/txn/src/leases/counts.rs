@@ -26,7 +26,8 @@ pub struct Counts {
     ends: BTreeSet<(Duration, LeaseId)>,
     /// The leases by their next revoke or checkpoint, without those that the reaper works on.
     queue: BTreeSet<(Duration, LeaseId)>,
-    /// The leases that the reaper works on. Each step of a long revoke writes the record, and must not start a further revoke.
+    /// The leases that the reaper works on. Each step of a long revoke writes the record, and must not start a further
+    /// revoke.
     working: BTreeSet<LeaseId>,
 }
 
@@ -85,7 +86,8 @@ impl Counts {
         }
     }
 
-    /// The watch has given a lease's record, or its delete. The count begins now, which is after the record's transaction.
+    /// The watch has given a lease's record, or its delete. The count begins now, which is after the record's
+    /// transaction.
     pub fn see(&mut self, id: LeaseId, countdown: Option<Countdown>, now: Instant) {
         let before = self.leases.remove(&id);
         if let Some(before) = before {

@@ -33,8 +33,8 @@ impl Leases {
 }
 
 impl Election {
-    /// Waits until the caller is the leader. Observers then see `value`, for example the leader's address. To resign, release the lock.
-    /// A candidate whose process has died loses its place after `ttl`.
+    /// Waits until the caller is the leader. Observers then see `value`, for example the leader's address. To resign,
+    /// release the lock. A candidate whose process has died loses its place after `ttl`.
     ///
     /// The wait has no timeout, and lasts through outages. To give up, drop the future.
     ///
@@ -61,8 +61,9 @@ impl Election {
 }
 
 impl Observer {
-    /// The first call gives the present leader. Each later call waits until the leader or its value differs from the last result.
-    /// Tokens never go back, but a leader that has come and gone in between is left out. Dropping the future loses nothing.
+    /// The first call gives the present leader. Each later call waits until the leader or its value differs from the
+    /// last result. Tokens never go back, but a leader that has come and gone in between is left out. Dropping the
+    /// future loses nothing.
     ///
     /// # Errors
     /// `Request` when the store is closed. The wait has no timeout, and lasts through outages.

@@ -17,7 +17,8 @@ use crate::pending::{Pending, TxnOperation};
 
 const PAUSES: Pauses = Pauses::growing_ms(20, 200);
 
-/// Renews a lease after each third of its time to live, through all errors, until it is dropped. The lease then expires.
+/// Renews a lease after each third of its time to live, through all errors, until it is dropped. The lease then
+/// expires.
 #[must_use = "the renewals end when the keeper is dropped"]
 pub struct Keeper {
     pub(super) lease: Lease,
@@ -34,8 +35,8 @@ pub struct Keeper {
 pub enum Loss {
     /// The lease was revoked, or has expired.
     Ended,
-    /// No renewal was confirmed in time, so the lease may end at any moment. It survives if the whole cluster had an outage: the
-    /// keeper goes on until it knows, or until its store is closed.
+    /// No renewal was confirmed in time, so the lease may end at any moment. It survives if the whole cluster had an
+    /// outage: the keeper goes on until it knows, or until its store is closed.
     Unconfirmed,
 }
 
@@ -82,8 +83,8 @@ impl Keeper {
         }
     }
 
-    /// Completes when the lease may have ended. That is before it expires, unless this process is paused. A revoke by another
-    /// process shows at the next renewal.
+    /// Completes when the lease may have ended. That is before it expires, unless this process is paused. A revoke by
+    /// another process shows at the next renewal.
     pub fn lost(&self) -> Pending<dyn Future<Output = Loss> + Send + '_> {
         let lost = async move {
             loop {
@@ -99,7 +100,8 @@ impl Keeper {
         Pending(lost.boxed())
     }
 
-    /// Completes when the keeper stops for good: with `LeaseEnded`, or with the error of a closed store. An outage does not stop it.
+    /// Completes when the keeper stops for good: with `LeaseEnded`, or with the error of a closed store. An outage does
+    /// not stop it.
     pub fn ended(&self) -> Pending<dyn Future<Output = Error> + Send> {
         let closed = |_| Error::invalid("the store is closed");
         Pending(self.stopped.clone().map(move |error| error.unwrap_or_else(closed)).boxed())
@@ -117,7 +119,8 @@ impl fmt::Debug for Keeper {
     }
 }
 
-/// A reaper counts from a later moment than the call. A tenth is kept back, because its clock may go faster than this one.
+/// A reaper counts from a later moment than the call. A tenth is kept back, because its clock may go faster than this
+/// one.
 fn safe_end(called: Instant, ttl: Duration) -> Instant {
     called + (ttl - ttl / 10)
 }

@@ -15,7 +15,8 @@ use crate::transaction::Transaction;
 
 /// A time to live that keys can share, by [`Transaction::put_leased`]. When the lease ends, its keys are deleted.
 ///
-/// A lease belongs to the cluster, and not to a process: dropping this handle does nothing, and any member can use the [id](Self::id).
+/// A lease belongs to the cluster, and not to a process: dropping this handle does nothing, and any member can use the
+/// [id](Self::id).
 #[derive(Clone)]
 pub struct Lease {
     pub(super) leases: Leases,
@@ -26,7 +27,8 @@ impl Leases {
     /// A new lease. It lives for at least `ttl`, counted from this call.
     ///
     /// # Errors
-    /// `Request` if `ttl` is out of bounds, and those of a transaction. A lease whose grant is `Undetermined` expires unused.
+    /// `Request` if `ttl` is out of bounds, and those of a transaction. A lease whose grant is `Undetermined` expires
+    /// unused.
     pub fn grant(&self, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
         Box::pin(async move {
             let grant = |txn: Transaction| async move {

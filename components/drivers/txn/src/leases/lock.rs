@@ -19,11 +19,11 @@ use crate::transaction::Transaction;
 
 const RELEASE_PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 
-/// A lock that this process has got, or its leadership in an election. It has a lease of its own, which is renewed in the background.
-/// Dropping the lock releases it in the background.
+/// A lock that this process has got, or its leadership in an election. It has a lease of its own, which is renewed in
+/// the background. Dropping the lock releases it in the background.
 ///
-/// A holder can lose the lock at any moment, for example while its process is paused. So [guard](Transaction::guard) each transaction
-/// that needs the lock.
+/// A holder can lose the lock at any moment, for example while its process is paused. So [guard](Transaction::guard)
+/// each transaction that needs the lock.
 #[must_use = "the lock is released when it is dropped"]
 pub struct Lock {
     queue: Queue,
@@ -40,8 +40,8 @@ struct Place {
 }
 
 impl Leases {
-    /// Waits until the lock with this name is free, and takes it. Contenders get it in the order in which they have joined its queue.
-    /// A holder or a waiter whose process has died loses its place after `ttl`.
+    /// Waits until the lock with this name is free, and takes it. Contenders get it in the order in which they have
+    /// joined its queue. A holder or a waiter whose process has died loses its place after `ttl`.
     ///
     /// The wait has no timeout, and lasts through outages. To give up, drop the future.
     ///

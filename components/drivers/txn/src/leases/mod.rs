@@ -1,11 +1,11 @@
-//! Key leases: keys that go away unless their owner renews them, and locks on top of them (X9 to X11, F1 to F4). They have nothing
-//! to do with the read leases of the crate `lease`.
+//! Key leases: keys that go away unless their owner renews them, and locks on top of them (X9 to X11, F1 to F4). They
+//! have nothing to do with the read leases of the crate `lease`.
 //!
-//! Invariants: all state is in ordinary keys below one prefix, and each change of it is a transaction. So a process may die at any
-//! step. Clocks decide only *when* a lease ends. No guarantee of a lock depends on them.
+//! Invariants: all state is in ordinary keys below one prefix, and each change of it is a transaction. So a process may
+//! die at any step. Clocks decide only *when* a lease ends. No guarantee of a lock depends on them.
 //!
-//! Reading order: `lease_records` and `transaction::leased` of this crate; `registry`, `revoke`, `lease`; `counts`, `reaper`; `keeper`,
-//! `queue`, `lock`, `election`.
+//! Reading order: `lease_records` and `transaction::leased` of this crate; `registry`, `revoke`, `lease`; `counts`,
+//! `reaper`; `keeper`, `queue`, `lock`, `election`.
 
 mod counts;
 mod election;

@@ -20,8 +20,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// A fencing token. Each holder of a lock has a greater token than all holders before it.
 ///
-/// [`Transaction::guard`] checks a token, in any process. Another system can be protected too: send the token with each request, and
-/// let that system refuse a token below the greatest one that it has seen. Tokens need all 64 bits.
+/// [`Transaction::guard`] checks a token, in any process. Another system can be protected too: send the token with each
+/// request, and let that system refuse a token below the greatest one that it has seen. Tokens need all 64 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
@@ -92,7 +92,8 @@ impl Queue {
         Ok(Some(Leader { token: Token(id.0), value }))
     }
 
-    /// Waits until no place lies before that of `token`. A waiter watches only the place before its own, so a release wakes one waiter.
+    /// Waits until no place lies before that of `token`. A waiter watches only the place before its own, so a release
+    /// wakes one waiter.
     pub async fn await_turn(&self, token: Token) -> Result<(), Error> {
         let own = self.place(token);
         let look = || async {

@@ -24,7 +24,8 @@ use crate::watch::{Batch, Start, WatchError, WatchOptions};
 
 /// The most leases that a reaper works on at a time.
 const MAX_JOBS: usize = 32;
-/// The reaper at the leader of the records acts at once. The other reapers wait for this time, so that they seldom conflict with it.
+/// The reaper at the leader of the records acts at once. The other reapers wait for this time, so that they seldom
+/// conflict with it.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(1);
 /// A reaper that is further behind is a problem of health.
 const MAX_LAG: Duration = Duration::from_secs(10);

@@ -14,7 +14,8 @@ use crate::transaction::Transaction;
 
 /// The most keys that one transaction of a revoke deletes.
 const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
-/// After so many conflicts a revoke first ends the lease alone. Otherwise a stream of leased puts could keep the lease for ever.
+/// After so many conflicts a revoke first ends the lease alone. Otherwise a stream of leased puts could keep the lease
+/// for ever.
 const MAX_CONFLICTS: usize = 4;
 
 /// Says whether a revoke may go on, when its transaction has read the record.
@@ -30,8 +31,8 @@ struct Step {
 }
 
 impl Leases {
-    /// Ends a lease, and deletes its keys. Returns the timestamp of the last delete; `None` if there was no such lease, or if it had
-    /// ended before. A grant of this id whose outcome was unknown cannot take effect afterwards.
+    /// Ends a lease, and deletes its keys. Returns the timestamp of the last delete; `None` if there was no such lease,
+    /// or if it had ended before. A grant of this id whose outcome was unknown cannot take effect afterwards.
     ///
     /// # Errors
     /// Those of a transaction. The call may simply be repeated.
@@ -39,8 +40,8 @@ impl Leases {
         self.revoke_if(id, &|_| true).await
     }
 
-    /// The first step of a [revoke](Self::revoke), in a serializable transaction of the caller. Returns whether no key remains.
-    /// A reaper deletes the remaining keys.
+    /// The first step of a [revoke](Self::revoke), in a serializable transaction of the caller. Returns whether no key
+    /// remains. A reaper deletes the remaining keys.
     ///
     /// # Errors
     /// Those of a read.
@@ -107,7 +108,8 @@ impl Leases {
             _ if planted!("revoke-unvalidated") => snapshot.scan(list, limit).await?,
             _ => txn.scan(list, limit).await?,
         };
-        // These reads need no validation: the prewrite checks each key that is written. A key that stays may change all the time.
+        // These reads need no validation: the prewrite checks each key that is written. A key that stays may change all
+        // the time.
         for (key, claim) in self.claims(&snapshot, id, &listed).await? {
             txn.delete(records.listed(id, &key));
             if let Claim::Reserves(value) = claim {

@@ -12,14 +12,16 @@ use crate::error::Error;
 /// No part of a tuple begins with this byte. Behind the end of a string it would mean that the string goes on.
 const ABOVE_ALL_PARTS: u8 = 0xff;
 
-/// The type of a table's keys: an integer of 16 to 128 bits, a float, `bool`, `String`, `Vec<u8>`, `()`, or a tuple of up to six keys.
+/// The type of a table's keys: an integer of 16 to 128 bits, a float, `bool`, `String`, `Vec<u8>`, `()`, or a tuple of
+/// up to six keys.
 ///
 /// A type of your own needs [`TuplePack`], [`TupleUnpack`] and `AsKey<Self>`.
 pub trait Key: AsKey<Self> + for<'a> TupleUnpack<'a> + Debug + Send + 'static {}
 
 impl<K: AsKey<K> + for<'a> TupleUnpack<'a> + Debug + Send + 'static> Key for K {}
 
-/// What a call takes as a key of type `K`: a `K`, a `&K`, a `&str` for a `String`, a `&[u8]` for a `Vec<u8>`, or a tuple of these.
+/// What a call takes as a key of type `K`: a `K`, a `&K`, a `&str` for a `String`, a `&[u8]` for a `Vec<u8>`, or a
+/// tuple of these.
 pub trait AsKey<K>: TuplePack {}
 
 /// A whole key of type `K`, or a tuple of its first parts, such as `("ann",)` for `(String, u64)`.
@@ -41,7 +43,8 @@ macro_rules! whole_keys {
 whole_keys!(u16, u32, u64, u128, usize, i16, i32, i64, i128, isize, f32, f64, bool, String, Vec<u8>, ());
 whole_keys!(&str => String, &[u8] => Vec<u8>);
 
-/// The first list has the leading parts, each as the key's type and the given type. The second list has the other parts.
+/// The first list has the leading parts, each as the key's type and the given type. The second list has the other
+/// parts.
 macro_rules! tuple_keys {
     ([$($key:ident $given:ident),+] []) => {
         impl<$($key, $given: AsKey<$key>),+> AsKey<($($key,)+)> for ($($given,)+) {}

@@ -1,7 +1,8 @@
 //! Tables: keys and values with types.
 //!
-//! A stored key is a [tuple of FoundationDB](https://github.com/apple/foundationdb/blob/main/design/tuple.md): the table's name, and then
-//! the parts of the key. A stored value is in [postcard's format](https://postcard.jamesmunns.com/wire-format). Neither will change.
+//! A stored key is a [tuple of FoundationDB](https://github.com/apple/foundationdb/blob/main/design/tuple.md): the
+//! table's name, and then the parts of the key. A stored value is in [postcard's
+//! format](https://postcard.jamesmunns.com/wire-format). Neither will change.
 
 mod key;
 mod value;
@@ -26,13 +27,16 @@ use crate::scan::Readable;
 use crate::transaction::Transaction;
 use crate::typed::{Codec, IntoRange, TypedRange};
 
-/// The name of a table, with the types of its [keys](Key) and [values](Value). A table needs no creation, so this is a constant.
+/// The name of a table, with the types of its [keys](Key) and [values](Value). A table needs no creation, so this is a
+/// constant.
 ///
-/// Tables with different names share no key. All their stored keys begin with the byte 2, so keep plain keys away from that byte.
-/// Each method does what the method of [`Transaction`] with the same name does. A read fails with [`Error::Undecodable`] if the stored
-/// bytes are not of the table's types. A value that cannot be encoded ends the transaction.
+/// Tables with different names share no key. All their stored keys begin with the byte 2, so keep plain keys away from
+/// that byte. Each method does what the method of [`Transaction`] with the same name does. A read fails with
+/// [`Error::Undecodable`] if the stored bytes are not of the table's types. A value that cannot be encoded ends the
+/// transaction.
 ///
-/// To scan or watch a table, give it, its [`prefix`](Self::prefix) or its [`range`](Self::range) to [`Transaction::range`] or to the store.
+/// To scan or watch a table, give it, its [`prefix`](Self::prefix) or its [`range`](Self::range) to
+/// [`Transaction::range`] or to the store.
 pub struct Table<K, V> {
     name: &'static str,
     types: PhantomData<fn() -> (K, V)>,
@@ -54,7 +58,8 @@ impl<K: Key, V: Value> Table<K, V> {
         self.between(Bound::Included(&parts), Bound::Included(&parts))
     }
 
-    /// The keys between two bounds: `JOBS.range(10..20)`, `ORDERS.range(("ann", 10)..=("ann", 20))`, `ORDERS.range(("ann",)..)`.
+    /// The keys between two bounds: `JOBS.range(10..20)`, `ORDERS.range(("ann", 10)..=("ann", 20))`,
+    /// `ORDERS.range(("ann",)..)`.
     pub fn range<P: Leading<K>>(&self, range: impl RangeBounds<P>) -> TypedRange<K, V> {
         self.between(range.start_bound(), range.end_bound())
     }
@@ -135,7 +140,8 @@ impl<K: Key, V: Value> Table<K, V> {
         txn.reserve(self.key(key), lease)
     }
 
-    /// Ends a [reservation](Self::reserve): the key does not come back. The transaction commits only while the lease lives.
+    /// Ends a [reservation](Self::reserve): the key does not come back. The transaction commits only while the lease
+    /// lives.
     pub fn acknowledge<'a>(
         &self,
         txn: &'a Transaction,

@@ -11,8 +11,9 @@ use crate::error::Error;
 
 /// The type of a table's values: a type with serde's `Serialize` and `Deserialize`.
 ///
-/// The format has no names of fields. So keep the fields of a stored struct, and their order. To change a type later, store an enum,
-/// and add variants at its end. serde's `flatten`, `untagged`, `tag` and `skip_serializing_if` do not work.
+/// The format has no names of fields. So keep the fields of a stored struct, and their order. To change a type later,
+/// store an enum, and add variants at its end. serde's `flatten`, `untagged`, `tag` and `skip_serializing_if` do not
+/// work.
 pub trait Value: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<V: Serialize + DeserializeOwned + Send + 'static> Value for V {}

@@ -13,10 +13,12 @@ use crate::cluster::ClusterSession;
 /// The reads that wait for the answer give up after this time too.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timestamp at which the leader's data are closed; `None` after a failure, or if the region has another range by now.
+/// The timestamp at which the leader's data are closed; `None` after a failure, or if the region has another range by
+/// now.
 pub async fn close(cluster: &ClusterSession, region: &RegionDescriptor, wanted: Timestamp) -> Option<Timestamp> {
     let deadline = cluster.host().now() + TIMEOUT;
-    // A stale read lies far below the oracle's last answer. So one question serves all stale reads of that stretch of time.
+    // A stale read lies far below the oracle's last answer. So one question serves all stale reads of that stretch of
+    // time.
     let last = cluster.oracle().last().unwrap_or_default();
     let at = wanted.max(last);
     let given = async { if at == last { Ok(last) } else { cluster.oracle().timestamp(deadline).await } };

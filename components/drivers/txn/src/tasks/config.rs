@@ -5,10 +5,11 @@ use std::time::Duration;
 /// How a store collects old versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GcConfig {
-    /// How long an overwritten version stays at least; 10 minutes by default. All periods of the store's tasks follow from it. A
-    /// value below [`MIN_LIFE_TIME`](Self::MIN_LIFE_TIME) counts as that time.
+    /// How long an overwritten version stays at least; 10 minutes by default. All periods of the store's tasks follow
+    /// from it. A value below [`MIN_LIFE_TIME`](Self::MIN_LIFE_TIME) counts as that time.
     pub life_time: Duration,
-    /// Whether the stores resolve old locks and advance the safe points (T19); on by default. Otherwise an application must advance them.
+    /// Whether the stores resolve old locks and advance the safe points (T19); on by default. Otherwise an application
+    /// must advance them.
     pub walks: bool,
 }
 

@@ -71,7 +71,8 @@ pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Er
     gc(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
 }
 
-/// Runs GC on a range of stored keys, also across a split or a change of leader. False if a leader knows only an older safe point.
+/// Runs GC on a range of stored keys, also across a split or a change of leader. False if a leader knows only an older
+/// safe point.
 async fn gc(
     cluster: &ClusterSession,
     range: &KeyRange,

@@ -1,6 +1,7 @@
 //! Serves the requests of watches to this store, and tends its journal (W5, W9 to W11).
 //!
-//! The steps are in `mvcc`, and run on the read workers. These tasks only wait: for the oracle, for locks, and for news.
+//! The steps are in `mvcc`, and run on the read workers. These tasks only wait: for the oracle, for locks, and for
+//! news.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::cluster::ClusterSession;
 
 /// The longest wait of `News`.
 const MAX_NEWS_WAIT: Duration = Duration::from_secs(1);
-/// The longest wait of `Poll` for its wanted timestamp. Without a wait, a held resolved timestamp would make the reader spin.
+/// The longest wait of `Poll` for its wanted timestamp. Without a wait, a held resolved timestamp would make the reader
+/// spin.
 const MAX_HELD_WAIT: Duration = Duration::from_millis(25);
 /// The longest wait for the oracle.
 const ORACLE_TIMEOUT: Duration = Duration::from_secs(3);

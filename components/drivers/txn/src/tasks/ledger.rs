@@ -1,6 +1,7 @@
 //! Knows which of a store's regions may have garbage, from the numbers of written keys and from their sizes (T20).
 //!
-//! A write is *ripe* when the GC safe point has passed it. Only then can a GC pass delete the version that the write has replaced.
+//! A write is *ripe* when the GC safe point has passed it. Only then can a GC pass delete the version that the write
+//! has replaced.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,7 +13,8 @@ use types::{RegionDescriptor, RegionId, Timestamp};
 
 use crate::error::Error;
 
-/// A region with few writes waits one life time for so many keys between two GC passes: a day for a million keys, by default.
+/// A region with few writes waits one life time for so many keys between two GC passes: a day for a million keys, by
+/// default.
 const KEYS_PER_LIFE: f64 = 7000.0;
 /// So many failed GC passes of a region in a row are reported. One may fail in an election.
 const FAILURES_TOLD: u32 = 2;
@@ -75,8 +77,8 @@ impl Ledger {
         }
     }
 
-    /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last GC pass has failed.
-    /// Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
+    /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last GC pass has
+    /// failed. Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
     pub fn due(&mut self, now: Timestamp, safe_point: Timestamp, space: impl Fn(RegionId) -> Space) -> Vec<Due> {
         let life_time = self.life_time;
         self.accounts.retain(|_, account| now.since(account.seen_at) <= life_time.saturating_mul(LIVES_REMEMBERED));
@@ -125,8 +127,9 @@ impl Ledger {
     }
 }
 
-/// Whether even a few writes are worth a GC pass. A write does not show the size of the value that it replaces. So where long values
-/// take a quarter of the bytes, a few writes may free that quarter. A GC pass does not read these values.
+/// Whether even a few writes are worth a GC pass. A write does not show the size of the value that it replaces. So
+/// where long values take a quarter of the bytes, a few writes may free that quarter. A GC pass does not read these
+/// values.
 fn needs_no_rest(space: Space) -> bool {
     space.is_disk_short || space.default_bytes > space.bytes / 4
 }
@@ -216,7 +219,8 @@ mod tests {
             rounds
         }
 
-        /// In which round the region is due, with so many writes in each, and whether it is urgent. It is collected then.
+        /// In which round the region is due, with so many writes in each, and whether it is urgent. It is collected
+        /// then.
         fn until_due(&mut self, writes: u64) -> Option<(u32, bool)> {
             (1..500).find_map(|round| {
                 (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);

@@ -1,7 +1,9 @@
-//! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier, resolve-locks and GC passes.
+//! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier, resolve-locks
+//! and GC passes.
 //!
-//! Invariants: all their requests are in the background, so they keep no region from merging and set no barrier. Without old locks
-//! and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of them may stop at any step.
+//! Invariants: all their requests are in the background, so they keep no region from merging and set no barrier.
+//! Without old locks and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of
+//! them may stop at any step.
 
 mod advance;
 mod close;

@@ -1,5 +1,5 @@
-//! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14), edges of waits (T16), and a
-//! follower's questions to its leader (V10).
+//! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14), edges of waits
+//! (T16), and a follower's questions to its leader (V10).
 //! Also starts the requests of watches to the store (W11).
 
 use std::collections::BTreeMap;
@@ -22,9 +22,11 @@ use super::journal::JournalTasks;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::resolver::TxnResolver;
 
-/// The most running tasks of one kind, so that no kind stops another. A further task is dropped, and the layer asks again.
+/// The most running tasks of one kind, so that no kind stops another. A further task is dropped, and the layer asks
+/// again.
 const MAX_RUNNING: usize = 4096;
-/// The same for `News`, which waits long. An embedded member answers 4,096 calls of another member at a time, and commits need some.
+/// The same for `News`, which waits long. An embedded member answers 4,096 calls of another member at a time, and
+/// commits need some.
 const MAX_WAITING_NEWS: usize = 3072;
 /// The most requests that wait for the end of one transaction.
 const MAX_RESPONDERS: usize = 1024;
@@ -106,7 +108,8 @@ async fn serve(journal: JournalTasks, call: StoreCall, _slot: Slots) {
     responder.respond(journal.serve(request, room).await);
 }
 
-/// Queues a responder, and says whether the resolver must start. A transaction has one outcome, so all goals can share a run.
+/// Queues a responder, and says whether the resolver must start. A transaction has one outcome, so all goals can share
+/// a run.
 fn enqueue(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
     let mut resolving = resolving.lock();
     let has_room = resolving.len() < MAX_RUNNING;

@@ -34,8 +34,8 @@ impl InUse {
         self.uses.extend(used.map(|used| (used, now)));
     }
 
-    /// The oldest timestamp, if a barrier is needed. Short transactions need it only after half a life time. A long reader needs it
-    /// at once: a restart would lose its use, and its next read may come after the safe point.
+    /// The oldest timestamp, if a barrier is needed. Short transactions need it only after half a life time. A long
+    /// reader needs it at once: a restart would lose its use, and its next read may come after the safe point.
     fn to_protect(&self, present: Timestamp, now: Instant, life_time: Duration) -> Option<Timestamp> {
         let needs_barrier = |(used, at): &(Timestamp, Instant)| {
             let age = present.since(*used);
@@ -48,7 +48,8 @@ impl InUse {
 /// The barrier of this process.
 struct Barrier {
     store: StoreId,
-    /// Each start of a store has another name. So it leaves the barrier of the previous start alone, whose uses it does not know.
+    /// Each start of a store has another name. So it leaves the barrier of the previous start alone, whose uses it does
+    /// not know.
     name: Option<Bytes>,
     /// Whether the oracle may have the barrier.
     is_set: bool,
@@ -65,9 +66,11 @@ impl Barrier {
     ) -> Result<(), Error> {
         let name = self.name.get_or_insert_with(|| format!("raftyard-store-{}-{present}", self.store).into());
         if let Some(oldest) = oldest {
-            // A transaction at the safe point itself may read, but may not lock (T18), and pd-server does not stop below a barrier.
+            // A transaction at the safe point itself may read, but may not lock (T18), and pd-server does not stop
+            // below a barrier.
             let at = Timestamp(oldest.get().saturating_sub(1)).max(present.minus(MAX_BARRIER_AGE));
-            // After a crash, the barrier must last from a read that no poll has seen until the poll behind the next read.
+            // After a crash, the barrier must last from a read that no poll has seen until the poll behind the next
+            // read.
             let ttl = config.lives(1) + 4 * config.poll_period() + LARGEST_JUMP;
             // First: a question without an answer may have set the barrier.
             self.is_set = true;

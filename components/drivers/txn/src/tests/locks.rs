@@ -12,7 +12,8 @@ use types::{KeyRange, Timestamp};
 use super::world::{Fate, SECOND, World, text};
 use crate::{Error, Protocol, Transaction};
 
-/// A client prewrites some of the keys `a` and `b`, says for each whether its lock is async, and dies. `a` is the primary key.
+/// A client prewrites some of the keys `a` and `b`, says for each whether its lock is async, and dies. `a` is the
+/// primary key.
 pub fn die(world: &mut World, locks: &[(&'static str, bool)]) -> Timestamp {
     let start_ts = world.begin(Protocol::Async).start_ts().unwrap();
     for &(key, use_async_commit) in locks {

@@ -1,4 +1,5 @@
-//! Pessimistic locks that are lost with their leader. Each such transaction commits as if it had held them, or gets a conflict.
+//! Pessimistic locks that are lost with their leader. Each such transaction commits as if it had held them, or gets a
+//! conflict.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,8 +9,8 @@ use mvcc::Request;
 use super::world::{Fate, SECOND, World};
 use crate::{Error, Isolation, Protocol, Transaction, TxnOptions};
 
-/// A transaction has locked its primary key `a`, and then `b`. It has lost the lock of one key, and that of the other one too if both
-/// share a region.
+/// A transaction has locked its primary key `a`, and then `b`. It has lost the lock of one key, and that of the other
+/// one too if both share a region.
 fn after_a_loss(borders: &[&str], options: TxnOptions, lost: &str) -> (World, Transaction) {
     let mut world = World::new(borders);
     let client = world.client.clone();
@@ -22,7 +23,8 @@ fn after_a_loss(borders: &[&str], options: TxnOptions, lost: &str) -> (World, Tr
     (world, txn)
 }
 
-/// Runs a check for each protocol and isolation, in one region and in two, with each lost key, and with and without a write.
+/// Runs a check for each protocol and isolation, in one region and in two, with each lost key, and with and without a
+/// write.
 fn in_each_case(check: impl Fn(World, Transaction, &'static str, bool)) {
     for commit in [Protocol::OnePhase, Protocol::Async, Protocol::TwoPhase] {
         for isolation in [Isolation::Serializable, Isolation::Snapshot] {

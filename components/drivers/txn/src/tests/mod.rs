@@ -1,4 +1,5 @@
-//! Tests of the rules that the simulator reaches poorly: exact orders of messages, numbers of requests, limits and error texts.
+//! Tests of the rules that the simulator reaches poorly: exact orders of messages, numbers of requests, limits and
+//! error texts.
 
 mod adds;
 mod collection;

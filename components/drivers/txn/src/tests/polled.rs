@@ -1,4 +1,5 @@
-//! Three stores that answer `News` and `Poll` from the world's regions, with covers that a test chooses. `mvcc` tests the real ones.
+//! Three stores that answer `News` and `Poll` from the world's regions, with covers that a test chooses. `mvcc` tests
+//! the real ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

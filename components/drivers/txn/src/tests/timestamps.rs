@@ -110,7 +110,8 @@ fn now(world: &mut World) -> Timestamp {
     world.run(client.timestamp()).unwrap()
 }
 
-/// Serves a request as a server does, after an estimate that is ahead has let it pass. `write` is the time that the region takes.
+/// Serves a request as a server does, after an estimate that is ahead has let it pass. `write` is the time that the
+/// region takes.
 fn enter(world: &World, request: impl Into<Request>, write: Duration) -> Reply<Answer> {
     let request = request.into();
     let host = world.client.host().clone();

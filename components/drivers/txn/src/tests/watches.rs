@@ -509,7 +509,8 @@ fn pages_end_inside_many_locks_and_many_keys() {
     assert!(keys.eq((0..9000_u32).map(|key| types::range::copied(key.to_be_bytes()))));
 }
 
-/// The time until a watch has given out a put, which begins while the reader waits. No wish for a mark hurries the reader.
+/// The time until a watch has given out a put, which begins while the reader waits. No wish for a mark hurries the
+/// reader.
 fn time_to_event(world: &mut World, watch: &mut Watch, key: &'static str) -> Duration {
     let host = world.client.host().clone();
     let txn = world.begin(Protocol::OnePhase);
@@ -550,7 +551,8 @@ fn an_event_waits_for_no_timer_and_asks_no_region() {
     assert!(world.shared.sent.lock().len() <= 2 * (11 + 15), "{}", world.shared.sent.lock().len());
 }
 
-/// W12: `Changes` fills what no cover has, also while a store is silent. Without read leases there is no cover, but there is news.
+/// W12: `Changes` fills what no cover has, also while a store is silent. Without read leases there is no cover, but
+/// there is news.
 #[test]
 fn gaps_between_the_covers_are_filled() {
     let mut world = World::new(&["m"]);

@@ -1,4 +1,5 @@
-//! A cluster on one thread: real regions of the layer without raft, an oracle, and a clock that moves when all tasks wait.
+//! A cluster on one thread: real regions of the layer without raft, an oracle, and a clock that moves when all tasks
+//! wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

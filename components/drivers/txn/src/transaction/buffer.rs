@@ -15,7 +15,8 @@ use crate::error::Error;
 /// The most bytes of keys and values that one transaction may write.
 pub const MAX_TRANSACTION_BYTES: usize = 1 << 30;
 
-/// A new read is joined with one of so many latest reads, so that a few streams side by side need no memory for each pair.
+/// A new read is joined with one of so many latest reads, so that a few streams side by side need no memory for each
+/// pair.
 const JOINED_READS: usize = 8;
 
 /// An addition that waits for its key's lock (T33). It makes the new value from the old one.
@@ -190,8 +191,8 @@ impl Buffer {
         self.read_ranges.push(range);
     }
 
-    /// The reads that no prewrite checks, as sorted ranges that do not touch (T24). The prewrite of a key with a pessimistic lock
-    /// does not look back to the start timestamp, so an earlier read of that key stays in the list.
+    /// The reads that no prewrite checks, as sorted ranges that do not touch (T24). The prewrite of a key with a
+    /// pessimistic lock does not look back to the start timestamp, so an earlier read of that key stays in the list.
     pub fn unchecked_reads(&self) -> Vec<KeyRange> {
         let is_checked = |key: &Bytes| self.entries.get(key).is_some_and(|entry| entry.locked.is_none());
         self.read_ranges_with(self.read_keys.iter().filter(|key| !is_checked(key)))

@@ -38,7 +38,8 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Commits. A task removes the locks afterwards, unless the outcome is unknown: then the next request that meets them decides.
+    /// Commits. A task removes the locks afterwards, unless the outcome is unknown: then the next request that meets
+    /// them decides.
     pub async fn run(mut self) -> Result<(Timestamp, Protocol), Error> {
         let owner = self.owner.clone();
         let result = match select(pin!(self.decide()), owner.keep_alive()).await {
@@ -119,12 +120,14 @@ impl Commit {
             Protocol::TwoPhase if !self.reads.is_empty() => Ok(Timestamp::ZERO),
             Protocol::TwoPhase => Ok(next),
             _ if self.is_start_fresh && !self.owner.is_unique() => Ok(next),
-            // The stores know only of reads. A snapshot that has begun, but has not read yet, must not show this commit either.
+            // The stores know only of reads. A snapshot that has begun, but has not read yet, must not show this commit
+            // either.
             _ => self.owner.cluster.timestamp().await,
         }
     }
 
-    /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock or the version.
+    /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock
+    /// or the version.
     async fn commit_primary(&self, undetermined: &UndeterminedFlag) -> Result<Timestamp, Error> {
         let Owner { cluster, primary, .. } = &self.owner;
         let retry = cluster.retry();
@@ -141,7 +144,8 @@ impl Commit {
         }
     }
 
-    /// Decides a commit that has failed after a try without an answer. That try may have committed the transaction, or may still do so.
+    /// Decides a commit that has failed after a try without an answer. That try may have committed the transaction, or
+    /// may still do so.
     async fn settle(&self, failure: Error) -> Result<Timestamp, Error> {
         if planted!("doubt-as-failure") {
             return Err(failure);
@@ -160,7 +164,8 @@ impl Commit {
             return Ok(commit_ts);
         }
         // The safe point is read after the keys: a GC pass before that read may have deleted the record of the commit.
-        // Only the txn safe point bounds all GC passes: a recovered coordinator does not know the earlier GC safe point (T18).
+        // Only the txn safe point bounds all GC passes: a recovered coordinator does not know the earlier GC safe point
+        // (T18).
         let safe_points = self.owner.cluster.safe_points().await.map_err(unknown)?;
         if safe_points.txn >= self.owner.start_ts {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();

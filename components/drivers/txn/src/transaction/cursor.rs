@@ -133,7 +133,8 @@ impl Cursor {
         let seen = match &key {
             Some(key) if buffer.has_adds(key) => return Ok(Step::Added(key.clone())),
             Some(key) if skips_locked && own.is_none() => return Ok(Step::Candidate(key.clone())),
-            // The lock keeps this read valid. A validation would fail on the commits that the lock has waited for (T24).
+            // The lock keeps this read valid. A validation would fail on the commits that the lock has waited for
+            // (T24).
             Some(key) if buffer.is_locked(key) => behind(range, key, direction.opposite()),
             Some(key) => Some(through(range, key, direction)),
             None => Some(range),

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use futures::FutureExt;
 use layer::{BoxFuture, Executor};
 
-/// A future that its caller runs, and that becomes a task if it is dropped before its end. A task from the start would cost each
-/// commit two changes of threads.
+/// A future that its caller runs, and that becomes a task if it is dropped before its end. A task from the start would
+/// cost each commit two changes of threads.
 pub struct Detached<T: 'static> {
     future: Option<BoxFuture<'static, T>>,
     executor: Arc<dyn Executor>,

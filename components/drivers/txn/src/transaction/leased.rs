@@ -24,12 +24,13 @@ const MAX_LEASES: usize = 1_000_000;
 const MAX_RESERVED_BYTES: usize = 64 << 10;
 
 impl Transaction {
-    /// Sets the value of a key, and gives the key to a lease: when the lease ends, the key is deleted. The key leaves its earlier
-    /// lease. The lease spares a key that has another value at that moment. It deletes a key that has this value, also if plain writes
-    /// have deleted or changed the key in between: see [`unlease`](Self::unlease).
+    /// Sets the value of a key, and gives the key to a lease: when the lease ends, the key is deleted. The key leaves
+    /// its earlier lease. The lease spares a key that has another value at that moment. It deletes a key that has this
+    /// value, also if plain writes have deleted or changed the key in between: see [`unlease`](Self::unlease).
     ///
     /// # Errors
-    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction.
+    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the
+    /// transaction.
     pub fn put_leased(
         &self,
         key: impl AsRef<[u8]>,
@@ -45,8 +46,8 @@ impl Transaction {
         })
     }
 
-    /// Sets the value of a key, and has the key deleted after `ttl`, counted from this call. Keys with similar ends share a lease, so
-    /// the key may stay longer: by 1 % of `ttl`, or by one second if that is more.
+    /// Sets the value of a key, and has the key deleted after `ttl`, counted from this call. Keys with similar ends
+    /// share a lease, so the key may stay longer: by 1 % of `ttl`, or by one second if that is more.
     ///
     /// # Errors
     /// `Request` if `ttl` is zero or too long, and those of a read. Each error ends the transaction.
@@ -70,14 +71,17 @@ impl Transaction {
         self.or_fail(async move { self.detach(&key).await })
     }
 
-    /// Deletes a key until a lease ends. The key then comes back with its value, unless it was [acknowledged](Self::acknowledge), or has
-    /// a new value at that moment. So a job returns to its queue when its worker dies. A leased key leaves its own lease.
+    /// Deletes a key until a lease ends. The key then comes back with its value, unless it was
+    /// [acknowledged](Self::acknowledge), or has a new value at that moment. So a job returns to its queue when its
+    /// worker dies. A leased key leaves its own lease.
     ///
-    /// Give each job a key of its own. If two leases have reserved values of one key, and both end, the second value is dropped.
+    /// Give each job a key of its own. If two leases have reserved values of one key, and both end, the second value is
+    /// dropped.
     ///
     /// # Errors
-    /// `LeaseEnded`; `Request` if the key has no value, or one of more than 64 KiB; and those of a read. Each error ends the transaction.
-    /// The commit fails with `AlreadyExists` if the lease has reserved an earlier value of this key.
+    /// `LeaseEnded`; `Request` if the key has no value, or one of more than 64 KiB; and those of a read. Each error
+    /// ends the transaction. The commit fails with `AlreadyExists` if the lease has reserved an earlier value of this
+    /// key.
     pub fn reserve(&self, key: impl AsRef<[u8]>, lease: impl Into<LeaseId>) -> TxnOperation<'_, ()> {
         let key = copied(key);
         let lease = lease.into();
@@ -96,11 +100,12 @@ impl Transaction {
         })
     }
 
-    /// Ends a [reservation](Self::reserve): the key does not come back. The transaction commits only while the lease lives.
+    /// Ends a [reservation](Self::reserve): the key does not come back. The transaction commits only while the lease
+    /// lives.
     ///
     /// # Errors
-    /// `LeaseEnded`; `Request` if the lease has not reserved the key; and those of a read. Each error ends the transaction, and so does
-    /// a dropped future.
+    /// `LeaseEnded`; `Request` if the lease has not reserved the key; and those of a read. Each error ends the
+    /// transaction, and so does a dropped future.
     pub fn acknowledge(&self, key: impl AsRef<[u8]>, lease: impl Into<LeaseId>) -> TxnOperation<'_, ()> {
         let key = copied(key);
         let lease = lease.into();
@@ -118,15 +123,16 @@ impl Transaction {
         })
     }
 
-    /// Lets the transaction commit only while a lease lives, or while a lock is held. Give the lease, the lock or its token.
+    /// Lets the transaction commit only while a lease lives, or while a lock is held. Give the lease, the lock or its
+    /// token.
     ///
-    /// If the lease ends between this call and the commit, the commit fails with a conflict, and the next run gets `LeaseEnded`.
-    /// That holds for each [`Isolation`](crate::Isolation). A transaction without writes and locks only learns that the lease has lived
-    /// at its snapshot.
+    /// If the lease ends between this call and the commit, the commit fails with a conflict, and the next run gets
+    /// `LeaseEnded`. That holds for each [`Isolation`](crate::Isolation). A transaction without writes and locks only
+    /// learns that the lease has lived at its snapshot.
     ///
     /// # Errors
-    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the transaction, and so does a
-    /// dropped future.
+    /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the
+    /// transaction, and so does a dropped future.
     pub fn guard(&self, lease: impl Into<LeaseId>) -> TxnOperation<'_, ()> {
         self.as_guard(self.require(lease.into()))
     }
@@ -223,7 +229,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// A lease that ends soon after `ttl`. A new one is part of this transaction: the snapshot would not show a separate grant.
+    /// A lease that ends soon after `ttl`. A new one is part of this transaction: the snapshot would not show a
+    /// separate grant.
     async fn shared_lease(&self, ttl: Duration) -> Result<LeaseId, Error> {
         let records = self.records()?;
         let cluster = &self.0.cluster;
@@ -255,7 +262,8 @@ impl Transaction {
     }
 }
 
-/// Ends a transaction when its guard is dropped before the answer. Otherwise the writes would commit without the lease (F2).
+/// Ends a transaction when its guard is dropped before the answer. Otherwise the writes would commit without the lease
+/// (F2).
 struct UnfinishedGuard<'a>(Option<&'a Transaction>);
 
 impl UnfinishedGuard<'_> {

@@ -89,7 +89,8 @@ impl TxnCore {
         })
     }
 
-    /// Lets a serializable transaction read on at the timestamp of a lock, if all that it has seen still holds there (T24).
+    /// Lets a serializable transaction read on at the timestamp of a lock, if all that it has seen still holds there
+    /// (T24).
     async fn move_snapshot(&self, to: Timestamp) -> Result<(), Error> {
         let from = self.snapshot().await?.timestamp();
         if to == from || self.options.isolation != Isolation::Serializable {

@@ -1,7 +1,7 @@
 //! A transaction: reads from a snapshot, buffered writes, pessimistic locks, and a commit (T22 to T24).
 //!
-//! Invariants: the state's mutex is never held across a request. A transaction leaves the phase `Open` once, and the code that moves
-//! it out frees or commits its locks.
+//! Invariants: the state's mutex is never held across a request. A transaction leaves the phase `Open` once, and the
+//! code that moves it out frees or commits its locks.
 
 mod buffer;
 mod commit;
@@ -37,12 +37,12 @@ use crate::pending::{Pending, TxnOperation};
 
 /// Reads and writes that take effect together, or not at all.
 ///
-/// Reads see the data at [one timestamp](Self::read_ts), and the transaction's own writes over it. Writes wait in memory until the commit.
-/// Clones are the same transaction, and dropping the last one rolls it back. Each result is a future, with
-/// [`wait`](Pending::wait) for blocking callers.
+/// Reads see the data at [one timestamp](Self::read_ts), and the transaction's own writes over it. Writes wait in
+/// memory until the commit. Clones are the same transaction, and dropping the last one rolls it back. Each result is a
+/// future, with [`wait`](Pending::wait) for blocking callers.
 ///
-/// A failed read leaves the transaction open. A failed lock or [`add`](Self::add), or a write beyond a limit, ends it: each later
-/// read and the commit then return that error.
+/// A failed read leaves the transaction open. A failed lock or [`add`](Self::add), or a write beyond a limit, ends it:
+/// each later read and the commit then return that error.
 #[derive(Clone)]
 pub struct Transaction(Arc<TxnCore>);
 
@@ -54,7 +54,8 @@ impl Transaction {
     /// The value of a key.
     ///
     /// # Errors
-    /// Those of a [`Snapshot`](crate::Snapshot), and the error that has ended the transaction. The same holds for all reads.
+    /// Those of a [`Snapshot`](crate::Snapshot), and the error that has ended the transaction. The same holds for all
+    /// reads.
     pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         Pending(self.0.get(copied(key)))
     }
@@ -76,24 +77,25 @@ impl Transaction {
         Pending(self.0.scan(range, limit, Direction::Backward))
     }
 
-    /// Locks a key until the transaction ends, and reads its *newest* value. Later reads of the key give that value too. Writers of
-    /// a hot key that use this call wait for each other, and do not fail by conflicts.
+    /// Locks a key until the transaction ends, and reads its *newest* value. Later reads of the key give that value
+    /// too. Writers of a hot key that use this call wait for each other, and do not fail by conflicts.
     ///
-    /// If the value is newer than the snapshot, a serializable transaction moves its snapshot forward, so that all its reads show one
-    /// moment. With [`Isolation::Snapshot`] the other reads stay at the start timestamp.
+    /// If the value is newer than the snapshot, a serializable transaction moves its snapshot forward, so that all its
+    /// reads show one moment. With [`Isolation::Snapshot`] the other reads stay at the start timestamp.
     ///
-    /// A leader that keeps locks in memory loses them in a crash or an election. The commit then fails with `Conflict` if another
-    /// transaction has written or locked the key since the start. So only a commit proves that the value has held, also without a write.
+    /// A leader that keeps locks in memory loses them in a crash or an election. The commit then fails with `Conflict`
+    /// if another transaction has written or locked the key since the start. So only a commit proves that the value has
+    /// held, also without a write.
     ///
     /// # Errors
-    /// `Conflict` if an earlier read does not hold at the new moment; `Deadlock`; `Locked` after the timeout; and those of a read.
-    /// Each of them ends the transaction, and so does a dropped future.
+    /// `Conflict` if an earlier read does not hold at the new moment; `Deadlock`; `Locked` after the timeout; and those
+    /// of a read. Each of them ends the transaction, and so does a dropped future.
     pub fn get_for_update(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         Pending(self.0.get_for_update(copied(key)))
     }
 
-    /// Counts a range as read. For a caller that has read it from a [`Snapshot`](crate::Snapshot) at the start timestamp, and takes no
-    /// pessimistic lock.
+    /// Counts a range as read. For a caller that has read it from a [`Snapshot`](crate::Snapshot) at the start
+    /// timestamp, and takes no pessimistic lock.
     #[doc(hidden)]
     pub fn depend_on(&self, range: KeyRange) {
         if let Ok(open) = self.0.state.lock().open() {
@@ -116,8 +118,8 @@ impl Transaction {
         self.0.write(copied(key), Write::Delete);
     }
 
-    /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. Adders of one key do not conflict: each locks
-    /// the key for its commit, or earlier if it reads the sum.
+    /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. Adders of one key do not
+    /// conflict: each locks the key for its commit, or earlier if it reads the sum.
     ///
     /// An overflow, or a value of another length, ends the transaction with [`Error::CannotAdd`].
     pub fn add(&self, key: impl AsRef<[u8]>, delta: i64) {
@@ -134,11 +136,13 @@ impl Transaction {
         self.0.fail(error);
     }
 
-    /// Makes the writes visible, all at the timestamp that it returns. A transaction without writes and locks sends nothing, and
-    /// returns its start timestamp, or zero if it has none. The commit goes on if the future is dropped after its first poll.
+    /// Makes the writes visible, all at the timestamp that it returns. A transaction without writes and locks sends
+    /// nothing, and returns its start timestamp, or zero if it has none. The commit goes on if the future is dropped
+    /// after its first poll.
     ///
     /// # Errors
-    /// After [`Error::Undetermined`] the transaction may be committed, now or later. After any other error it never will be.
+    /// After [`Error::Undetermined`] the transaction may be committed, now or later. After any other error it never
+    /// will be.
     pub fn commit(self) -> TxnOperation<'static, Timestamp> {
         // The block delays the `Detached`: a commit that is dropped before its first poll must not begin.
         Pending(
@@ -163,7 +167,8 @@ impl Transaction {
         self.0.state.lock().start_ts
     }
 
-    /// The timestamp of the snapshot: the start timestamp, unless [`get_for_update`](Self::get_for_update) has moved it forward.
+    /// The timestamp of the snapshot: the start timestamp, unless [`get_for_update`](Self::get_for_update) has moved it
+    /// forward.
     pub fn read_ts(&self) -> Option<Timestamp> {
         self.0.state.lock().read_ts()
     }
@@ -178,7 +183,8 @@ impl Transaction {
         if let Phase::Committed(_, protocol) = self.0.state.lock().phase { protocol } else { None }
     }
 
-    /// Commits or rolls back, by the result of a closure. `Continue` after a conflict or a deadlock: a new run may succeed.
+    /// Commits or rolls back, by the result of a closure. `Continue` after a conflict or a deadlock: a new run may
+    /// succeed.
     pub(crate) async fn conclude<T, E: From<Error>>(self, result: Result<T, E>) -> ControlFlow<Result<T, E>, E> {
         let error = match result {
             Ok(result) => match self.clone().commit().await {

@@ -36,7 +36,8 @@ impl TxnCore {
         self.state.lock().open().map(work)
     }
 
-    /// Notes a read from the snapshot, for the validations. False if the snapshot has moved meanwhile: the read must be repeated.
+    /// Notes a read from the snapshot, for the validations. False if the snapshot has moved meanwhile: the read must be
+    /// repeated.
     fn note(&self, snapshot: &Snapshot, note: impl FnOnce(&mut Buffer)) -> Result<bool, Error> {
         let mut state = self.state.lock();
         let is_current = state.read_ts() == Some(snapshot.timestamp());

@@ -11,13 +11,14 @@ const MIN_LOCK_TTL: Duration = Duration::from_millis(100);
 pub struct TxnOptions {
     /// Which other transactions make this one fail.
     pub isolation: Isolation,
-    /// The fastest protocol that the commit may use. For tests and measurements: the guarantees of all protocols are the same.
+    /// The fastest protocol that the commit may use. For tests and measurements: the guarantees of all protocols are
+    /// the same.
     pub commit: Protocol,
-    /// How long the locks of a dead client stop other transactions; 3 s by default, and at least 100 ms. A running transaction
-    /// renews its locks after a third of this time.
+    /// How long the locks of a dead client stop other transactions; 3 s by default, and at least 100 ms. A running
+    /// transaction renews its locks after a third of this time.
     pub lock_ttl: Option<Duration>,
-    /// Whether reads try the replica in this store before the leader. They give the same results. A transaction's first read of a
-    /// region then takes two round trips to the leader, and its further reads take none.
+    /// Whether reads try the replica in this store before the leader. They give the same results. A transaction's first
+    /// read of a region then takes two round trips to the leader, and its further reads take none.
     pub replica_reads: bool,
 }
 

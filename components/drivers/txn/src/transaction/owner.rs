@@ -39,7 +39,8 @@ pub struct Owner {
     pub primary: Bytes,
     pub start_ts: Timestamp,
     pub ttl: Duration,
-    /// Whether the last lock in the way belonged to no running transaction. The next one may be dead too, so no request waits for it.
+    /// Whether the last lock in the way belonged to no running transaction. The next one may be dead too, so no request
+    /// waits for it.
     pub has_met_dead_lock: bool,
 }
 
@@ -88,8 +89,8 @@ impl Owner {
 
     /// Takes a pessimistic lock. Returns the key's newest value, and the timestamp at which that value was read.
     ///
-    /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`. A key must be
-    /// locked only once: a second lock would hide the loss of the first one (T31).
+    /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
+    /// A key must be locked only once: a second lock would hide the loss of the first one (T31).
     pub async fn lock(
         &mut self,
         key: &Bytes,
@@ -158,7 +159,8 @@ impl Owner {
 
     /// Whether a scan skips the key of a lock. If not, another try has a chance.
     async fn is_held(&self, lock: LockInfo) -> Result<bool, Error> {
-        // A transaction that has ended leaves no pessimistic lock, unless its client has died. So a young lock needs no question.
+        // A transaction that has ended leaves no pessimistic lock, unless its client has died. So a young lock needs no
+        // question.
         if is_pessimistic(&lock) && self.cluster.oracle().estimate().is_some_and(|now| !has_expired(&lock, now)) {
             return Ok(true);
         }

@@ -52,7 +52,8 @@ impl Prewritten {
 }
 
 impl Prewrite<'_> {
-    /// Prewrites all batches. After a failure no new request leaves, but those in flight are awaited: the clean-up must come behind them.
+    /// Prewrites all batches. After a failure no new request leaves, but those in flight are awaited: the clean-up must
+    /// come behind them.
     pub async fn run(&self, batches: Vec<Range<usize>>) -> Result<Prewritten, Error> {
         let has_failed = &AtomicBool::new(false);
         let call = |batch| async move {
@@ -119,8 +120,9 @@ impl Prewrite<'_> {
         Some(request)
     }
 
-    /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no cycle. It is only
-    /// for an older transaction that is in its own prewrite, and that transaction waits only for still older ones.
+    /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no
+    /// cycle. It is only for an older transaction that is in its own prewrite, and that transaction waits only for
+    /// still older ones.
     async fn wait_for_locks(&self, errors: Vec<KeyError>, resolver: &mut LockResolver<'_>) -> Result<(), Error> {
         let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>()?;
         let may_wait = |lock: &LockInfo| lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock);

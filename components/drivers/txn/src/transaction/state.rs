@@ -35,7 +35,8 @@ pub struct Open {
     pub shared_leases: Vec<SharedLease>,
 }
 
-/// The pessimistic locks of a transaction. The first key is the primary key, and stays so: a failed lock ends the transaction.
+/// The pessimistic locks of a transaction. The first key is the primary key, and stays so: a failed lock ends the
+/// transaction.
 pub struct Locks {
     pub owner: Owner,
     /// The largest timestamp at which a locked key was read.
@@ -70,7 +71,8 @@ impl State {
 }
 
 impl Open {
-    /// Fails if the caller has dropped a request for a lock. That lock may exist, and would pass the check of its key's prewrite.
+    /// Fails if the caller has dropped a request for a lock. That lock may exist, and would pass the check of its key's
+    /// prewrite.
     pub fn check_locks(&self) -> Result<(), Error> {
         match self.locks {
             Some(Locks { pending: Some(_), .. }) => Err(Error::aborted(

@@ -1,4 +1,5 @@
-//! Checks that the reads of a serializable transaction still hold at a later timestamp: that of a lock, or of its commit (T24).
+//! Checks that the reads of a serializable transaction still hold at a later timestamp: that of a lock, or of its
+//! commit (T24).
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -10,8 +11,9 @@ use types::{KeyRange, Timestamp};
 use crate::cluster::{ClusterSession, MAX_PARALLEL};
 use crate::error::Error;
 
-/// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change it by `to`.
-/// A transaction that has prewritten must give its start timestamp as `from`, which then names its own locks.
+/// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change
+/// it by `to`. A transaction that has prewritten must give its start timestamp as `from`, which then names its own
+/// locks.
 pub async fn validate(
     cluster: &ClusterSession,
     ranges: &[KeyRange],

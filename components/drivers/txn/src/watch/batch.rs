@@ -15,17 +15,18 @@ use super::options::Order;
 pub struct Batch<K = Bytes, V = Bytes> {
     /// About 1 MiB of changes at most, and one change of any size.
     pub changes: Vec<Change<K, V>>,
-    /// The *mark*: with this batch, all changes up to this timestamp have come, and no other. So a copy now equals a snapshot at the
-    /// mark. `None` inside a large transaction, a window, or the snapshot.
+    /// The *mark*: with this batch, all changes up to this timestamp have come, and no other. So a copy now equals a
+    /// snapshot at the mark. `None` inside a large transaction, a window, or the snapshot.
     pub resolved: Option<Timestamp>,
     /// Resumes behind this batch.
     pub cursor: Cursor,
     /// The order of these changes: `Commit`, or `Key` in a window and in the snapshot.
     pub order: Order,
-    /// Whether the changes are pairs of [`Start::Snapshot`](super::Start::Snapshot). The last such batch has the first mark.
+    /// Whether the changes are pairs of [`Start::Snapshot`](super::Start::Snapshot). The last such batch has the first
+    /// mark.
     pub is_snapshot: bool,
-    /// Whether a store that has answered this watch lets range deletes destroy keys. No watch shows those. Embedded transactions have
-    /// no range deletes.
+    /// Whether a store that has answered this watch lets range deletes destroy keys. No watch shows those. Embedded
+    /// transactions have no range deletes.
     pub misses_range_deletes: bool,
     /// Why the watch stands still, if that is known. Such a batch is empty, and repeats the last cursor and mark.
     pub stall: Option<Stall>,
@@ -43,7 +44,8 @@ pub struct Change<K = Bytes, V = Bytes> {
     pub start: Timestamp,
     /// The commit timestamp. Transactions with different keys may share one.
     pub commit: Timestamp,
-    /// With [`WatchOptions::previous`](field@super::WatchOptions::previous), the value that the key had before, if it had one.
+    /// With [`WatchOptions::previous`](field@super::WatchOptions::previous), the value that the key had before, if it
+    /// had one.
     pub previous: Option<Previous<V>>,
 }
 
@@ -60,7 +62,8 @@ pub struct Previous<V = Bytes> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
-    /// A transaction may still commit a key right behind the watch's position. The watch goes on when it ends or expires.
+    /// A transaction may still commit a key right behind the watch's position. The watch goes on when it ends or
+    /// expires.
     Lock {
         /// The locked key.
         key: Bytes,

@@ -123,7 +123,8 @@ impl Cursor {
         &self.range
     }
 
-    /// The cursor needs the history from this timestamp on. A [hold](super::Hold) at this timestamp keeps the cursor valid.
+    /// The cursor needs the history from this timestamp on. A [hold](super::Hold) at this timestamp keeps the cursor
+    /// valid.
     pub fn timestamp(&self) -> Timestamp {
         self.position.point().whole()
     }

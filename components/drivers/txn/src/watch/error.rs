@@ -54,8 +54,8 @@ pub enum WatchError {
         /// The timestamp of its commit.
         commit: Timestamp,
     },
-    /// The store is closed, a request was refused for good, or the coordinator has not answered while the watch was opened. The last
-    /// cursor stays valid.
+    /// The store is closed, a request was refused for good, or the coordinator has not answered while the watch was
+    /// opened. The last cursor stays valid.
     #[error(transparent)]
     Failed(#[from] Error),
 }

@@ -42,7 +42,8 @@ impl WatchHandle {
         Self(Arc::default())
     }
 
-    /// Asks for a mark at or above a timestamp, as soon as possible. Take the timestamp from the cluster, such as that of a commit.
+    /// Asks for a mark at or above a timestamp, as soon as possible. Take the timestamp from the cluster, such as that
+    /// of a commit.
     pub fn want(&self, at: Timestamp) {
         // No mark reaches such a timestamp, so the reader would never rest again.
         if !at.is_finite() {
@@ -55,8 +56,9 @@ impl WatchHandle {
         reader.into_iter().for_each(Waker::wake);
     }
 
-    /// [Asks](Self::want) for a mark, and waits until the watch has given it out. Returns that mark, or `None` if the watch has ended
-    /// before. Another task must read the watch meanwhile, and may still be at work on the mark's batch.
+    /// [Asks](Self::want) for a mark, and waits until the watch has given it out. Returns that mark, or `None` if the
+    /// watch has ended before. Another task must read the watch meanwhile, and may still be at work on the mark's
+    /// batch.
     pub async fn reached(&self, at: Timestamp) -> Option<Timestamp> {
         let (sender, receiver) = oneshot::channel();
         {

@@ -63,7 +63,8 @@ pub(super) async fn check_history(cluster: &ClusterSession, at: Timestamp) -> Re
 }
 
 impl Client {
-    /// Sets or moves a hold. A cursor with this [timestamp](super::Cursor::timestamp) or a later one then resumes until the hold ends.
+    /// Sets or moves a hold. A cursor with this [timestamp](super::Cursor::timestamp) or a later one then resumes until
+    /// the hold ends.
     ///
     /// # Errors
     /// `HistoryGone` if the hold comes too late; `Invalid`; `Failed` when the coordinator does not answer.
@@ -94,7 +95,8 @@ impl Client {
     }
 }
 
-/// Moves the hold of a watch. The hold stays one period behind the batches, because a consumer saves a cursor after it has got it.
+/// Moves the hold of a watch. The hold stays one period behind the batches, because a consumer saves a cursor after it
+/// has got it.
 pub(super) struct Renewal {
     cluster: ClusterSession,
     name: Bytes,
@@ -114,7 +116,8 @@ impl Renewal {
         Ok(Self { cluster, name: barrier_name(&hold.name)?, ttl: hold.ttl, due, earlier: at, question: None })
     }
 
-    /// Called whenever the consumer asks for a batch. `given` is the timestamp of the last cursor that the consumer has got.
+    /// Called whenever the consumer asks for a batch. `given` is the timestamp of the last cursor that the consumer has
+    /// got.
     pub(super) fn poll(&mut self, given: Timestamp, context: &mut Context<'_>) {
         let now = self.cluster.host().now();
         if now >= self.due {

@@ -18,7 +18,8 @@ use crate::resolver::{Cleared, clear_regions};
 
 /// A lock goes to the resolver when it holds the watch so far behind the present, and again after this time.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// The timestamp of a push is so old. A primary lock then moves at most once in this time, however many watches push it.
+/// The timestamp of a push is so old. A primary lock then moves at most once in this time, however many watches push
+/// it.
 const PUSH_AGE: Duration = Duration::from_millis(200);
 /// The watch forgets a transaction that it has not asked about for so long. It asks again if it meets another lock.
 const MEMORY: Duration = Duration::from_secs(10);
@@ -50,7 +51,8 @@ impl Locks {
         pushed.map(|(start_ts, running)| Pushed { start_ts: *start_ts, min_commit_ts: running.min_commit_ts }).collect()
     }
 
-    /// Resolves or pushes those of the locks that are due. The oracle has passed `closed`. Returns whether a lock has gone or moved.
+    /// Resolves or pushes those of the locks that are due. The oracle has passed `closed`. Returns whether a lock has
+    /// gone or moved.
     pub(super) async fn clear(&mut self, met: Vec<LockInfo>, closed: Timestamp) -> bool {
         let estimate = self.cluster.oracle().estimate().unwrap_or_default().max(closed);
         let asked = self.cluster.host().now();

@@ -1,15 +1,15 @@
 //! Watches: the changes of a range of keys, exactly once and in the order of their commits.
 //!
-//! The versions on disk are the feed. A watch pulls them from the leaders of its range, so a slow watch costs the stores no buffer,
-//! and a [`Cursor`] resumes at any store. `docs/internals/design/feeds.md` has the rules.
+//! The versions on disk are the feed. A watch pulls them from the leaders of its range, so a slow watch costs the
+//! stores no buffer, and a [`Cursor`] resumes at any store. `docs/internals/design/feeds.md` has the rules.
 //!
 //! Invariants:
 //! - A mark R follows all changes up to R, and precedes all others. Marks never go back (W13).
 //! - A watch that cannot show a change ends with an error. It never skips (W14).
 //! - Nothing runs while no caller reads the watch.
 //!
-//! Reading order: `error`, `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`, `stores`, `polls`,
-//! `reader`, `stream`, `typed`.
+//! Reading order: `error`, `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`,
+//! `stores`, `polls`, `reader`, `stream`, `typed`.
 
 mod batch;
 mod cursor;

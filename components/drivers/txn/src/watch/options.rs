@@ -13,7 +13,8 @@ pub enum Start {
     Now,
     /// With the pairs that the range has now, and then with the later commits.
     Snapshot,
-    /// With the commits above a timestamp, such as that of a transaction's snapshot. A watch waits for a timestamp in the future.
+    /// With the commits above a timestamp, such as that of a transaction's snapshot. A watch waits for a timestamp in
+    /// the future.
     After(Timestamp),
     /// Behind the batch of this cursor. The watch must have the cursor's range.
     Resume(Cursor),
@@ -23,12 +24,14 @@ pub enum Start {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
-    /// By commit timestamp, and then by key. A watch that is far behind reads its range once for each 32 MiB of changes.
+    /// By commit timestamp, and then by key. A watch that is far behind reads its range once for each 32 MiB of
+    /// changes.
     #[default]
     Commit,
     /// In *windows*: all changes between two marks, by key. A window reads the range once, however many changes it has.
     Key,
-    /// As `Commit`, but a watch that is more than 32 MiB behind catches up with a window. Each [batch](super::Batch::order) names its order.
+    /// As `Commit`, but a watch that is more than 32 MiB behind catches up with a window. Each
+    /// [batch](super::Batch::order) names its order.
     Cheapest,
 }
 
@@ -39,8 +42,9 @@ pub struct WatchOptions {
     pub previous: bool,
     /// The order of the changes.
     pub order: Order,
-    /// A hold that the watch sets at its start, and moves along while it is read. It outlasts the watch. It stays behind the batches
-    /// by a minute, or by a quarter of its time if that is less, so save each cursor within that time.
+    /// A hold that the watch sets at its start, and moves along while it is read. It outlasts the watch. It stays
+    /// behind the batches by a minute, or by a quarter of its time if that is less, so save each cursor within that
+    /// time.
     pub hold: Option<Hold>,
     /// For tests: the watch asks each region in each round, and no store (W11).
     #[doc(hidden)]

@@ -1,4 +1,5 @@
-//! Asks the leaders of regions for their `Changes` (W11). That alone is a correct feed. Each call here waits out the errors that may pass.
+//! Asks the leaders of regions for their `Changes` (W11). That alone is a correct feed. Each call here waits out the
+//! errors that may pass.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -95,7 +96,8 @@ impl Pages {
                     let retry = upgrade.get_or_insert_with(|| Retry::until(&**host.executor(), PAUSES, deadline));
                     self.handle.set_stall(Some(stall("its leader's store is of a release without watches".to_owned())));
                     retry.pause_or(WatchError::NeedsUpgrade { key: range.start.clone() }).await?;
-                    // Such a store refuses `Changes` also when it has stopped leading. A request that it knows corrects the route.
+                    // Such a store refuses `Changes` also when it has stopped leading. A request that it knows corrects
+                    // the route.
                     drop(self.cluster.call(&range.start, WaitsRequest {}).await);
                 }
                 answered => break answered?,

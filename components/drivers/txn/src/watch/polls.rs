@@ -115,7 +115,8 @@ impl Polls {
         }
     }
 
-    /// Polls the stores that have led the range, and all stores if a leader has moved. Returns whether the answers span the range.
+    /// Polls the stores that have led the range, and all stores if a leader has moved. Returns whether the answers span
+    /// the range.
     async fn poll_twice(&mut self, polling: &mut Polling) -> Result<bool, WatchError> {
         for wants_all in [false, true] {
             self.send(polling, wants_all);

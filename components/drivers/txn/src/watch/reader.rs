@@ -107,7 +107,8 @@ impl Reader {
 
     fn is_worth_giving(&self, batch: &Batch) -> bool {
         let is_wanted = self.handle.wanted() > self.handle.status().resolved.unwrap_or_default();
-        // A wish for a mark that was kept back begins no round. So only a blind reader keeps marks back: its next round comes soon.
+        // A wish for a mark that was kept back begins no round. So only a blind reader keeps marks back: its next round
+        // comes soon.
         let is_awaited = batch.resolved.is_some() && (is_wanted || self.owes_mark || !self.polls.stores.is_blind());
         !batch.changes.is_empty() || is_awaited || self.cluster.host().now() >= self.mark_due
     }

@@ -1,4 +1,5 @@
-//! Puts the answers of one round into the order of commits, within a bound (W12, W15), and cuts the result into batches (W13).
+//! Puts the answers of one round into the order of commits, within a bound (W12, W15), and cuts the result into batches
+//! (W13).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -45,7 +46,8 @@ impl Round {
 
     /// Takes an answer that is complete up to a point, for its own keys. Answers may overlap.
     pub(super) fn add(&mut self, until: Point, changes: impl IntoIterator<Item = Change>, locks: Vec<LockInfo>) {
-        // The answers know which locks are pushed. By their own timestamps, pushed locks would crowd out the lock that holds the round.
+        // The answers know which locks are pushed. By their own timestamps, pushed locks would crowd out the lock that
+        // holds the round.
         let place = if until < self.until { 0 } else { self.locks.len() };
         self.locks.splice(place..place, locks);
         self.locks.truncate(MAX_HOLDERS);

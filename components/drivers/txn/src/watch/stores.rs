@@ -79,7 +79,8 @@ impl Stores {
         }
     }
 
-    /// Subscribes the range at the stores that can be found quickly. Their journals then reach back to each later timestamp.
+    /// Subscribes the range at the stores that can be found quickly. Their journals then reach back to each later
+    /// timestamp.
     pub(super) async fn subscribe(&mut self) {
         let host = self.cluster.host().clone();
         let subscribed = async {
@@ -105,7 +106,8 @@ impl Stores {
         self.stores.values().all(|store| store.down_since.is_some())
     }
 
-    /// The largest timestamp at which a store may have a version, as far as the stores have answered. Asks them for more.
+    /// The largest timestamp at which a store may have a version, as far as the stores have answered. Asks them for
+    /// more.
     pub(super) fn news(&mut self, done: Timestamp) -> Timestamp {
         while self.hear().now_or_never().is_some() {}
         let now = self.cluster.host().now();
@@ -172,7 +174,8 @@ impl Stores {
             };
             let answer = self.call(id, request);
             let sender = self.sender.clone();
-            // A task, because the consumer may rest for longer than the call's timeout. A watch that has ended needs no answer.
+            // A task, because the consumer may rest for longer than the call's timeout. A watch that has ended needs no
+            // answer.
             self.cluster.host().spawn(async move { drop(sender.unbounded_send((id, is_listing, answer.await))) });
         }
     }

@@ -43,7 +43,8 @@ pub struct Watch {
 impl Client {
     /// Opens a watch of a range. The watch's start is fixed when this returns. Its cursors name `cluster`.
     ///
-    /// The client's timeout bounds the opening, and the wait for the upgrade of a store. All other waits of a watch have no end.
+    /// The client's timeout bounds the opening, and the wait for the upgrade of a store. All other waits of a watch
+    /// have no end.
     ///
     /// # Errors
     /// `HistoryGone`, `OtherCluster`, `Invalid`; `Failed` when the coordinator does not answer within the timeout.
@@ -159,7 +160,8 @@ impl Watch {
         self.start
     }
 
-    /// The cursor of the last batch, or before the first batch that of the start. `None` while the start lies in the future.
+    /// The cursor of the last batch, or before the first batch that of the start. `None` while the start lies in the
+    /// future.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.repeat.as_ref().map(|last| &last.cursor)
     }

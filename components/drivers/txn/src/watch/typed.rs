@@ -12,7 +12,8 @@ use super::stream::Watch;
 use crate::error::Error;
 use crate::typed::{Codec, TypedRange};
 
-/// A [`Watch`] of a table. A change that does not decode ends it, with [`Error::Undecodable`] in [`WatchError::Failed`].
+/// A [`Watch`] of a table. A change that does not decode ends it, with [`Error::Undecodable`] in
+/// [`WatchError::Failed`].
 #[must_use = "a watch does nothing until it is read"]
 pub struct TypedWatch<K, V> {
     /// `None` after the end.

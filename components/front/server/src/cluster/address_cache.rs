@@ -1,5 +1,5 @@
-//! The other stores of the cluster, as the coordinator described them last. They are kept on disk, so that stores find each
-//! other while the coordinator is away, also after a restart.
+//! The other stores of the cluster, as the coordinator described them last. They are kept on disk, so that stores find
+//! each other while the coordinator is away, also after a restart.
 
 use std::collections::BTreeMap;
 use std::io;

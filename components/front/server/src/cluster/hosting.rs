@@ -44,7 +44,8 @@ pub(crate) struct Parts<'a> {
 /// [`Hosted`], and what a server shows of it.
 pub(crate) struct Hosting {
     pub(crate) hosted: Hosted,
-    /// For the main port, before the store has an ident and afterwards: the coordinator's services, `Cluster`, and `init`.
+    /// For the main port, before the store has an ident and afterwards: the coordinator's services, `Cluster`, and
+    /// `init`.
     pub(crate) routes: Routes,
     pub(crate) services: PdServices,
     pub(crate) metrics: HostedMetrics,
@@ -102,7 +103,8 @@ impl Hosting {
     }
 }
 
-/// Takes the store's client to each new leader at once. The former leader may have vanished without closing its connections (C7).
+/// Takes the store's client to each new leader at once. The former leader may have vanished without closing its
+/// connections (C7).
 pub(crate) async fn follow_leaders(hosted: Hosted, pd: PdClient) {
     let mut known = None;
     loop {

@@ -44,8 +44,8 @@ pub(crate) struct Joiner<'a> {
 }
 
 impl Joiner<'_> {
-    /// Makes the store a member, or tells the coordinator that a member is back. `description` lacks only the store's id.
-    /// `api` is the kind that the store's setting asks for.
+    /// Makes the store a member, or tells the coordinator that a member is back. `description` lacks only the store's
+    /// id. `api` is the kind that the store's setting asks for.
     ///
     /// Blocks on the disk, so it must run on the thread that starts the node.
     pub(crate) async fn join(
@@ -130,10 +130,12 @@ impl Joiner<'_> {
         Ok(JoinRecords { bootstrapped, intent: intent::read(self.data_dir)?, first_region, has_membership_list })
     }
 
-    /// One search for a cluster that the store may join. `None` means: read the records again, and search again. There is no limit of
-    /// time, because a cluster's first stores may be started before its coordinator, or long before `init`.
+    /// One search for a cluster that the store may join. `None` means: read the records again, and search again. There
+    /// is no limit of time, because a cluster's first stores may be started before its coordinator, or long before
+    /// `init`.
     async fn find_cluster(&self, records: &JoinRecords) -> Result<Option<PdClient>, PdError> {
-        // A member with the same seeds that has met this store names its leader, which may be none of this store's seeds.
+        // A member with the same seeds that has met this store names its leader, which may be none of this store's
+        // seeds.
         let leader = self.hosted.leader();
         let mut config = self.config.clone();
         config.endpoints.splice(..0, leader.iter().map(|leader| leader.address.clone()));

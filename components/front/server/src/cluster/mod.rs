@@ -1,4 +1,5 @@
-//! How a process founds, joins and finds its cluster. These modules drive the machines of `node` and `coordinator` over gRPC.
+//! How a process founds, joins and finds its cluster. These modules drive the machines of `node` and `coordinator` over
+//! gRPC.
 //!
 //! | question | modules |
 //! |---|---|

@@ -1,7 +1,7 @@
 //! The single coordinator's part of a move into the stores: `POST /raftyard/coordinator/move-in`.
 //!
-//! The request only seals the coordinator. One task delivers the sealed records, also after a restart, so a caller that leaves
-//! cannot stop a move halfway.
+//! The request only seals the coordinator. One task delivers the sealed records, also after a restart, so a caller that
+//! leaves cannot stop a move halfway.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -17,7 +17,8 @@ use super::address_cache::{AddressCache, peer_address};
 /// How long the coordinator may take for an address before the cached address is tried.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Takes addresses from the membership list (C7). For other stores it asks the coordinator, and caches the answers for times without one.
+/// Takes addresses from the membership list (C7). For other stores it asks the coordinator, and caches the answers for
+/// times without one.
 pub(crate) struct PdResolver {
     pub(crate) hosted: Hosted,
     pub(crate) pd: PdClient,

@@ -28,7 +28,8 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Out of what a coordinator is made anew.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoverFrom {
-    /// Stores of the cluster, by their addresses or status addresses: `host:port`. Those that they know are found by themselves.
+    /// Stores of the cluster, by their addresses or status addresses: `host:port`. Those that they know are found by
+    /// themselves.
     pub addresses: Vec<String>,
     /// Whether to go on although too many stores are missing.
     pub incomplete: bool,

@@ -40,8 +40,8 @@ pub(crate) fn objection(
     }
 }
 
-/// The coordinator's answer, if the store's membership list agrees: a lost coordinator may still answer at the seeds (U11). No record
-/// on the disk decides alone, because a recovery may need this store's replicas.
+/// The coordinator's answer, if the store's membership list agrees: a lost coordinator may still answer at the seeds
+/// (U11). No record on the disk decides alone, because a recovery may need this store's replicas.
 async fn is_removed(hosted: &Hosted, pd: &PdClient, store: StoreId) -> bool {
     loop {
         let membership_list_agrees = hosted

@@ -20,7 +20,8 @@ const MAX_IDLE: usize = 1024;
 /// Carries questions to the main ports of servers.
 pub struct GrpcWire {
     security: Security,
-    /// Only connections whose last question was answered. After a silence the address is dialled anew: another machine may have it.
+    /// Only connections whose last question was answered. After a silence the address is dialled anew: another machine
+    /// may have it.
     idle: Arc<Mutex<BTreeMap<String, Channel>>>,
 }
 

@@ -1,7 +1,8 @@
 //! Settings that follow from the machine: threads from its cores, and buffers from one budget of memory.
 //!
-//! Each buffer has a bound of its own, which is a share of `server.memory-usage-limit`. At its bound a cache evicts, a memtable is
-//! flushed, and a queue answers "busy". The shares leave a rest for the regions, the connections and the program.
+//! Each buffer has a bound of its own, which is a share of `server.memory-usage-limit`. At its bound a cache evicts, a
+//! memtable is flushed, and a queue answers "busy". The shares leave a rest for the regions, the connections and the
+//! program.
 
 use engine_rocks::config::MEMTABLES;
 use mvcc::JournalBounds;
@@ -96,8 +97,8 @@ impl Config {
         JournalBounds::within(self.budget())
     }
 
-    /// The memory for the recent events of the etcd port. Watches that are further behind share as much again, and so do
-    /// the answers of watches.
+    /// The memory for the recent events of the etcd port. Watches that are further behind share as much again, and so
+    /// do the answers of watches.
     pub(crate) fn etcd_ring_bytes(&self) -> u64 {
         (self.budget() / 64).min(128 * MIB)
     }
@@ -149,7 +150,8 @@ impl Config {
         bounds.into_iter().fold(0, u64::saturating_add)
     }
 
-    /// Says why fitted settings may take more memory than they should. Such settings are not refused, because releases took them.
+    /// Says why fitted settings may take more memory than they should. Such settings are not refused, because releases
+    /// took them.
     pub(super) fn memory_warning(&self, machine: Machine) -> Option<String> {
         let [limit, least, buffers, memory] =
             [self.server.memory_usage_limit, LEAST_BYTES, self.buffer_bytes(), machine.memory_bytes]

@@ -19,8 +19,8 @@ section! {
         advertise_addr: String = String::new();
         /// Where to listen for status requests over HTTP: `host:port`.
         status_addr: String = "127.0.0.1:2381".to_owned();
-        /// Where others reach the status, when that is not `status_addr`: `host:port`. Empty for `status_addr`, or, when that is every
-        /// address of the machine, for its port at the host of `advertise_addr`.
+        /// Where others reach the status, when that is not `status_addr`: `host:port`. Empty for `status_addr`, or,
+        /// when that is every address of the machine, for its port at the host of `advertise_addr`.
         advertise_status_addr: String = String::new();
         /// The data directory.
         data_dir: PathBuf = PathBuf::from("data/coordinator");
@@ -28,15 +28,16 @@ section! {
         api: Api = Api::Auto;
         /// Replicas of each region.
         replicas: u32 = 3;
-        /// Stores that must have joined before a fresh cluster's regions are laid out; 0 for as many as there are replicas.
+        /// Stores that must have joined before a fresh cluster's regions are laid out; 0 for as many as there are
+        /// replicas.
         initial_stores: u32 = 0;
         /// Regions that a fresh cluster begins with, cut evenly over the first two bytes of the keys. Not used when
         /// `split-keys` is given.
         initial_regions: u32 = 16;
         /// Where a fresh cluster's regions are cut: ascending keys as text.
         split_keys: Vec<String> = Vec::new();
-        /// Whether the borders are the [encoded](metadata::contract::kind) forms of `split_keys` in every kind. For programs that choose the keys
-        /// by themselves; no setting.
+        /// Whether the borders are the [encoded](metadata::contract::kind) forms of `split_keys` in every kind. For
+        /// programs that choose the keys by themselves; no setting.
         #[serde(skip)]
         encodes_split_keys: bool = false;
     }

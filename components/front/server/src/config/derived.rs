@@ -15,8 +15,8 @@ pub(super) enum Name {
 
 /// Fills in the settings of `[raftstore]` for which `written` gives no name.
 ///
-/// A key of TiKV has the consequences that it has there. A key of ours moves another setting only when the default of that
-/// setting would be refused, so files of earlier releases keep their meaning.
+/// A key of TiKV has the consequences that it has there. A key of ours moves another setting only when the default of
+/// that setting would be refused, so files of earlier releases keep their meaning.
 pub(super) fn complete(config: &mut RaftstoreConfig, written: impl Fn(&str) -> Option<Name>) {
     let is_open = |key| written(key).is_none();
     let is_tikvs = |key| written(key) == Some(Name::Tikv);

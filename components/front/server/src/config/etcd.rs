@@ -13,8 +13,8 @@ section! {
     EtcdConfig {
         /// Where to listen for etcd's clients: `host:port`; empty for no such port.
         addr: String = String::new();
-        /// Where clients reach this port, when that is not `addr`. Empty for `addr`, or, when that is every address of the machine,
-        /// for its port at the host of `server.advertise-addr`.
+        /// Where clients reach this port, when that is not `addr`. Empty for `addr`, or, when that is every address of
+        /// the machine, for its port at the host of `server.advertise-addr`.
         advertise_addr: String = String::new();
         /// The largest write.
         max_request_bytes: usize = 1536 << 10;

@@ -15,8 +15,8 @@ pub(super) fn find<'a>(defaults: &'a Table, key: &str) -> Option<&'a Value> {
     }
 }
 
-/// The error for a key that does not exist, with the nearest one that does. Where the section does not exist, the error is about the
-/// section.
+/// The error for a key that does not exist, with the nearest one that does. Where the section does not exist, the error
+/// is about the section.
 pub(super) fn unknown(defaults: &Table, key: &str) -> ConfigError {
     let (section, name) = key.split_once('.').unwrap_or((key, ""));
     if !defaults.contains_key(section) && !tikv::is_section(section) {

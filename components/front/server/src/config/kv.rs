@@ -7,7 +7,8 @@ pub struct KvConfig {
     pub max_requests: usize,
     /// Most bytes of keys and values to be written that the store works on at a time. One request is always taken.
     pub max_write_bytes: usize,
-    /// Answers that one `BatchCommands` stream has ready, from which on it begins no further request: its client does not read.
+    /// Answers that one `BatchCommands` stream has ready, from which on it begins no further request: its client does
+    /// not read.
     pub max_unsent_answers: usize,
     /// Largest message that is taken, and most of all unfinished ones together, in bytes.
     pub max_message_bytes: usize,

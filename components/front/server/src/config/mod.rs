@@ -1,8 +1,10 @@
-//! The configuration of a store's process and of a coordinator's: one TOML file, overridden by the environment, then by flags.
+//! The configuration of a store's process and of a coordinator's: one TOML file, overridden by the environment, then by
+//! flags.
 //!
-//! `etc/raftyard.toml` shows every key with its default; a test holds the two equal. A `section` has a file here. `load` takes settings
-//! as people write them, with the help of `text` and `value`; `derived` fills in what follows from them; `tikv` knows the keys of
-//! a TiKV configuration. `budget` fits the settings that are not written to the `machine`.
+//! `etc/raftyard.toml` shows every key with its default; a test holds the two equal. A `section` has a file here.
+//! `load` takes settings as people write them, with the help of `text` and `value`; `derived` fills in what follows
+//! from them; `tikv` knows the keys of a TiKV configuration. `budget` fits the settings that are not written to the
+//! `machine`.
 
 mod address;
 mod budget;
@@ -191,7 +193,8 @@ mod tests {
         let config = load(SAMPLE, &[]).unwrap().config;
         assert_eq!(config, Config::default());
         config.validate().unwrap();
-        // A key that follows the machine stands right behind a `#`, with its value on the machine that the sample names.
+        // A key that follows the machine stands right behind a `#`, with its value on the machine that the sample
+        // names.
         let lines =
             SAMPLE.lines().map(|line| line.strip_prefix('#').filter(|rest| !rest.starts_with(' ')).unwrap_or(line));
         let all = lines.collect::<Vec<_>>().join("\n");

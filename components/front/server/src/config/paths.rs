@@ -4,7 +4,8 @@ use std::path::Path;
 
 use super::ConfigError;
 
-/// Checks the path of a data directory. A directory that exists is taken under any name: it may hold the data of a store.
+/// Checks the path of a data directory. A directory that exists is taken under any name: it may hold the data of a
+/// store.
 pub(crate) fn check_required(key: &str, path: &Path) -> Result<(), ConfigError> {
     if path.as_os_str().is_empty() {
         return Err(ConfigError::value(key, "is empty, must be a path"));

@@ -12,8 +12,8 @@ use super::section::section;
 /// Least keys of the parts that a region is cut into.
 pub(super) const MIN_SPLIT_KEYS: u64 = 16;
 
-/// Declares the section. A row `key: Type => path` sets that field of [`StoreConfig`], and has the field's default. A row
-/// `key: Type = default` is for the agent. The bounds `least` and `most` may follow, and may use other keys.
+/// Declares the section. A row `key: Type => path` sets that field of [`StoreConfig`], and has the field's default. A
+/// row `key: Type = default` is for the agent. The bounds `least` and `most` may follow, and may use other keys.
 macro_rules! settings {
     (
         |$this:ident|
@@ -86,7 +86,8 @@ settings! {
     max_log_bytes: u64 => region.max_log_bytes, least this.max_entry_bytes.min(MAX_APPEND_BYTES as u64);
     /// Entries behind the slowest member at which a region's log is compacted.
     compact_entries: u64 => region.compact_entries, least 1;
-    /// Ticks without progress after which a change of members is taken back, because a member that it adds does not catch up.
+    /// Ticks without progress after which a change of members is taken back, because a member that it adds does not
+    /// catch up.
     newcomer_ticks: u32 => region.newcomer_ticks, least this.two_elections();
     /// Ticks without a message from the leader after which a peer asks whether it still is a member.
     stale_ticks: u32 => region.stale_ticks, least this.two_elections();
@@ -133,7 +134,8 @@ impl RaftstoreConfig {
     }
 }
 
-/// The least `threshold` for a split. A region must be larger than its parts, or it is cut for ever. Zero switches the reason off.
+/// The least `threshold` for a split. A region must be larger than its parts, or it is cut for ever. Zero switches the
+/// reason off.
 fn above(part: u64, threshold: u64) -> u64 {
     if threshold == 0 { 0 } else { part.saturating_add(1) }
 }

@@ -18,7 +18,8 @@ pub struct SecurityConfig {
     pub cert_path: PathBuf,
     /// Its private key: a PEM file.
     pub key_path: PathBuf,
-    /// The common names of those that may connect, and send commands to the status port; empty for all with a certificate.
+    /// The common names of those that may connect, and send commands to the status port; empty for all with a
+    /// certificate.
     pub cert_allowed_cn: Vec<String>,
     /// The common names of further clients, which may only read.
     pub cert_read_only_cn: Vec<String>,

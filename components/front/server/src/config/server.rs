@@ -27,8 +27,8 @@ section! {
         advertise_addr: String = String::new();
         /// Where to listen for status requests over HTTP: `host:port`.
         status_addr: String = "127.0.0.1:20180".to_owned();
-        /// Where others reach the status, when that is not `status_addr`: `host:port`. Empty for `status_addr`, or, when that is every
-        /// address of the machine, for its port at the host of `advertise_addr`.
+        /// Where others reach the status, when that is not `status_addr`: `host:port`. Empty for `status_addr`, or,
+        /// when that is every address of the machine, for its port at the host of `advertise_addr`.
         advertise_status_addr: String = String::new();
         /// The data directory.
         data_dir: PathBuf = PathBuf::from("data/raftyard");
@@ -39,10 +39,11 @@ section! {
         /// The seeds, or the addresses of another coordinator: `host:port` each. A scheme before it is ignored: see
         /// [`endpoints`](Self::endpoints).
         pd_endpoints: Vec<String> = vec!["127.0.0.1:2379".to_owned()];
-        /// Whether the server is a whole cluster: it founds one with one replica in an empty directory, and admits no other server.
+        /// Whether the server is a whole cluster: it founds one with one replica in an empty directory, and admits no
+        /// other server.
         single: bool = false;
-        /// Whether the server founds a cluster in an empty directory, without `init` and without a question to its seeds. For programs
-        /// that know that their cluster is new; no setting.
+        /// Whether the server founds a cluster in an empty directory, without `init` and without a question to its
+        /// seeds. For programs that know that their cluster is new; no setting.
         #[serde(skip)]
         founds: bool = false;
         /// The store's labels, such as `zone = "a"`.
@@ -53,8 +54,8 @@ section! {
         cores: usize = 0;
         /// Threads that serve gRPC.
         grpc_threads: usize = 2;
-        /// Largest message that is taken, in bytes, and most bytes of unfinished messages of all clients. Requests are checked against
-        /// smaller bounds of their own.
+        /// Largest message that is taken, in bytes, and most bytes of unfinished messages of all clients. Requests are
+        /// checked against smaller bounds of their own.
         max_message_bytes: usize = 1 << 30;
         /// Most bytes of large answers that are held for clients at a time.
         max_answer_bytes: usize = 256 << 20;
@@ -97,7 +98,8 @@ impl ServerConfig {
         Reserve { percent: self.reserve_percent, max_bytes: self.max_reserve_bytes }
     }
 
-    /// The coordinator's addresses without `http://` or `https://`, which TiKV allows. `[security]` alone decides on encryption.
+    /// The coordinator's addresses without `http://` or `https://`, which TiKV allows. `[security]` alone decides on
+    /// encryption.
     pub fn endpoints(&self) -> Vec<String> {
         let bare = |endpoint: &String| {
             let url = endpoint.strip_prefix("http://").or_else(|| endpoint.strip_prefix("https://"));

@@ -1,7 +1,7 @@
 //! From a file's bytes to TOML, for files that editors, Windows and mail programs have changed.
 
-/// The text of a file: UTF-8 or UTF-16, with or without a byte-order mark. What is neither becomes [`UNREADABLE`], so that a comment
-/// in another encoding does no harm.
+/// The text of a file: UTF-8 or UTF-16, with or without a byte-order mark. What is neither becomes [`UNREADABLE`], so
+/// that a comment in another encoding does no harm.
 pub(super) fn decode(bytes: &[u8]) -> String {
     let text: String = match types::utf16::byte_order(bytes) {
         Some(unit) => {
@@ -25,8 +25,9 @@ enum Next {
     End,
 }
 
-/// Makes TOML of what people write instead: line ends of all systems, spaces that do not break, curly quotes, `key: value`, and values without
-/// quotes. Lines keep their numbers. For texts that are not TOML: those that are must be taken as they are.
+/// Makes TOML of what people write instead: line ends of all systems, spaces that do not break, curly quotes,
+/// `key: value`, and values without quotes. Lines keep their numbers. For texts that are not TOML: those that are must
+/// be taken as they are.
 pub(super) fn repair(text: &str) -> String {
     let text = with_line_feeds(text);
     let mut repaired = String::with_capacity(text.len());
@@ -92,7 +93,8 @@ pub(super) fn repair(text: &str) -> String {
                 let ends: &[char] = if open.is_empty() { &['\n', '#'] } else { &['\n', '#', ',', ']', '}'] };
                 taken = rest.find(ends).unwrap_or(rest.len());
                 let found = &rest[..taken];
-                // A path may have a # inside. Only behind a space does # surely begin a comment, so anything else stays an error.
+                // A path may have a # inside. Only behind a space does # surely begin a comment, so anything else stays
+                // an error.
                 let has_clear_end = found.ends_with(char::is_whitespace) || !rest[taken..].starts_with('#');
                 let is_clear = has_clear_end && !is_slip(found.trim_end());
                 repaired.push_str(&if is_clear { value(found.trim_end()) } else { found.to_owned() });

@@ -1,7 +1,8 @@
 //! Keys of a TiKV configuration.
 //!
-//! The rule: a key that changes which data are kept, where they lie, how they are protected or which requests are answered is refused,
-//! unless its value asks for nothing; a key that only tunes a part that does not exist here is ignored, with a warning in the log.
+//! The rule: a key that changes which data are kept, where they lie, how they are protected or which requests are
+//! answered is refused, unless its value asks for nothing; a key that only tunes a part that does not exist here is
+//! ignored, with a warning in the log.
 
 use toml::Value;
 use types::units;
@@ -19,7 +20,8 @@ pub(super) enum Meaning {
     Refused,
 }
 
-/// TiKV's key for the budget of memory, and ours. Releases ignored the first, so no value of it may keep a server from running.
+/// TiKV's key for the budget of memory, and ours. Releases ignored the first, so no value of it may keep a server from
+/// running.
 pub(super) const BUDGET: (&str, &str) = ("memory-usage-limit", "server.memory-usage-limit");
 
 /// Keys with another name here.
@@ -107,7 +109,8 @@ const IGNORED_SECTIONS: &[&str] = &[
     "storage.max-ts",
 ];
 
-/// Keys that tune what does not exist here, in sections that have other keys, too. A typing error in such a section must be found.
+/// Keys that tune what does not exist here, in sections that have other keys, too. A typing error in such a section
+/// must be found.
 const IGNORED_KEYS: &[&str] = &[
     "abort-on-panic",
     "enable-io-snoop",

@@ -85,7 +85,8 @@ fn from_text(key: &str, sample: &Value, text: &str) -> Option<Value> {
     if let Some(literal) = literal.filter(|literal| literal.same_type(sample)) {
         return Some(literal).filter(|literal| literal.as_integer().is_none_or(|number| number >= 0));
     }
-    // The remains of a TOML list or table: shells take quotes away. Its parts would keep the brackets or quotes that are left.
+    // The remains of a TOML list or table: shells take quotes away. Its parts would keep the brackets or quotes that
+    // are left.
     if text.contains('"') || text.starts_with('{') || (text.starts_with('[') && text.ends_with(']')) {
         return None;
     }

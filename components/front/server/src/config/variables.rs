@@ -22,10 +22,11 @@ const SPELLINGS: [(&str, &[&str]); 5] = [
     ("RAFTYARD_PD", &["PD", "ENDPOINTS"]),
 ];
 
-/// A sentence for each of the variables that has no effect, and is nearly the name of one that has. `has_settings` says whether the
-/// command reads `RAFTYARD__SECTION__KEY`.
+/// A sentence for each of the variables that has no effect, and is nearly the name of one that has. `has_settings` says
+/// whether the command reads `RAFTYARD__SECTION__KEY`.
 ///
-/// Other names get no warning: Kubernetes sets `RAFTYARD_SERVICE_HOST` and the like, and scripts have variables of their own.
+/// Other names get no warning: Kubernetes sets `RAFTYARD_SERVICE_HOST` and the like, and scripts have variables of
+/// their own.
 pub fn warnings<'a>(names: impl IntoIterator<Item = &'a str>, has_settings: bool) -> Vec<String> {
     let is_read =
         |name: &str| name.starts_with(ENVIRONMENT_PREFIX) || SPELLINGS.iter().any(|(right, _)| name == *right);
@@ -54,7 +55,8 @@ fn meant(name: &str, has_settings: bool) -> Option<String> {
     near.min_by_key(|(errors, _)| *errors).map(|(_, right)| right)
 }
 
-/// The spellings of all settings, each with its variable. The keys of `[server]` are flags too, so people leave that section out.
+/// The spellings of all settings, each with its variable. The keys of `[server]` are flags too, so people leave that
+/// section out.
 fn settings() -> Vec<(String, String)> {
     let mut spellings = Vec::new();
     for (section, keys) in &defaults() {

@@ -1,10 +1,11 @@
 //! The files of a store that joins: its future ident, written before the coordinator learns of it.
 //!
-//! A fresh store is given its id by the coordinator, registers, and is handed its first regions. A crash in between must
-//! not make it another store: the layout was made for this id and this instance (D14). The file is only read until the
-//! log engine holds the ident.
+//! A fresh store is given its id by the coordinator, registers, and is handed its first regions. A crash in between
+//! must not make it another store: the layout was made for this id and this instance (D14). The file is only read until
+//! the log engine holds the ident.
 //!
-//! A second file has the region that the store offers to a cluster without regions. [`node::agent::Join`] says when both are written.
+//! A second file has the region that the store offers to a cluster without regions. [`node::agent::Join`] says when
+//! both are written.
 
 use std::fs;
 use std::io;

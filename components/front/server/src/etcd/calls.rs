@@ -228,8 +228,8 @@ fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'stat
     respond(wire, service.outbox.serve(stream, failed.boxed(), wire, version))
 }
 
-/// The gateway waits for the first answer, so that an early error has its own status of HTTP. A client of gRPC may wait for the headers
-/// before it sends a request.
+/// The gateway waits for the first answer, so that an early error has its own status of HTTP. A client of gRPC may wait
+/// for the headers before it sends a request.
 fn respond(wire: Wire, mut answers: BoxStream<'static, Result<Bytes, Status>>) -> BoxFuture<'static, Response> {
     async move {
         if wire == Wire::Grpc {

@@ -1,7 +1,8 @@
 //! etcd's messages as JSON, in the form of its gateway.
 //!
-//! Bytes are base64, and numbers of 64 bits are strings. An answer leaves out each field that has its default. A request may name a
-//! field as `range_end` or as `rangeEnd`, may give a number or an enum in both forms, and may have unknown fields.
+//! Bytes are base64, and numbers of 64 bits are strings. An answer leaves out each field that has its default. A
+//! request may name a field as `range_end` or as `rangeEnd`, may give a number or an enum in both forms, and may have
+//! unknown fields.
 
 use std::fmt::Write;
 
@@ -90,7 +91,8 @@ macro_rules! first {
     };
 }
 
-/// Each field has its name in JSON behind `=`, if that differs, and its reader behind `by`, if its type does not say enough.
+/// Each field has its name in JSON behind `=`, if that differs, and its reader behind `by`, if its type does not say
+/// enough.
 macro_rules! requests {
     ($($message:ident {
         $($field:ident $(= $name:literal)? $(by $read:expr)?),*

@@ -1,7 +1,7 @@
 //! The answers of all watch streams on their way to the clients, within one bound of memory (E6).
 //!
-//! A connection asks for more bytes only while its client reads, and gives no bytes back. So each stream has a task, which holds the
-//! answers and hands them over in small pieces. The task can end a stream that is not read.
+//! A connection asks for more bytes only while its client reads, and gives no bytes back. So each stream has a task,
+//! which holds the answers and hands them over in small pieces. The task can end a stream that is not read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,7 +21,8 @@ use tonic::Status;
 
 use super::wire::{Wire, status};
 
-/// Each stream may hold answers of this size without a share, so small events pass while large ones wait. Also the size of a piece.
+/// Each stream may hold answers of this size without a share, so small events pass while large ones wait. Also the size
+/// of a piece.
 const FREE_BYTES: usize = 16 << 10;
 /// While another stream waits for memory, a client with a share must take so many bytes within [`STALL_TIMEOUT`].
 const STRIDE_BYTES: usize = 256 << 10;
@@ -57,7 +58,8 @@ impl Outbox {
         wire: Wire,
         version: Version,
     ) -> BoxStream<'static, Result<Bytes, Status>> {
-        // Some clients of the gateway take each chunk for a message. A connection of HTTP/1 has only one stream, and larger buffers.
+        // Some clients of the gateway take each chunk for a message. A connection of HTTP/1 has only one stream, and
+        // larger buffers.
         let piece_bytes = if version < Version::HTTP_2 { STRIDE_BYTES } else { FREE_BYTES };
         let (pieces, body) = mpsc::channel(1);
         let outbox = Arc::clone(self);
@@ -94,7 +96,8 @@ impl Outbox {
                     "raftyard: the watch was not read while others waited for its memory: watch again from the next revision",
                 );
             }
-            // The watch that asked for the share may have been cancelled. An idle stream must not keep the memory from the others.
+            // The watch that asked for the share may have been cancelled. An idle stream must not keep the memory from
+            // the others.
             let lacking = share.renew(has_grant && (!stream.is_behind() || Instant::now() >= grant_end));
             if lacking > 0 {
                 share.permit = self.try_share(lacking);
@@ -197,7 +200,8 @@ impl Share<'_> {
 
     /// Begins the next answers. Gives the size of the share that they need first, or 0.
     fn renew(&mut self, ends_grant: bool) -> usize {
-        // A share that was granted for a revision stays while only small answers pass, or the revision might never get its turn.
+        // A share that was granted for a revision stays while only small answers pass, or the revision might never get
+        // its turn.
         if self.used > FREE_BYTES || self.lacking > 0 || ends_grant {
             self.permit = None;
         }

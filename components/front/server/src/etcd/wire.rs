@@ -125,7 +125,8 @@ impl Wire {
         if self == Self::Json {
             // Base64 needs a third more than the bytes.
             let is_full = buffer.len() > 2 * max_bytes;
-            // The parser reads from the start each time, so it runs only when an object may have ended, and before a refusal.
+            // The parser reads from the start each time, so it runs only when an object may have ended, and before a
+            // refusal.
             let may_end = buffer.trim_ascii_end().ends_with(b"}") || buffer.len() < 1024 || is_full;
             let mut values = Deserializer::from_slice(buffer).into_iter::<IgnoredAny>();
             return match may_end.then(|| values.next()).flatten() {

@@ -1,5 +1,6 @@
-//! Keeps foreign web pages out. A browser in which an operator has such a page open reaches this port, and would carry the page's
-//! commands here; a page whose name is made to stand for this machine's address ("DNS rebinding") could read the answers too.
+//! Keeps foreign web pages out. A browser in which an operator has such a page open reaches this port, and would carry
+//! the page's commands here; a page whose name is made to stand for this machine's address ("DNS rebinding") could read
+//! the answers too.
 //!
 //! | request | passes when |
 //! |---|---|
@@ -7,10 +8,11 @@
 //! | of a browser | `Host` is an IP address, `localhost`, or the host of an address that this process is configured with |
 //! | of a browser, neither GET nor HEAD | besides, `Origin` is the port's own and `Sec-Fetch-Site` is `same-origin` or `none`, as far as they are there |
 //!
-//! A browser shows itself by `Origin` or `Sec-Fetch-*`. Those are not enough: over plain HTTP to a name, browsers leave `Sec-Fetch-*`
-//! out, and `Origin` out of a GET of a page to its own origin, and a request to a rebound name looks just the same. Browsers always send
-//! `Accept-Language`, too, and no script can keep them from it. Programs do not send it, but for those that use the `fetch` of Node: it
-//! sends `Sec-Fetch-Mode` without `Sec-Fetch-Site`. A browser sends both or neither, and no script can set or remove one of them.
+//! A browser shows itself by `Origin` or `Sec-Fetch-*`. Those are not enough: over plain HTTP to a name, browsers leave
+//! `Sec-Fetch-*` out, and `Origin` out of a GET of a page to its own origin, and a request to a rebound name looks just
+//! the same. Browsers always send `Accept-Language`, too, and no script can keep them from it. Programs do not send it,
+//! but for those that use the `fetch` of Node: it sends `Sec-Fetch-Mode` without `Sec-Fetch-Site`. A browser sends both
+//! or neither, and no script can set or remove one of them.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};

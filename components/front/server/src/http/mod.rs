@@ -1,4 +1,5 @@
-//! HTTP: the coordinator's paths on the main port, and the status port. Both have the same [`Guard`] and the same type of errors.
+//! HTTP: the coordinator's paths on the main port, and the status port. Both have the same [`Guard`] and the same type
+//! of errors.
 
 pub(crate) mod error;
 pub(crate) mod guard;

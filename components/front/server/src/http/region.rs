@@ -4,8 +4,8 @@ use overview::answers::role_names;
 use serde_json::Value;
 use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RegionEpoch, hex};
 
-/// Reads a [`Descriptor`](overview::answers::Descriptor) that a store has written. No field has a default here: `None` when one is
-/// missing, or is something else.
+/// Reads a [`Descriptor`](overview::answers::Descriptor) that a store has written. No field has a default here: `None`
+/// when one is missing, or is something else.
 pub(crate) fn read_descriptor(shown: &Value) -> Option<RegionDescriptor> {
     let key = |name: &str| hex::decode(shown[name].as_str()?);
     let epoch = &shown["epoch"];

@@ -1,11 +1,11 @@
 //! The `BatchCommands` stream: many requests at a time, answered in the order in which they are done.
 //!
-//! A stream is one task, that of its connection: it reads requests, hands them to the store, and sends what is answered.
-//! The store's threads put answers into the stream's [`Inbox`] and wake it; everything that is there by then leaves in
-//! one message.
+//! A stream is one task, that of its connection: it reads requests, hands them to the store, and sends what is
+//! answered. The store's threads put answers into the stream's [`Inbox`] and wake it; everything that is there by then
+//! leaves in one message.
 //!
-//! Requests that are not answered keep no other from being begun: some may wait for a region without a quorum, and their client has
-//! forgotten them. Only a client that does not read its answers is not read, either.
+//! Requests that are not answered keep no other from being begun: some may wait for a region without a quorum, and
+//! their client has forgotten them. Only a client that does not read its answers is not read, either.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -53,7 +53,8 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// Most requests that are begun before the stream collects answers.
 const MAX_BEGUN_AT_ONCE: usize = 1024;
 
-/// The answer to a request, and its reservation if it is large. `None` ends a request whose client must hear nothing (T13).
+/// The answer to a request, and its reservation if it is large. `None` ends a request whose client must hear nothing
+/// (T13).
 type Answer = Option<(u64, Option<Reply>, Option<Arc<Reservation>>)>;
 
 /// Answers that the store's threads have given, until the stream takes them.
@@ -136,7 +137,8 @@ impl<S> BatchStream<S> {
     fn begin(&mut self, id: u64, command: Option<Command>) -> Result<(), WrongCluster> {
         self.in_flight += 1;
         let Some(command) = command else {
-            // A command that this build does not know. client-go takes the empty answer for an error, and panics at one of another kind.
+            // A command that this build does not know. client-go takes the empty answer for an error, and panics at one
+            // of another kind.
             self.unserved(id, None);
             return Ok(());
         };
@@ -179,7 +181,8 @@ impl<S> BatchStream<S> {
                     move |response, reservation| inbox.put(Some((id, Some(Reply::Layer(response)), reservation)));
                 let begun = self.evaluator.serve_layer(request, None, self.read_only.clone(), deliver);
                 if begun.is_err() {
-                    // The end of the stream would leave the outcome unknown. The caller asks again alone, and then gets the cause.
+                    // The end of the stream would leave the outcome unknown. The caller asks again alone, and then gets
+                    // the cause.
                     self.answer(id, None);
                 }
                 Ok(())

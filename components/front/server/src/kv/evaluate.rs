@@ -57,8 +57,9 @@ impl Evaluator {
         }
     }
 
-    /// Starts a request whose client waits for the time `left`. `deliver` gets the wrapped answer once: at once, or later on a
-    /// thread of the store. The answer to a read comes with its reservation, which must live until the answer has left.
+    /// Starts a request whose client waits for the time `left`. `deliver` gets the wrapped answer once: at once, or
+    /// later on a thread of the store. The answer to a read comes with its reservation, which must live until the
+    /// answer has left.
     ///
     /// # Errors
     /// When the request is for another cluster; `deliver` is not called then.
@@ -86,7 +87,8 @@ impl Evaluator {
         Ok(())
     }
 
-    /// Checks the cluster's kind for a raw request, which counts against the store's bounds while it waits for the coordinator.
+    /// Checks the cluster's kind for a raw request, which counts against the store's bounds while it waits for the
+    /// coordinator.
     fn check_kind(&self, purpose: Purpose, bytes: usize, responder: Responder<Result<bool, RequestError>>) {
         let ticket = match self.admission.admit(bytes) {
             Ok(ticket) => ticket,
@@ -143,7 +145,8 @@ impl Evaluator {
         });
     }
 
-    /// When the client stops waiting, by the store's clock. The client says so in the context, by gRPC (`left`), or not at all.
+    /// When the client stops waiting, by the store's clock. The client says so in the context, by gRPC (`left`), or not
+    /// at all.
     pub(super) fn deadline(&self, context: Option<&Context>, left: Option<Duration>) -> Option<types::Instant> {
         client_timeout(context).into_iter().chain(left).min().map(|left| self.store.now() + left)
     }

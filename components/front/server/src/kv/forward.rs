@@ -1,5 +1,5 @@
-//! Requests that a client sends by way of this store, because it does not reach the one that they are for. Clients say so in the header
-//! `tikv-forwarded-host`; client-java does whenever a leader does not answer.
+//! Requests that a client sends by way of this store, because it does not reach the one that they are for. Clients say
+//! so in the header `tikv-forwarded-host`; client-java does whenever a leader does not answer.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ impl Forwarder {
         Self { security, is_store: Box::new(is_store), channels: Mutex::default() }
     }
 
-    /// The answer of the store at an address, as it comes; `UNAVAILABLE` when there is none, so that the client tries another way.
+    /// The answer of the store at an address, as it comes; `UNAVAILABLE` when there is none, so that the client tries
+    /// another way.
     pub(super) async fn forward(&self, address: &str, mut request: http::Request<Body>) -> http::Response<Body> {
         // The next store is the one that is meant.
         request.headers_mut().remove(HEADER);

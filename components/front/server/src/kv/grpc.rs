@@ -1,4 +1,5 @@
-//! The services as a gRPC server takes them, with what happens to requests before their messages are read and to answers behind that.
+//! The services as a gRPC server takes them, with what happens to requests before their messages are read and to
+//! answers behind that.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What a request says about the region that it is meant for, in the order in which TiKV checks it: clients act on the first error.
+//! What a request says about the region that it is meant for, in the order in which TiKV checks it: clients act on the
+//! first error.
 
 use proto::kvrpcpb::{ApiVersion, Context};
 use types::{ClusterId, PeerId, RegionEpoch, RegionId, RequestError, RequestHeader, StoreId, Term};

@@ -1,7 +1,9 @@
-//! The service of a store, `tikvpb.Tikv`: raw and transactional requests, one call at a time or many on one `BatchCommands` stream.
+//! The service of a store, `tikvpb.Tikv`: raw and transactional requests, one call at a time or many on one
+//! `BatchCommands` stream.
 //!
-//! A raw request becomes a `plan`, which one evaluator hands to [`node::serve`]. A transactional request goes to the store's layer as it
-//! is. No task is started for an ordinary request: a store's thread hands the answer to the call or to the stream that waits for it.
+//! A raw request becomes a `plan`, which one evaluator hands to [`node::serve`]. A transactional request goes to the
+//! store's layer as it is. No task is started for an ordinary request: a store's thread hands the answer to the call or
+//! to the stream that waits for it.
 //!
 //! Invariants:
 //! - Every request is answered exactly once, except as T13 says.
@@ -12,8 +14,8 @@
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
-//! Reading order: `grpc`, `service`, `evaluate` with `header` and `entry`, `raw`, `batch`, `txn`, `split` with [`moves`], `unserved`;
-//! then `feed` with `streams`, `limits` and `forward`.
+//! Reading order: `grpc`, `service`, `evaluate` with `header` and `entry`, `raw`, `batch`, `txn`, `split` with
+//! [`moves`], `unserved`; then `feed` with `streams`, `limits` and `forward`.
 
 mod batch;
 mod entry;

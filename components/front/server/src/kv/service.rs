@@ -71,8 +71,9 @@ impl TikvService {
         }
     }
 
-    /// Adds this service to `routes`, with those for other stores, tools, backups and watches. All share the store's bounds. Messages up
-    /// to [`KvConfig::max_message_bytes`] are taken; the requests in them are checked against smaller bounds.
+    /// Adds this service to `routes`, with those for other stores, tools, backups and watches. All share the store's
+    /// bounds. Messages up to [`KvConfig::max_message_bytes`] are taken; the requests in them are checked against
+    /// smaller bounds.
     pub fn add_to(self, routes: Routes, forwarder: Option<Forwarder>) -> Routes {
         let evaluator = Arc::clone(&self.evaluator);
         let limit = evaluator.config.max_message_bytes;

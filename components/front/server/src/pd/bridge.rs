@@ -19,7 +19,8 @@ use super::commands::CommandStreams;
 use super::member::{Member, Members};
 use super::relay::Relay;
 
-/// For a second after it has found a leader, TiKV's client for Rust looks for no other one, and spends all its tries at once.
+/// For a second after it has found a leader, TiKV's client for Rust looks for no other one, and spends all its tries at
+/// once.
 const SEARCH_PAUSE: Duration = Duration::from_millis(1200);
 
 /// What all services share; cheap to clone.
@@ -72,7 +73,8 @@ impl Bridge {
         }
     }
 
-    /// Notes an answer to `GetMembers`. The client may keep its connection to this process, even if the answer names another leader.
+    /// Notes an answer to `GetMembers`. The client may keep its connection to this process, even if the answer names
+    /// another leader.
     pub(crate) fn note_search(&self) {
         *self.0.named_at.lock() = Some(self.now());
     }

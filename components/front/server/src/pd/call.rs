@@ -100,7 +100,8 @@ pub(super) fn answer<A: Answered>(cluster: ClusterId, outcome: Result<A, Refusal
 }
 
 impl Bridge {
-    /// Answers a unary call: checks that the coordinator leads the cluster that is meant, and lets `handle` do the rest.
+    /// Answers a unary call: checks that the coordinator leads the cluster that is meant, and lets `handle` do the
+    /// rest.
     pub(super) async fn call<Q, A, F>(
         &self,
         kind: CoordinatorRequest,

@@ -77,8 +77,8 @@ impl CommandStreams {
 }
 
 impl CommandSink for CommandStreams {
-    /// To the store of the region's leader. Where that is not connected or does not read, the command is lost: it is given
-    /// again when the region reports.
+    /// To the store of the region's leader. Where that is not connected or does not read, the command is lost: it is
+    /// given again when the region reports.
     fn command(&self, command: RegionCommand) {
         let store = command.leader.store_id;
         let _ = self.send(store, convert::region_command(command));
@@ -94,8 +94,8 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// The stream belongs to a store: it brought a report of one of its leaders. An older stream of the store, whose end
-    /// was not noticed, gets no more commands.
+    /// The stream belongs to a store: it brought a report of one of its leaders. An older stream of the store, whose
+    /// end was not noticed, gets no more commands.
     pub(super) fn bind(&mut self, store: StoreId) {
         if self.store != Some(store) {
             self.unbind();

@@ -27,8 +27,8 @@ const DEFAULT_KEYSPACE: (&str, u32) = ("DEFAULT", 0);
 /// Where transactional clients look for the safe point: transactions that began before it must not read.
 const SAFE_POINT_KEY: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 
-/// Each key that TiKV's clients read has one of these parts; client-go may put a prefix before it. An empty answer for any other key
-/// would show an empty, healthy etcd.
+/// Each key that TiKV's clients read has one of these parts; client-go may put a prefix before it. An empty answer for
+/// any other key would show an empty, healthy etcd.
 const CLIENTS_KEYS: [&[u8]; 3] = [b"/tidb/", b"/tiflash/", b"/client/"];
 
 /// There is one revision of everything: clients that compare revisions never see one go back.

@@ -1,7 +1,7 @@
 //! Forwards calls, HTTP requests and the messages of streams to the leader of the hosted coordinator (C9).
 //!
-//! A call travels as bytes, so each service is forwarded without code of its own. A stream of a client outlives leaders, so each of its
-//! messages travels alone.
+//! A call travels as bytes, so each service is forwarded without code of its own. A stream of a client outlives
+//! leaders, so each of its messages travels alone.
 
 use std::error::Error;
 use std::iter::successors;
@@ -141,7 +141,8 @@ impl Conversation {
         Ok(Self { bridge: bridge.clone(), cluster, is_forwarded: headers.contains_key(FORWARDED) })
     }
 
-    /// Answers a message: by `here` if the coordinator of this server serves, or else by the call `there` at the leader.
+    /// Answers a message: by `here` if the coordinator of this server serves, or else by the call `there` at the
+    /// leader.
     pub(super) async fn answer<Q, A, F>(
         &self,
         message: &Q,

@@ -1,10 +1,10 @@
 //! The stream on which a store reports the regions that it leads, and gets its commands.
 //!
-//! A report that was taken over is answered by the command for its region, if there is one. Commands come between reports
-//! too; one that the region has outrun meanwhile is dropped. A report that is stale or makes no sense is answered by an error in the header
-//! that names the region, its epoch and the peer that reported it; the stream stays open, for the store's other regions
-//! are none the worse. A store that is not known, another cluster and a coordinator that does not lead end the stream:
-//! the store has to begin anew.
+//! A report that was taken over is answered by the command for its region, if there is one. Commands come between
+//! reports too; one that the region has outrun meanwhile is dropped. A report that is stale or makes no sense is
+//! answered by an error in the header that names the region, its epoch and the peer that reported it; the stream stays
+//! open, for the store's other regions are none the worse. A store that is not known, another cluster and a coordinator
+//! that does not lead end the stream: the store has to begin anew.
 
 use std::time::Duration;
 

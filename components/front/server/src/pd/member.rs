@@ -109,8 +109,8 @@ impl Members {
         std::iter::once(&self.leader).chain(&self.followers)
     }
 
-    /// Clients forget their first addresses, and keep only these. With the seeds they find a cluster whose voters have all
-    /// changed (C9).
+    /// Clients forget their first addresses, and keep only these. With the seeds they find a cluster whose voters have
+    /// all changed (C9).
     pub(crate) fn to_pd(&self) -> Vec<pdpb::Member> {
         let mut members: Vec<_> = self.all().map(Member::to_pd).collect();
         let others = self.seeds.iter().filter(|seed| self.all().all(|member| member.client_url != **seed));

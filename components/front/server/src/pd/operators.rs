@@ -21,7 +21,8 @@ use super::stores::check_bootstrapped;
 /// Most keys of one call; each may cost an operator.
 pub(super) const MAX_SPLIT_KEYS: usize = 4096;
 
-/// How long a command waits for the report that a region's members have caught up, and how often it looks. Stores check four times a second.
+/// How long a command waits for the report that a region's members have caught up, and how often it looks. Stores check
+/// four times a second.
 const NEXT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const NEXT_REPORT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -152,8 +153,9 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
     }
 }
 
-/// [`submit`] for a person's command, which may follow a transfer at once. A new leader reports before its followers have answered, so
-/// they count as pending until its next report. A refusal for their health is final only after that report.
+/// [`submit`] for a person's command, which may follow a transfer at once. A new leader reports before its followers
+/// have answered, so they count as pending until its next report. A refusal for their health is final only after that
+/// report.
 pub(crate) async fn submit_with_retry(
     bridge: &Bridge,
     region: RegionId,

@@ -64,8 +64,8 @@ fn limit(limit: i32) -> usize {
     usize::try_from(limit).unwrap_or(0)
 }
 
-/// The regions of ascending ranges, at most `limit` or, with zero, all. The coordinator stands still for one `scan` at a time,
-/// which gives no more than [`PAGE_REGIONS`].
+/// The regions of ascending ranges, at most `limit` or, with zero, all. The coordinator stands still for one `scan` at
+/// a time, which gives no more than [`PAGE_REGIONS`].
 pub(crate) async fn scan_all<S>(
     bridge: &Bridge,
     mut ranges: Vec<KeyRange>,

@@ -1,7 +1,7 @@
 //! Up to which timestamp old versions may be collected.
 //!
-//! All keyspaces share the cluster's safe points: an answer repeats the scope that was asked for and says that it is not
-//! the keyspace's own.
+//! All keyspaces share the cluster's safe points: an answer repeats the scope that was asked for and says that it is
+//! not the keyspace's own.
 
 use std::time::Duration;
 
@@ -83,8 +83,8 @@ pub(super) async fn advance_txn(
     })
 }
 
-/// Collection follows the transactions: this call, unlike `UpdateGCSafePoint`, does not move their safe point along. The
-/// check before the change is enough, because that one only advances.
+/// Collection follows the transactions: this call, unlike `UpdateGCSafePoint`, does not move their safe point along.
+/// The check before the change is enough, because that one only advances.
 pub(super) async fn advance_gc(
     bridge: Bridge,
     request: AdvanceGcSafePointRequest,

@@ -51,8 +51,8 @@ impl PdServices {
         Self::at(Home::Single(coordinator, member), env)
     }
 
-    /// The services for the port of a store, which has its own health service. They forward requests to the leader of the hosted
-    /// coordinator (C9). `seeds` are the addresses of `--join`.
+    /// The services for the port of a store, which has its own health service. They forward requests to the leader of
+    /// the hosted coordinator (C9). `seeds` are the addresses of `--join`.
     pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, env: CoordinatorEnv) -> Self {
         Self::at(Home::Store(Relay::new(hosted, seeds, security)), env)
     }

@@ -14,8 +14,8 @@ use super::refusal::Refusal;
 
 pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetMembersResponse, Refusal> {
     let mut members = bridge.members()?;
-    // TiKV's client for Rust asks the first follower, and waits for a paused one without end. So silent stores come last.
-    // A new leader has heard no store yet, but knows which one it has replaced.
+    // TiKV's client for Rust asks the first follower, and waits for a paused one without end. So silent stores come
+    // last. A new leader has heard no store yet, but knows which one it has replaced.
     let former = bridge.relay().and_then(|relay| relay.hosted.former_leader());
     let sort = move |view: View<'_>| {
         let heard_ms = |id| view.store(StoreId(id)).map_or(0, |store| store.last_heartbeat_unix_ms);

@@ -36,8 +36,8 @@ pub(super) struct TimestampExchange {
     pub(super) requests: Streaming<pdpb::TsoRequest>,
 }
 
-/// Each 262,144 timestamps move the cluster's time by a millisecond. A client that took them without a limit could make locks expire
-/// and old versions go. So all readers of a process take turns for their larger batches.
+/// Each 262,144 timestamps move the cluster's time by a millisecond. A client that took them without a limit could make
+/// locks expire and old versions go. So all readers of a process take turns for their larger batches.
 async fn pace_reader(count: u32) {
     static TURN: Mutex<()> = Mutex::const_new(());
     if count > READERS_FREE_BATCH {

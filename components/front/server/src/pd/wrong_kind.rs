@@ -1,10 +1,12 @@
 //! Leads a transactional client-rust at a raw cluster to a store, which refuses it (T26).
 //!
-//! That client, and Python's on top of it, drops the keys whose region has a border that it cannot decode. It then reports a commit
-//! that has written nothing. It has one connection to the coordinator, and only in its transactional mode does it ask for timestamps
-//! there. Other clients report such a border, and may share a connection between raw keys and timestamps. They are left alone.
+//! That client, and Python's on top of it, drops the keys whose region has a border that it cannot decode. It then
+//! reports a commit that has written nothing. It has one connection to the coordinator, and only in its transactional
+//! mode does it ask for timestamps there. Other clients report such a border, and may share a connection between raw
+//! keys and timestamps. They are left alone.
 //!
-//! The server that has the connection watches it, and the coordinator's leader knows the borders. Two headers carry what each knows.
+//! The server that has the connection watches it, and the coordinator's leader knows the borders. Two headers carry
+//! what each knows.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -38,8 +40,8 @@ const REFUSAL: &str = "a transactional client at this address uses a raw cluster
 
 /// The machines with a transactional client that has got a plain border, the oldest first.
 ///
-/// A client whose connection breaks within a transaction looks its keys up before it asks for a timestamp again. It keeps that answer
-/// over all later connections. So only the lack of timestamps can stop it.
+/// A client whose connection breaks within a transaction looks its keys up before it asks for a timestamp again. It
+/// keeps that answer over all later connections. So only the lack of timestamps can stop it.
 #[derive(Clone, Default)]
 pub(super) struct Misled(Arc<Mutex<VecDeque<IpAddr>>>);
 
@@ -134,7 +136,8 @@ impl LookUp {
         if self.has_timestamps {
             region.start_key.clear();
             region.end_key.clear();
-            // No store serves a request under this epoch, so the wrong borders can do no harm. The cluster's kind is checked earlier.
+            // No store serves a request under this epoch, so the wrong borders can do no harm. The cluster's kind is
+            // checked earlier.
             region.region_epoch = Some(RegionEpoch::default());
             // Any store refuses, and Python's client drops the keys of a region without a leader too.
             *leader = leader.or(region.peers.first().copied());

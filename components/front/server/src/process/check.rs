@@ -41,10 +41,11 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Everything that a start with this configuration would fail at here and now. The start itself uses the same functions.
+/// Everything that a start with this configuration would fail at here and now. The start itself uses the same
+/// functions.
 ///
-/// When a process has the data directory open, the configuration is probably that process's own, and checked before a restart. Its ports are
-/// then in use by right, and are not looked at.
+/// When a process has the data directory open, the configuration is probably that process's own, and checked before a
+/// restart. Its ports are then in use by right, and are not looked at.
 pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
     let Place { data_dir, addr, advertised, status_addr, .. } = Place::of(config, role);
     let security = config.security.open(advertised, &discard_logger()).map(drop).map_err(Into::into);

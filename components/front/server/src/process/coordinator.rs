@@ -60,8 +60,8 @@ impl CoordinatorNode {
     }
 
     /// Makes a coordinator anew out of the stores of a cluster whose coordinator's disk is lost, and starts it as
-    /// [`start`](Self::start) does. When this is interrupted before it returns, it can be done again, or the coordinator is made
-    /// and can be started.
+    /// [`start`](Self::start) does. When this is interrupted before it returns, it can be done again, or the
+    /// coordinator is made and can be started.
     ///
     /// # Errors
     /// See [`NodeError`].
@@ -254,7 +254,8 @@ struct CoordinatorStatus {
 }
 
 impl CoordinatorStatus {
-    /// Whether the machine refuses all requests for good. While another thread steps the machine, its answer counts for the next call.
+    /// Whether the machine refuses all requests for good. While another thread steps the machine, its answer counts for
+    /// the next call.
     fn has_failed(&self) -> bool {
         let has_failed = Arc::clone(&self.has_failed);
         self.coordinator.query(move |view| {

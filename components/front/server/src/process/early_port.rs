@@ -20,8 +20,8 @@ use crate::read_only;
 
 const STARTING: &str = "the store is starting";
 
-/// Serves `routes` at the store's address, until the result is dropped. Every other call fails as unavailable. Calls that are under
-/// way at the end get their answers.
+/// Serves `routes` at the store's address, until the result is dropped. Every other call fails as unavailable. Calls
+/// that are under way at the end get their answers.
 ///
 /// # Errors
 /// When the process has no file left for the listener.
@@ -37,7 +37,8 @@ pub(super) fn serve(
     let listener = TcpListener::from_std(listener)?;
     let port = Port::new(listener, Bounds::clients(), security.clone(), ConnectionMetrics::default(), logger.clone());
     let (end, ended) = oneshot::channel();
-    // The stream drops the port at its end. Otherwise a connection that the port still greets would stay open without an answer.
+    // The stream drops the port at its end. Otherwise a connection that the port still greets would stay open without
+    // an answer.
     let incoming = stream::unfold((port, ended), async |(mut port, mut ended)| {
         let (connection, _) = tokio::select! {
             // Nothing is ever sent: the sender's end is the message.

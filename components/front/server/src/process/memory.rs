@@ -1,7 +1,7 @@
 //! Has the allocator return freed memory to the system while the process is near its budget.
 //!
-//! An allocator keeps freed pages for some seconds, because new ones are expensive. Under overload the buffers of refused requests
-//! would so take the process beyond its budget, although every queue is within its bound.
+//! An allocator keeps freed pages for some seconds, because new ones are expensive. Under overload the buffers of
+//! refused requests would so take the process beyond its budget, although every queue is within its bound.
 
 use std::time::Duration;
 use std::{fs, io, thread};

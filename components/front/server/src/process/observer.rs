@@ -35,7 +35,8 @@ impl NodeObserver {
         self.failure.send_replace(Some(format!("{error} ({})", error.code())));
     }
 
-    /// Runs one of the store's tasks. A panic there is a failure of the store, which would otherwise serve on without that work.
+    /// Runs one of the store's tasks. A panic there is a failure of the store, which would otherwise serve on without
+    /// that work.
     pub(super) async fn supervise(self: Arc<Self>, name: &'static str, task: impl Future<Output = ()>) {
         if AssertUnwindSafe(task).catch_unwind().await.is_err() {
             let cause = format!("{name} has failed, with the message that stands above");

@@ -68,8 +68,8 @@ impl StoreNode {
     /// Starts a store: joins the cluster where it is not a member yet, replays its logs, and serves. Returns when it
     /// listens and its peers run; they may still be replaying ([`store::StoreState::Starting`]).
     ///
-    /// A store's first start waits, without end, for a coordinator or for `raftyard ctl init`, and for enough stores to join the
-    /// cluster. Later starts need none of these.
+    /// A store's first start waits, without end, for a coordinator or for `raftyard ctl init`, and for enough stores to
+    /// join the cluster. Later starts need none of these.
     ///
     /// # Errors
     /// See [`NodeError`].
@@ -90,8 +90,8 @@ impl StoreNode {
         Self::launch(config, registry, logger, on_wait, |_, resolver| resolver)
     }
 
-    /// Starts a store as [`start`](Self::start) does, in a network that may have faults: the store with this id finds the
-    /// others by what `through` makes of the way in which it would find them otherwise.
+    /// Starts a store as [`start`](Self::start) does, in a network that may have faults: the store with this id finds
+    /// the others by what `through` makes of the way in which it would find them otherwise.
     ///
     /// # Errors
     /// See [`NodeError`].
@@ -142,8 +142,8 @@ impl StoreNode {
         self.handle().ident().store
     }
 
-    /// Stops the store: hands the coordinator and its leaders over, executes what is committed, makes it durable, ends every
-    /// connection.
+    /// Stops the store: hands the coordinator and its leaders over, executes what is committed, makes it durable, ends
+    /// every connection.
     ///
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
@@ -151,7 +151,8 @@ impl StoreNode {
         // First: clients find the next leaders of the other regions through the coordinator (C6).
         self.runtime.block_on(async {
             self.hosted().hand_over().await;
-            // Before the port closes, because it forwards the requests of the clients that have just chosen this server.
+            // Before the port closes, because it forwards the requests of the clients that have just chosen this
+            // server.
             if self.hosted().leader().is_none_or(|leader| leader.store != self.store_id()) {
                 self.started.role.services.let_clients_search().await;
             }

@@ -1,6 +1,7 @@
 //! Gives a store its layer of transactions, and starts the layer's tasks when the cluster's kind is txn.
 //!
-//! The tasks end with the node's runtime, after the store has stopped: a stopping store still serves requests that wait for them.
+//! The tasks end with the node's runtime, after the store has stopped: a stopping store still serves requests that wait
+//! for them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -109,7 +109,8 @@ impl DrivenCluster {
             let first = state.first.as_ref()?.id;
             state.regions.contains_key(&first).then_some(first)
         });
-        // A leader reports at once, but refuses orders until it has applied an entry of its term. Then its lease begins too.
+        // A leader reports at once, but refuses orders until it has applied an entry of its term. Then its lease begins
+        // too.
         let has_lease = |store: &StoreNode| store.handle().lease(types::RegionId(first)).is_some();
         testkit::wait::until("the leader has a lease", || self.stores.iter().flatten().any(has_lease));
         first

@@ -1,8 +1,8 @@
 //! Stores that are driven by a coordinator which is not ours: one that a test scripts, and that is as particular as the
 //! real pd-server about what it is told.
 //!
-//! Reading order: `state` is what it knows and what it objects to, `service` its calls, `pd` the test's hand on it, `cluster`
-//! stores under it; then the tests.
+//! Reading order: `state` is what it knows and what it objects to, `service` its calls, `pd` the test's hand on it,
+//! `cluster` stores under it; then the tests.
 
 mod births;
 mod cluster;

@@ -101,8 +101,8 @@ impl ScriptedPd {
         );
     }
 
-    /// Gives a region an order again and again, as the real one does, until there is something to see: whoever leads since
-    /// a moment ago may not be able to obey yet.
+    /// Gives a region an order again and again, as the real one does, until there is something to see: whoever leads
+    /// since a moment ago may not be able to obey yet.
     pub fn order_until<T>(
         &self,
         what: &str,

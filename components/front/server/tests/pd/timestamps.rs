@@ -138,7 +138,8 @@ async fn the_minimum_is_a_timestamp_of_its_own() {
     assert!((timestamp.physical as u64) << 18 | timestamp.logical as u64 > before);
 }
 
-/// TiKV's client for Rust keeps its connection although the answer names a successor, and searches at most once a second.
+/// TiKV's client for Rust keeps its connection although the answer names a successor, and searches at most once a
+/// second.
 #[tokio::test]
 async fn a_sealed_coordinator_refuses_no_client_that_has_just_searched() {
     let successor = Port::start().await;

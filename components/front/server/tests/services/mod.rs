@@ -1,5 +1,5 @@
-//! A store's services over sockets: raw calls, transactions, the batch stream, health and status. One program, so that the engines are
-//! linked once.
+//! A store's services over sockets: raw calls, transactions, the batch stream, health and status. One program, so that
+//! the engines are linked once.
 
 mod batch;
 mod health;

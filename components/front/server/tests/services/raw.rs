@@ -133,8 +133,8 @@ async fn scans_in_both_directions_stay_in_the_region() {
     }
 }
 
-/// client-go finds the region before a key with two calls. After a merge between them it asks a region too far to the left, and goes
-/// on at that region's start.
+/// client-go finds the region before a key with two calls. After a merge between them it asks a region too far to the
+/// left, and goes on at that region's start.
 #[tokio::test]
 async fn a_backward_scan_from_behind_the_region_is_refused() {
     let store = TestStore::start(&["k3", "k7"]).await;

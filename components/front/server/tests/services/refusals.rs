@@ -185,7 +185,8 @@ async fn a_client_that_does_not_read_holds_up_only_large_answers() {
     let page = loop {
         let inbound = futures::stream::iter([message.clone()]).chain(futures::stream::pending());
         let mut slow = store.client().await.batch_commands(inbound).await.unwrap().into_inner();
-        // Until the answer of the slow client is there. A scan of ours may be in its way: then the slow client asks again.
+        // Until the answer of the slow client is there. A scan of ours may be in its way: then the slow client asks
+        // again.
         let mut scans = 0;
         while scans < 100 && kind(&client.raw_scan(scan(3)).await.unwrap().into_inner().region_error) == "none" {
             scans += 1;

@@ -242,8 +242,8 @@ impl TestStore {
     }
 }
 
-/// Waits until each region has applied the entry with which its leader began: nothing is under way then, so that a fault
-/// strikes what the test does next.
+/// Waits until each region has applied the entry with which its leader began: nothing is under way then, so that a
+/// fault strikes what the test does next.
 async fn settle(handle: &StoreHandle) {
     for view in handle.regions() {
         let (sender, receiver) = oneshot::channel();

@@ -1,4 +1,5 @@
-//! The borders of regions and rules. People name plain keys, and a transactional cluster stores its borders encoded (T7).
+//! The borders of regions and rules. People name plain keys, and a transactional cluster stores its borders encoded
+//! (T7).
 
 use bytes::Bytes;
 use overview::answers::HexBytes;
@@ -6,7 +7,8 @@ use serde_json::Value;
 use types::range::HexKey;
 use types::{ClusterKind, KeyRange, hex};
 
-/// Converts between the keys of clients and the borders of one cluster. The empty key, which means no border, stays empty.
+/// Converts between the keys of clients and the borders of one cluster. The empty key, which means no border, stays
+/// empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Borders {
     are_encoded: bool,

@@ -248,7 +248,8 @@ impl AdminClient {
     async fn regions_page(&self, from: &str, limit: usize) -> Result<Value, AskError> {
         let query = format!("key={from}&limit={limit}&format=hex");
         match self.pd(Method::Get, &format!("/regions/key?{query}"), None).await {
-            // An earlier release has this list under `/regions` alone, where TiKV's `pd-server` tells all regions at once.
+            // An earlier release has this list under `/regions` alone, where TiKV's `pd-server` tells all regions at
+            // once.
             Err(AskError::Stranger { .. }) => self.pd(Method::Get, &format!("/regions?{query}"), None).await,
             answer => answer,
         }
@@ -262,7 +263,8 @@ impl AdminClient {
         self.pd(Method::Post, "/operators", Some(operator)).await
     }
 
-    /// Sends a command for a region to the store that leads it, and looks for its leader again when that is another by then.
+    /// Sends a command for a region to the store that leads it, and looks for its leader again when that is another by
+    /// then.
     ///
     /// # Errors
     /// When it is not led, or its leader refuses.

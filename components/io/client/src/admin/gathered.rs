@@ -9,7 +9,8 @@ use super::cluster::AdminClient;
 use super::error::AskError;
 use crate::http::Method;
 
-/// Most stores that are asked for something at a time. Silent ones take seconds each, and the status page waits for all.
+/// Most stores that are asked for something at a time. Silent ones take seconds each, and the status page waits for
+/// all.
 const ASKED_AT_ONCE: usize = 256;
 
 /// Most stores that carry out a command at a time, which may be hard work.

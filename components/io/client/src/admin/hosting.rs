@@ -76,8 +76,8 @@ impl AdminClient {
         }
     }
 
-    /// Lets a seed found a cluster, with these replicas and this kind, or with those of its settings. The answer comes before the other
-    /// stores have joined. A server that is in a cluster changes nothing.
+    /// Lets a seed found a cluster, with these replicas and this kind, or with those of its settings. The answer comes
+    /// before the other stores have joined. A server that is in a cluster changes nothing.
     ///
     /// # Errors
     /// When no address can be reached, or the seed refuses.
@@ -98,7 +98,8 @@ impl AdminClient {
         self.at_pd(Method::Post, &format!("{COORDINATOR}/transfer/{store}"), None).await.map(drop)
     }
 
-    /// Lets the single coordinator move into the stores, and waits a few seconds for a store to lead. It may be repeated.
+    /// Lets the single coordinator move into the stores, and waits a few seconds for a store to lead. It may be
+    /// repeated.
     ///
     /// # Errors
     /// The status 503 while no store leads yet; see also [`pd`](Self::pd).

@@ -14,8 +14,8 @@ use crate::http::Method;
 const ASKED_STORES: usize = 8;
 
 impl AdminClient {
-    /// What the cluster stores. Under TiKV's `pd-server` and under a coordinator of an earlier release the stores tell it. A
-    /// cluster whose processes name no kind is raw.
+    /// What the cluster stores. Under TiKV's `pd-server` and under a coordinator of an earlier release the stores tell
+    /// it. A cluster whose processes name no kind is raw.
     ///
     /// # Errors
     /// See [`pd`](Self::pd).

@@ -1,11 +1,13 @@
 //! Asks a running cluster over HTTP, for `raftyard ctl`, the playground and the status page.
 //!
-//! [`AdminClient`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many stores. [`Watch`] polls
-//! all processes, makes a new client's first calls over gRPC, lets the crate `overview` judge their answers, and caches the verdict for a moment. While the coordinator is down,
-//! the verdict rests on the stores' answers alone. Requests and answers have borders as they are stored, and [`Borders`] converts them; the
-//! verdict has plain keys.
+//! [`AdminClient`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many
+//! stores. [`Watch`] polls all processes, makes a new client's first calls over gRPC, lets the crate `overview` judge
+//! their answers, and caches the verdict for a moment. While the coordinator is down, the verdict rests on the stores'
+//! answers alone. Requests and answers have borders as they are stored, and [`Borders`] converts them; the verdict has
+//! plain keys.
 //!
-//! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's runtime.
+//! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's
+//! runtime.
 
 mod balance;
 mod borders;

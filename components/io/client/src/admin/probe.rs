@@ -46,8 +46,8 @@ async fn probe_anew(cluster: &AdminClient, stores: &[Store]) -> Probes {
     probes
 }
 
-/// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. Adds nothing when the
-/// coordinator does not name the stores.
+/// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. Adds nothing
+/// when the coordinator does not name the stores.
 pub async fn mark_regions(cluster: &AdminClient, answers: &mut [Value]) {
     let (stores, settings, balance) = tokio::join!(cluster.stores(), cluster.settings(), cluster.balance_if_served());
     let Ok(stores) = stores else { return };

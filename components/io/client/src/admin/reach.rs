@@ -1,4 +1,5 @@
-//! Finds out why a cluster cannot be used at all: no server answers, the certificates do not fit, or the coordinator has no quorum.
+//! Finds out why a cluster cannot be used at all: no server answers, the certificates do not fit, or the coordinator
+//! has no quorum.
 
 use futures::StreamExt;
 use futures::future::join_all;

@@ -14,7 +14,8 @@ use crate::pd::{PdClient, PdConfig, PdError, members_at};
 /// Most servers that are tried at a time.
 const SERVERS_AT_ONCE: usize = 128;
 
-/// Tries each store that serves, and then the coordinator. What the poll has found silent is not tried: it is a problem already.
+/// Tries each store that serves, and then the coordinator. What the poll has found silent is not tried: it is a problem
+/// already.
 pub(super) async fn run(cluster: &AdminClient, poll: &Poll) -> Trial {
     let mut trial = Trial::default();
     if poll.pd_error.is_some() {

@@ -34,7 +34,8 @@ const AGAIN_BY_REGION: Duration = Duration::from_micros(200);
 /// Stores whose lists of regions are asked for at a time.
 const LISTS_AT_A_TIME: usize = 4;
 
-/// How long an overview is good for at the least, and for each region in it: those of many regions cost the coordinator more.
+/// How long an overview is good for at the least, and for each region in it: those of many regions cost the coordinator
+/// more.
 const FRESH: Duration = Duration::from_secs(1);
 const FRESH_BY_REGION: Duration = Duration::from_millis(1);
 
@@ -64,8 +65,8 @@ impl Watch {
         Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
     }
 
-    /// How the cluster is now, or was a moment ago. A new finding delays the answer until the finding has ended, at most for about
-    /// [`GRACE`](overview::findings::GRACE).
+    /// How the cluster is now, or was a moment ago. A new finding delays the answer until the finding has ended, at
+    /// most for about [`GRACE`](overview::findings::GRACE).
     pub async fn overview(&self) -> Arc<Overview> {
         // Callers that come meanwhile wait here and get the same overview.
         let last = &mut *self.last.lock().await;

@@ -1,9 +1,10 @@
 //! A layer's view of a cluster, over gRPC: for tools, and for the tasks of a store.
 //!
-//! [`Host`] has the retries and the cache of regions. This module gives it time and tasks ([`TokioExecutor`]), and the way to the stores
-//! ([`GrpcLinks`]). `wire` is the form of a call's outcome, for both ends.
+//! [`Host`] has the retries and the cache of regions. This module gives it time and tasks ([`TokioExecutor`]), and the
+//! way to the stores ([`GrpcLinks`]). `wire` is the form of a call's outcome, for both ends.
 //!
-//! Invariant: a failure after a call may have left is `Undetermined`. Every other error promises that the call had no effect.
+//! Invariant: a failure after a call may have left is `Undetermined`. Every other error promises that the call had no
+//! effect.
 
 mod executor;
 mod links;

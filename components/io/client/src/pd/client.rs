@@ -83,8 +83,9 @@ impl PdClient {
         self.caller.cluster_id().into()
     }
 
-    /// Takes the leader at this address, at once and without a question. Calls under way begin again there, and the stream of region
-    /// heartbeats is opened anew. Call it inside a runtime, for each new term of a hosted coordinator (C7).
+    /// Takes the leader at this address, at once and without a question. Calls under way begin again there, and the
+    /// stream of region heartbeats is opened anew. Call it inside a runtime, for each new term of a hosted coordinator
+    /// (C7).
     pub fn follow(&self, address: &str) {
         self.idle_streams.clear();
         self.caller.follow(address);

@@ -191,8 +191,8 @@ impl LeaderCaller {
         PdError::Unreachable { call, cause, endpoints: self.config.endpoints.clone() }
     }
 
-    /// Looks for the leader, unless another caller found one since `generation`. False when there is none just now: then
-    /// the old one stays.
+    /// Looks for the leader, unless another caller found one since `generation`. False when there is none just now:
+    /// then the old one stays.
     pub(crate) async fn search(&self, generation: u64) -> Result<bool, PdError> {
         let _searching = self.search.lock().await;
         if self.current.read().generation != generation {
@@ -242,8 +242,8 @@ fn may_pass(status: &Status) -> bool {
     )
 }
 
-/// Asks the endpoints one after the other who leads, and connects to the leader. The leader of another cluster than `expected` is
-/// skipped: an address may have a new owner (C7).
+/// Asks the endpoints one after the other who leads, and connects to the leader. The leader of another cluster than
+/// `expected` is skipped: an address may have a new owner (C7).
 async fn find(config: &PdConfig, endpoints: &[String], expected: Option<u64>) -> Result<Found, PdError> {
     let mut last = None;
     for address in endpoints {
@@ -269,8 +269,8 @@ async fn find(config: &PdConfig, endpoints: &[String], expected: Option<u64>) ->
     })
 }
 
-/// Whether a process does not know the coordinator's service. A status port answers 404 with a body, and tonic reports that only
-/// in the words of a protocol error.
+/// Whether a process does not know the coordinator's service. A status port answers 404 with a body, and tonic reports
+/// that only in the words of a protocol error.
 fn is_stranger(status: &Status) -> bool {
     status.code() == Code::Unimplemented || status.message().ends_with("status: 404 Not Found")
 }

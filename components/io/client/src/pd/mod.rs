@@ -1,7 +1,8 @@
 //! The client of the coordinator.
 //!
 //! Reading order: [`client`] has the calls, `leader` finds the member that answers them, [`heartbeats`] keeps the
-//! stream of region heartbeats open. `timestamps` and `safe_points` have the calls of transactions, and `oracle` offers them to `txn`.
+//! stream of region heartbeats open. `timestamps` and `safe_points` have the calls of transactions, and `oracle` offers
+//! them to `txn`.
 
 pub mod client;
 pub mod config;

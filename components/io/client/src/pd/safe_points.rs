@@ -1,7 +1,8 @@
 //! Safe points and barriers.
 //!
-//! pd-server v8.5 keeps only the GC safe point, and a safe point for each service. There the txn safe point is reported as equal to the
-//! GC safe point. A collector learns how far it may go by moving the service `gc_worker`: the answer is the oldest of all services.
+//! pd-server v8.5 keeps only the GC safe point, and a safe point for each service. There the txn safe point is reported
+//! as equal to the GC safe point. A collector learns how far it may go by moving the service `gc_worker`: the answer is
+//! the oldest of all services.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,7 +32,8 @@ impl PdClient {
         Ok(SafePoints { gc, txn: gc })
     }
 
-    /// Raises each safe point that is below `to`, and gives the present ones. Barriers limit `txn`, and `txn` limits `gc`.
+    /// Raises each safe point that is below `to`, and gives the present ones. Barriers limit `txn`, and `txn` limits
+    /// `gc`.
     pub async fn advance_safe_points(&self, to: SafePoints) -> Result<SafePoints, PdError> {
         // First: coordinators refuse a target behind the present point.
         let mut points = self.safe_points().await?;
@@ -46,8 +48,8 @@ impl PdClient {
         Ok(SafePoints { txn: points.txn.max(points.gc), ..points })
     }
 
-    /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point where it is.
-    /// A time of zero removes the barrier.
+    /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point
+    /// where it is. A time of zero removes the barrier.
     pub async fn set_barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), PdError> {
         if ttl.is_zero() {
             return self.update_service(name, at, 0).await.map(drop);

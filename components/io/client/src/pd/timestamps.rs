@@ -19,8 +19,8 @@ const MAX_IDLE_STREAMS: usize = 4;
 
 /// Streams without an open question.
 ///
-/// A caller takes a stream for one question, and returns it only with the answer read. So no caller gets the answer to an earlier
-/// question (T17).
+/// A caller takes a stream for one question, and returns it only with the answer read. So no caller gets the answer to
+/// an earlier question (T17).
 #[derive(Default)]
 pub(super) struct IdleStreams(Mutex<Vec<TsoStream>>);
 
@@ -70,7 +70,8 @@ impl PdClient {
     /// Stands in the header of each question for timestamps. The coordinator tells this client from TiKV's by it (T26).
     pub const CALLER_ID: &str = "raftyard";
 
-    /// Takes `count` consecutive timestamps, and gives the last one. They are above all timestamps that were given before this call.
+    /// Takes `count` consecutive timestamps, and gives the last one. They are above all timestamps that were given
+    /// before this call.
     pub async fn timestamps(&self, count: u32) -> Result<Timestamp, PdError> {
         let answer = self
             .call(CALL, |pd, header| {

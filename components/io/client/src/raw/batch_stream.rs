@@ -118,7 +118,8 @@ impl Task {
             let frame = self.gather().await;
             let sent = if frame.requests.is_empty() { Ok(()) } else { frames.send(frame).await };
             if sent.is_err() {
-                // The replies end too, and name the cause. After a failed connection the callers must learn that nothing was sent.
+                // The replies end too, and name the cause. After a failed connection the callers must learn that
+                // nothing was sent.
                 return std::future::pending().await;
             }
         }

@@ -18,9 +18,9 @@ pub struct ClientConfig {
     pub backoff_min: Duration,
     /// Longest pause between two attempts.
     pub backoff_max: Duration,
-    /// Whether puts and deletes are sent again when the outcome of an attempt is unknown. The earlier attempt may then take
-    /// effect after the later one was acknowledged, and undo the writes in between. Without this setting, the call ends
-    /// with [`ClientError::Undetermined`](crate::ClientError::Undetermined).
+    /// Whether puts and deletes are sent again when the outcome of an attempt is unknown. The earlier attempt may then
+    /// take effect after the later one was acknowledged, and undo the writes in between. Without this setting, the call
+    /// ends with [`ClientError::Undetermined`](crate::ClientError::Undetermined).
     pub repeat_unknown_writes: bool,
     /// Connections to each store.
     pub connections_per_store: usize,

@@ -73,8 +73,8 @@ impl RawClient {
         Ok(())
     }
 
-    /// A range's checksum, of the default column family, even for a client of another family. Each region's part is linearizable
-    /// by itself.
+    /// A range's checksum, of the default column family, even for a client of another family. Each region's part is
+    /// linearizable by itself.
     pub async fn checksum(&self, range: KeyRange) -> Result<Checksum, ClientError> {
         let mut walk = RangeWalk::new(range, false);
         let mut total = Checksum::default();

@@ -1,4 +1,5 @@
-//! A cluster of fakes behind real loopback sockets: they check what they are asked as real stores do, and fail on order.
+//! A cluster of fakes behind real loopback sockets: they check what they are asked as real stores do, and fail on
+//! order.
 
 pub mod pd;
 pub mod store;

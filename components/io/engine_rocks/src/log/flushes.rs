@@ -1,7 +1,7 @@
 //! When a memtable that may grow is flushed.
 //!
-//! A flush writes the entries that are not deleted yet a second time. The logs are shortest right after the store has deleted what a
-//! flush of the state engine allows (D5). So the memtable waits for such a moment.
+//! A flush writes the entries that are not deleted yet a second time. The logs are shortest right after the store has
+//! deleted what a flush of the state engine allows (D5). So the memtable waits for such a moment.
 
 use crate::config::LogEngineConfig;
 

@@ -1,6 +1,7 @@
 //! The log engine: one RocksDB with one column family and an fsynced write-ahead log.
 //!
-//! Reading order: [`table`] (what is in memory), [`stage`] (how a batch is laid out), this file, [`flushes`], [`wal`], [`recover`].
+//! Reading order: [`table`] (what is in memory), [`stage`] (how a batch is laid out), this file, [`flushes`], [`wal`],
+//! [`recover`].
 
 pub(crate) mod entry;
 mod flushes;
@@ -48,8 +49,8 @@ use crate::{format, in_use};
 /// The version of the records that this module lays out itself.
 const LOG_RECORD_VERSION: u8 = 1;
 
-/// Deleted entries are worth a compaction from so many bytes on, and when they take one in so many bytes of the engine. So the
-/// cost of all such compactions stays in proportion to the bytes that were written.
+/// Deleted entries are worth a compaction from so many bytes on, and when they take one in so many bytes of the engine.
+/// So the cost of all such compactions stays in proportion to the bytes that were written.
 const LEAST_DEAD_BYTES: u64 = 1 << 20;
 const DEAD_SHARE: u64 = 4;
 
@@ -68,10 +69,10 @@ pub struct RocksLogEngine {
     synced_to: AtomicU64,
     reach: ReachNotes,
     manifest: ManifestNotes,
-    /// Held shared by writers that write to regions of their own and wait for the disk. Two others hold it alone. Clean-up does not
-    /// own the regions that it cleans: from the copy of a region's record to its publication no other writer may change the record.
-    /// And a write that does not wait for the disk must not be under way when a synced one returns: the synced one then knows
-    /// that all visible writes are on disk.
+    /// Held shared by writers that write to regions of their own and wait for the disk. Two others hold it alone.
+    /// Clean-up does not own the regions that it cleans: from the copy of a region's record to its publication no other
+    /// writer may change the record. And a write that does not wait for the disk must not be under way when a synced
+    /// one returns: the synced one then knows that all visible writes are on disk.
     regions_in_use: RwLock<()>,
     /// The first write that failed: what it left on disk is unknown (D15).
     poison: OnceLock<String>,
@@ -158,8 +159,8 @@ impl RocksLogEngine {
         Engine::Log.error("write", error)
     }
 
-    /// Deleted entries keep their space until their deletion is in a table. The write-ahead log that holds them too goes with
-    /// the memtable.
+    /// Deleted entries keep their space until their deletion is in a table. The write-ahead log that holds them too
+    /// goes with the memtable.
     fn flush(&self) -> Result<()> {
         let families: Vec<_> = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).into_iter().collect();
         let mut options = FlushOptions::default();

@@ -1,4 +1,5 @@
-//! RocksDB options of the log engine: entries come in order, are written and synced once, are seldom read and die young.
+//! RocksDB options of the log engine: entries come in order, are written and synced once, are seldom read and die
+//! young.
 
 use std::path::Path;
 
@@ -25,8 +26,8 @@ pub(crate) fn database(config: &LogEngineConfig, path: &Path, logger: &Logger) -
     // A record is in the file when the write returns, so that a synced one makes the buffered ones before it durable.
     options.set_manual_wal_flush(false);
     options.set_unordered_write(false);
-    // With one column family this only bounds the space that a file of the log takes in advance. A whole large memtable's worth
-    // would use up the space that a start on a full disk has (D18).
+    // With one column family this only bounds the space that a file of the log takes in advance. A whole large
+    // memtable's worth would use up the space that a start on a full disk has (D18).
     options.set_max_total_wal_size(config.memtable_bytes + config.memtable_bytes / 10);
     options
 }

@@ -1,7 +1,7 @@
 //! What the changes of a manifest add up to: the files that must exist, and how far the tables reach.
 //!
-//! A change is RocksDB's `VersionEdit`: a row of fields, each behind a tag. Tags and numbers are varints, and a string has its
-//! length in front.
+//! A change is RocksDB's `VersionEdit`: a row of fields, each behind a tag. Tags and numbers are varints, and a string
+//! has its length in front.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,10 +1,11 @@
 //! Checks RocksDB's manifest before RocksDB opens it: an unfinished end is cut off, and damage is refused (D15).
 //!
-//! The manifest lists the tables of a database, as a log of changes. RocksDB stops reading at some kinds of damage without an
-//! error, and then deletes the tables that it has not heard of. And RocksDB refuses some ends that a power cut leaves.
+//! The manifest lists the tables of a database, as a log of changes. RocksDB stops reading at some kinds of damage
+//! without an error, and then deletes the tables that it has not heard of. And RocksDB refuses some ends that a power
+//! cut leaves.
 //!
-//! A disk that has lost the last changes can look exactly like a power cut. The difference: nothing relies on a change before the
-//! change is on disk. So the sound part of the manifest must agree with everything else in the directory:
+//! A disk that has lost the last changes can look exactly like a power cut. The difference: nothing relies on a change
+//! before the change is on disk. So the sound part of the manifest must agree with everything else in the directory:
 //! - Every file that the sound part names exists. RocksDB deletes a file only behind the change that drops the file.
 //! - The sound part is as long as the [note](reach) says. The store writes the note before it relies on a flush.
 //! - The log engine's write-ahead log continues where the tables end. `log::wal` checks this.
@@ -106,7 +107,8 @@ fn current(directory: &Path) -> io::Result<Option<(u64, PathBuf)>> {
     Ok(name.and_then(|name| Some((name.strip_prefix("MANIFEST-")?.parse().ok()?, directory.join(name)))))
 }
 
-/// Whether a database was ever opened to its end here. RocksDB notes its options last, when there are a manifest and a log.
+/// Whether a database was ever opened to its end here. RocksDB notes its options last, when there are a manifest and a
+/// log.
 pub(crate) fn is_made(directory: &Path) -> io::Result<bool> {
     for file in directory.read_dir()? {
         let name = file?.file_name();

@@ -1,6 +1,7 @@
 //! A lower bound for the length of the manifest, written before the store relies on a flush.
 //!
-//! The state engine has no write-ahead log. Without this bound, nothing in its directory would show that a flush is lost.
+//! The state engine has no write-ahead log. Without this bound, nothing in its directory would show that a flush is
+//! lost.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};

@@ -1,4 +1,5 @@
-//! The CRC-32C (Castagnoli) that RocksDB's log has, eight bytes at a time ("slicing by 8"): a start checks the whole log.
+//! The CRC-32C (Castagnoli) that RocksDB's log has, eight bytes at a time ("slicing by 8"): a start checks the whole
+//! log.
 
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
@@ -44,8 +45,8 @@ pub(super) fn crc32c(bytes: &[u8]) -> u32 {
     !rest.iter().fold(of_words, |crc, byte| (crc >> 8) ^ TABLES[0][(crc as u8 ^ byte) as usize])
 }
 
-/// How many bits lie behind the only one in which two texts of so many bytes differ, when their checksums differ by this;
-/// `None` when they differ in more. Of those, one in 16,000 looks like a single bit at 32 KiB, and fewer at less.
+/// How many bits lie behind the only one in which two texts of so many bytes differ, when their checksums differ by
+/// this; `None` when they differ in more. Of those, one in 16,000 looks like a single bit at 32 KiB, and fewer at less.
 pub(super) fn bits_behind(difference: u32, bytes: usize) -> Option<usize> {
     // A difference in the last bit comes to the polynomial, and each bit behind an earlier one shifts it once more.
     std::iter::successors(Some(POLYNOMIAL), |crc| Some(shifted(*crc))).take(8 * bytes).position(|crc| crc == difference)

@@ -1,8 +1,9 @@
 //! The records that RocksDB's logs are made of: write-ahead logs and manifests.
 //!
 //! The file is a row of blocks of 32 KiB. A block holds records, each behind a header of `checksum: u32 | length: u16 |
-//! type: u8`, little-endian; less than a header's space at its end is left empty. The checksum is a masked CRC-32C of the type
-//! and what follows. A write that does not fit into its block goes on in the next one, as the first thing there.
+//! type: u8`, little-endian; less than a header's space at its end is left empty. The checksum is a masked CRC-32C of
+//! the type and what follows. A write that does not fit into its block goes on in the next one, as the first thing
+//! there.
 
 mod crc32c;
 
@@ -77,7 +78,8 @@ fn likely_record(block: &[u8], at: usize) -> Option<(Part, &[u8])> {
     Some((Part::of(header.number)?, body))
 }
 
-/// The first place, from one on, where a write begins whose operations `is_likely` takes for some. Data can look like it.
+/// The first place, from one on, where a write begins whose operations `is_likely` takes for some. Data can look like
+/// it.
 pub(crate) fn next_beginning(block: &[u8], from: usize, is_likely: impl Fn(&[u8]) -> bool) -> Option<usize> {
     (from..block.len()).find(|at| {
         let is_first_of_several = |body: &[u8]| at + HEADER_BYTES + body.len() == BLOCK_BYTES;
@@ -90,14 +92,15 @@ pub(crate) fn next_beginning(block: &[u8], from: usize, is_likely: impl Fn(&[u8]
     })
 }
 
-/// Whether a single bit is wrong with the record at a place, in its header or in its data. Of a write that a power cut left
-/// unfinished, whole sectors are missing, or what came last in one: they read as zeros to their ends.
+/// Whether a single bit is wrong with the record at a place, in its header or in its data. Of a write that a power cut
+/// left unfinished, whole sectors are missing, or what came last in one: they read as zeros to their ends.
 pub(crate) fn has_flipped_bit(block: &[u8], at: usize) -> bool {
     let rest_of_sector = |byte: usize| &block[byte..block.len().min((byte / SECTOR_BYTES + 1) * SECTOR_BYTES)];
     flipped_bit(block, at).is_some_and(|byte| rest_of_sector(byte).iter().any(|byte| *byte != 0))
 }
 
-/// Whether a power cut explains the broken record at a place: the file ends within the record, or one of its sectors ends in zeros.
+/// Whether a power cut explains the broken record at a place: the file ends within the record, or one of its sectors
+/// ends in zeros.
 pub(crate) fn is_torn(block: &[u8], at: usize) -> bool {
     let Some(header) = Header::at(block, at) else { return true };
     let claimed = at + HEADER_BYTES + header.length;

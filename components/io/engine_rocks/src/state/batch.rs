@@ -43,7 +43,8 @@ fn put_run(out: &mut WriteBatch, db: &DB, run: &[StateOp]) {
     }
 }
 
-/// The operations by family and key; those of one key keep their order. Most comparisons need only two numbers, and no key.
+/// The operations by family and key; those of one key keep their order. Most comparisons need only two numbers, and no
+/// key.
 fn sorted(run: &[StateOp]) -> impl Iterator<Item = &StateOp> {
     let mut order: Vec<(u128, usize)> = run.iter().map(rank_of).zip(0..).collect();
     order.sort_unstable_by(|&(left_rank, left), &(right_rank, right)| {

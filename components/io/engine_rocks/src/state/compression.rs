@@ -1,7 +1,8 @@
 //! A column family whose data do not compress gets LZ4 in its last level, in place of Zstandard.
 //!
-//! RocksDB stores a block as it is when the block does not shrink by an eighth. Zstandard needs half of a compaction's CPU to find that
-//! out, and LZ4 a tenth of that time. The samples come from all tables, because a compaction rewrites old data too.
+//! RocksDB stores a block as it is when the block does not shrink by an eighth. Zstandard needs half of a compaction's
+//! CPU to find that out, and LZ4 a tenth of that time. The samples come from all tables, because a compaction rewrites
+//! old data too.
 
 use engine::{Family, IterRange};
 use rocksdb::{DB, LiveFile};

@@ -16,9 +16,9 @@ use crate::gauges::family_property;
 /// Takes files over, one column family after the other, each durable before the next begins: RocksDB could take all at
 /// once, the crate cannot. A crash in between is D10's to repair, which clears the range and begins again.
 ///
-/// RocksDB flushes what lies in memtables of the files' keys first, and holds every write up until that is done. Where D10
-/// has cleared the range right before, something does: then it is flushed here, while others write. Gives how many families
-/// held writes up for a flush all the same: a flush may return a moment before RocksDB itself sees its end.
+/// RocksDB flushes what lies in memtables of the files' keys first, and holds every write up until that is done. Where
+/// D10 has cleared the range right before, something does: then it is flushed here, while others write. Gives how many
+/// families held writes up for a flush all the same: a flush may return a moment before RocksDB itself sees its end.
 pub(super) fn ingest(db: &DB, files: &[IngestFile], flush: impl Fn() -> Result<()>) -> Result<usize> {
     let mut is_flushed = false;
     let mut held_up = 0;
@@ -46,8 +46,8 @@ pub(super) fn ingest(db: &DB, files: &[IngestFile], flush: impl Fn() -> Result<(
 }
 
 /// Compacts the files of a range down to their last level, and that as well. What is in memtables is flushed before, of
-/// all column families at one cut, since the database flushes atomically (D2). The crate does not tell how it ended: where
-/// it failed, the files are as they were, or the database takes no more writes and says so there.
+/// all column families at one cut, since the database flushes atomically (D2). The crate does not tell how it ended:
+/// where it failed, the files are as they were, or the database takes no more writes and says so there.
 pub(super) fn compact(db: &DB, range: &KeyRange) {
     if range.is_empty() {
         return;
@@ -76,8 +76,9 @@ pub(super) fn table_bytes(db: &DB, of: Family, range: &KeyRange) -> u64 {
 
 /// About how many keys a range holds in the files and memtables of all user column families.
 ///
-/// A file knows how many entries it has; of one that the range cuts, those count that its share of the bytes stands for.
-/// A tombstone counts as less than nothing: it hides a key of an older file. One that covers a range counts as one.
+/// A file knows how many entries it has; of one that the range cuts, those count that its share of the bytes stands
+/// for. A tombstone counts as less than nothing: it hides a key of an older file. One that covers a range counts as
+/// one.
 pub(super) fn approximate_keys(db: &DB, list: &FileList, range: &KeyRange) -> Result<u64> {
     let files = list.get(db)?;
     let mut keys: u64 = 0;

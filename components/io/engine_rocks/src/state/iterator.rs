@@ -93,8 +93,8 @@ impl<'a> RocksIterator<'a> {
         })
     }
 
-    /// Moves backwards. A move over [many dead entries](options::MEMTABLE_DEAD_ENTRIES) of memtables is repeated forwards, so that
-    /// RocksDB sees them, and flushes the memtable.
+    /// Moves backwards. A move over [many dead entries](options::MEMTABLE_DEAD_ENTRIES) of memtables is repeated
+    /// forwards, so that RocksDB sees them, and flushes the memtable.
     fn go_back(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
         let mut steps_in_memtables = 0;
         let is_placed =

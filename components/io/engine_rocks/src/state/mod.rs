@@ -1,7 +1,7 @@
 //! The state engine: one RocksDB with four or five column families, no write-ahead log, atomic flush (D2).
 //!
-//! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], [`blobs`], then [`snapshot`] and
-//! [`iterator`], [`sst`] and [`reader`].
+//! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], [`blobs`], then
+//! [`snapshot`] and [`iterator`], [`sst`] and [`reader`].
 
 mod batch;
 mod blobs;
@@ -101,7 +101,8 @@ impl RocksStateEngine {
         Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.repair(&logger))?;
         let format = found.max(config.format_version.min(format::EXPIRY_FORMAT));
         if format > found {
-            // Before RocksDB may write a blob or add a family: an earlier release would take their records for damage (D20, X7).
+            // Before RocksDB may write a blob or add a family: an earlier release would take their records for damage
+            // (D20, X7).
             format::raise(Engine::State, path, format)?;
             info!(logger, "the state engine's format is raised: earlier releases refuse this directory"; "version" => format);
         }
@@ -137,8 +138,8 @@ impl RocksStateEngine {
         Ok(engine)
     }
 
-    /// Looks for the damage that [`open`](Self::open) would find, and changes nothing. A store asks before it opens its other
-    /// engine, so a start that refuses leaves both directories as they were.
+    /// Looks for the damage that [`open`](Self::open) would find, and changes nothing. A store asks before it opens its
+    /// other engine, so a start that refuses leaves both directories as they were.
     ///
     /// # Errors
     /// As `open`. Some errors appear only there.
@@ -184,7 +185,8 @@ fn family(db: &DB, of: Family) -> &ColumnFamily {
     db.cf_handle(of.name()).expect("the database was opened with all column families")
 }
 
-/// A column family is about to be read. The tests of whole processes hold that no raft poller does so with a user's (V5).
+/// A column family is about to be read. The tests of whole processes hold that no raft poller does so with a user's
+/// (V5).
 fn user_read(_of: Family) {
     crate::perf::stop_counting();
     #[cfg(feature = "failpoints")]

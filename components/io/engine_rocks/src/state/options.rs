@@ -20,15 +20,18 @@ use crate::options::{self, FileSystem};
 /// Bits of filter for each key: one lookup in a hundred reads a block for nothing.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
 
-/// Most ranges that are deleted in one memtable: with more it is flushed, and the others with it (D2). Each read behind a new one
-/// sorts them all again, which takes a third of a millisecond for a thousand. Fewer would make more and smaller files.
+/// Most ranges that are deleted in one memtable: with more it is flushed, and the others with it (D2). Each read behind
+/// a new one sorts them all again, which takes a third of a millisecond for a thousand. Fewer would make more and
+/// smaller files.
 const MEMTABLE_RANGE_DELETIONS: u32 = 2_000;
 
-/// A memtable is flushed when one move of an iterator passes so many deleted or overwritten entries in it. A small memtable holds
-/// about as many in all, so a large one makes no scan much slower. RocksDB counts only forwards: `iterator` has the other direction.
+/// A memtable is flushed when one move of an iterator passes so many deleted or overwritten entries in it. A small
+/// memtable holds about as many in all, so a large one makes no scan much slower. RocksDB counts only forwards:
+/// `iterator` has the other direction.
 pub(super) const MEMTABLE_DEAD_ENTRIES: u32 = 200_000;
 
-/// All families are flushed when their memtables together reach the size of so many large ones. Transactions fill two: locks and versions.
+/// All families are flushed when their memtables together reach the size of so many large ones. Transactions fill two:
+/// locks and versions.
 const LARGE_MEMTABLES: u64 = 2;
 
 /// A file is compacted soon when so many of so many neighbours in it are deletions: a scan passes over each of them.
@@ -44,13 +47,14 @@ const MEMTABLE_FILTER_SHARE: f64 = 0.02;
 /// Stands in each file. A reader with another name for its prefixes does not use the file's filter for seeks.
 const ROW_PREFIX_NAME: &str = "raftyard.without-last-9";
 
-/// What the keys of a state engine look like. The choice changes only speed, so an engine may be opened either way at any start.
+/// What the keys of a state engine look like. The choice changes only speed, so an engine may be opened either way at
+/// any start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
     /// Any keys.
     Raw,
-    /// The rows of a layer. Filters then let a seek within [one row](engine::IterRange::is_one_row) of `write` skip files and
-    /// memtables, and let a get in `lock` skip memtables.
+    /// The rows of a layer. Filters then let a seek within [one row](engine::IterRange::is_one_row) of `write` skip
+    /// files and memtables, and let a get in `lock` skip memtables.
     Rows,
 }
 
@@ -70,16 +74,17 @@ pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger)
     options
 }
 
-/// Keeps only the tickers of the statistics. Timers and histograms would cost each get and each seek. The crate's level of this name has
-/// the number of the next one, which keeps the histograms.
+/// Keeps only the tickers of the statistics. Timers and histograms would cost each get and each seek. The crate's level
+/// of this name has the number of the next one, which keeps the histograms.
 fn count_without_timers(options: &Options) {
     let level = librocksdb_sys::rocksdb_statistics_level_except_histogram_or_timers;
     // SAFETY: the options live during the call, which keeps no pointer.
     unsafe { librocksdb_sys::rocksdb_options_set_statistics_level(options.as_raw_ptr(), level as _) };
 }
 
-/// A hit in this cache takes no lock. Its table grows with its entries, in addresses that are reserved for a fifth of its size. A process
-/// that the kernel refuses these addresses is aborted, so the cache is never larger than the machine's memory.
+/// A hit in this cache takes no lock. Its table grows with its entries, in addresses that are reserved for a fifth of
+/// its size. A process that the kernel refuses these addresses is aborted, so the cache is never larger than the
+/// machine's memory.
 fn cache(bytes: u64) -> Cache {
     const GROWING_TABLE: usize = 0;
     // SAFETY: the call takes and gives only numbers.
@@ -114,7 +119,8 @@ fn base(keys: Keys, of: Family) -> Options {
             options.set_prefix_extractor(row);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
         }
-        // Most values lie in files. A transaction that looks for a lock nearly always finds none, and most keys have no end.
+        // Most values lie in files. A transaction that looks for a lock nearly always finds none, and most keys have no
+        // end.
         (_, Family::User(ColumnFamily::Default) | Family::Expiry) | (Keys::Rows, Family::User(ColumnFamily::Lock)) => {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
@@ -131,7 +137,8 @@ fn without_version(key: &[u8]) -> &[u8] {
 fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
     let mut table = options::table(config.block_bytes, cache);
     table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
-    // A read then takes a small piece of a file's filter and index into the cache. In one piece they would push data out of it.
+    // A read then takes a small piece of a file's filter and index into the cache. In one piece they would push data
+    // out of it.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
@@ -169,7 +176,8 @@ pub(crate) fn flush() -> FlushOptions {
     options
 }
 
-/// How an iterator reads that may leave a row. Without this, a seek in `write` skips the files that lack the row of its key.
+/// How an iterator reads that may leave a row. Without this, a seek in `write` skips the files that lack the row of its
+/// key.
 pub(crate) fn total_order() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_total_order_seek(true);
@@ -183,8 +191,8 @@ pub(crate) fn persisted() -> ReadOptions {
     options
 }
 
-/// By hand: the last level as well, where most of what is dead lies. Automatic compactions take turns with its pieces, and go on beside
-/// it as soon as files pile up.
+/// By hand: the last level as well, where most of what is dead lies. Automatic compactions take turns with its pieces,
+/// and go on beside it as soon as files pile up.
 pub(crate) fn compact() -> CompactOptions {
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
@@ -199,7 +207,8 @@ pub(crate) fn ingest() -> IngestExternalFileOptions {
     options
 }
 
-/// The same, and refused where memtables hold any of the files' keys: RocksDB would hold every write up while it flushes.
+/// The same, and refused where memtables hold any of the files' keys: RocksDB would hold every write up while it
+/// flushes.
 pub(crate) fn ingest_without_flush() -> IngestExternalFileOptions {
     let mut options = ingest();
     options.set_allow_blocking_flush(false);

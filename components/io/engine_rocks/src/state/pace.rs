@@ -1,8 +1,8 @@
 //! Slows writes evenly while compactions are behind.
 //!
-//! RocksDB lets writes run at full speed up to a number of files in level 0, and then nearly stops them. Here each further file makes
-//! a byte a little slower, so writes settle at the rate that compactions sustain. The store's bound on unwritten bytes passes the
-//! pressure on to the clients.
+//! RocksDB lets writes run at full speed up to a number of files in level 0, and then nearly stops them. Here each
+//! further file makes a byte a little slower, so writes settle at the rate that compactions sustain. The store's bound
+//! on unwritten bytes passes the pressure on to the clients.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

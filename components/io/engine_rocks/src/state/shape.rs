@@ -1,8 +1,9 @@
 //! The sizes of the memtables and of the first levels follow the amount of data.
 //!
-//! Small memtables stay in the processor's caches, and hold few overwritten values for a scan to pass. But compactions rewrite a byte
-//! more often the smaller the first levels are beside the last. So a family gets large ones once it holds much data. One full memtable
-//! flushes all families (D2), so the others then get large memtables too. The files are the same in each shape.
+//! Small memtables stay in the processor's caches, and hold few overwritten values for a scan to pass. But compactions
+//! rewrite a byte more often the smaller the first levels are beside the last. So a family gets large ones once it
+//! holds much data. One full memtable flushes all families (D2), so the others then get large memtables too. The files
+//! are the same in each shape.
 
 use rocksdb::DB;
 use slog::{Logger, warn};
@@ -13,15 +14,15 @@ use crate::config::StateEngineConfig;
 use crate::gauges::level_bytes;
 use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
 
-/// A family holds much data from so many small memtables below level 0, and until it has less than half as many. So the first
-/// compaction of new keys decides. Level 0 does not count: its files may all hold the same keys. Blobs count.
+/// A family holds much data from so many small memtables below level 0, and until it has less than half as many. So the
+/// first compaction of new keys decides. Level 0 does not count: its files may all hold the same keys. Blobs count.
 const LARGE_FROM_MEMTABLES: u64 = 2;
 
 /// Files of level 0 that a large family compacts together. More would save writes, but a scan seeks in each of them.
 const LARGE_TRIGGER: i32 = 8;
 
-/// The least size of a level of pointers while the disk is low on space. RocksDB weighs a deletion by the pointers that it hides, and not
-/// by their blobs. In a level of the usual size it would rest above gigabytes of them.
+/// The least size of a level of pointers while the disk is low on space. RocksDB weighs a deletion by the pointers that
+/// it hides, and not by their blobs. In a level of the usual size it would rest above gigabytes of them.
 const POINTER_LEVEL_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,8 +97,8 @@ impl Shapes {
     }
 }
 
-/// What level 0 and the level below may hold in large families at rest, beyond that of small ones. A start on a full disk compacts
-/// both at once.
+/// What level 0 and the level below may hold in large families at rest, beyond that of small ones. A start on a full
+/// disk compacts both at once.
 pub(super) fn start_compaction_bytes(db: &DB, config: &StateEngineConfig) -> u64 {
     if config.max_memtable_bytes <= config.memtable_bytes {
         return 0;

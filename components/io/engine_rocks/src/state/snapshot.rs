@@ -1,7 +1,8 @@
 //! Snapshots that keep their database open, and that readers share (V7).
 //!
-//! RocksDB takes and releases a snapshot under the database's one mutex, which flushes and compactions hold too. But a snapshot is only
-//! a sequence number: while that number is the newest, an earlier snapshot reads exactly like a new one.
+//! RocksDB takes and releases a snapshot under the database's one mutex, which flushes and compactions hold too. But a
+//! snapshot is only a sequence number: while that number is the newest, an earlier snapshot reads exactly like a new
+//! one.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
@@ -88,8 +89,8 @@ impl RocksSnapshot {
         Self { get_options, sequence_number: snapshot.sequence_number(), snapshot, db: Arc::clone(db) }
     }
 
-    /// Asks RocksDB, and no counter of ours: a get can see a batch before the call that writes the batch has returned. An ingested
-    /// file either raises the number, or is visible in all snapshots.
+    /// Asks RocksDB, and no counter of ours: a get can see a batch before the call that writes the batch has returned.
+    /// An ingested file either raises the number, or is visible in all snapshots.
     fn is_current(&self) -> bool {
         self.sequence_number == self.db.latest_sequence_number()
     }

@@ -46,8 +46,8 @@ pub struct S3 {
 struct OwnRuntime(Option<Runtime>);
 
 impl S3 {
-    /// The folder `s3://bucket/prefix`. Credentials, region and endpoint come from the variables `AWS_…` of the environment. Nothing is
-    /// sent yet.
+    /// The folder `s3://bucket/prefix`. Credentials, region and endpoint come from the variables `AWS_…` of the
+    /// environment. Nothing is sent yet.
     ///
     /// # Errors
     /// `Usage` for a wrong URL or setting, and when there are no credentials.

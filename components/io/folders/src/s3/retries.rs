@@ -1,4 +1,5 @@
-//! Retries the requests to S3 through minutes of errors. The client's own retries are off: they end within seconds, and leave uploads out.
+//! Retries the requests to S3 through minutes of errors. The client's own retries are off: they end within seconds, and
+//! leave uploads out.
 
 use std::error::Error;
 use std::io;

@@ -132,8 +132,8 @@ fn within_frame(answered: Result<RegionResponse, RequestError>) -> Result<Region
 }
 
 impl AddressResolver for Inbox {
-    /// Addresses that the program names win (C7). Members with a membership list exchange no cards, so the membership list is newer
-    /// than those.
+    /// Addresses that the program names win (C7). Members with a membership list exchange no cards, so the membership
+    /// list is newer than those.
     fn resolve(&self, store: StoreId) -> BoxFuture<'static, Result<String, ResolveError>> {
         let found =
             self.book.named(store).or_else(|| self.member.address_of(store)).or_else(|| self.book.learned(store));

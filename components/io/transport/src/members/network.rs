@@ -88,7 +88,8 @@ struct Joined {
     _tasks: Tasks,
 }
 
-/// The tasks of a member. Dropping this waits for their end, so the address and the data directory are free when the member is gone.
+/// The tasks of a member. Dropping this waits for their end, so the address and the data directory are free when the
+/// member is gone.
 struct Tasks {
     own: Vec<JoinHandle<()>>,
     /// The tasks of all connections reach the store only through this.
@@ -118,8 +119,8 @@ fn drop_here<T>(shared: Arc<T>, timeout: Duration) {
 }
 
 impl TcpNetwork {
-    /// Listens, for the member that will be opened with this network. `members` are those of the cluster and where they are:
-    /// `host:port`.
+    /// Listens, for the member that will be opened with this network. `members` are those of the cluster and where they
+    /// are: `host:port`.
     ///
     /// # Errors
     /// When the address cannot be listened on, or no thread can be started.
@@ -210,8 +211,8 @@ impl TcpNetwork {
                 drop(port.next().await);
             }
         });
-        // A disk that is refused is to be refused now, if the others are there. The member may be opened on a thread that an
-        // asynchronous runtime must not block on, so that the first introduction has one of its own.
+        // A disk that is refused is to be refused now, if the others are there. The member may be opened on a thread
+        // that an asynchronous runtime must not block on, so that the first introduction has one of its own.
         let (first, met) = std::sync::mpsc::channel();
         let introduction = self.runtime().spawn(async move {
             let _ = timeout(FIRST_INTRODUCTION, introductions.round()).await;
@@ -251,8 +252,9 @@ impl Network for TcpNetwork {
 
     fn leave(&self, store: &StoreHandle) {
         let left = self.joined.write().take_if(|joined| joined.member.store().ident() == store.ident());
-        // Behind the lock: the last handle of a store takes its time. On this thread: a connection's task may be answering a
-        // liveness heartbeat. With the last reference, that task would wait for its own end, and keep the address and the directory.
+        // Behind the lock: the last handle of a store takes its time. On this thread: a connection's task may be
+        // answering a liveness heartbeat. With the last reference, that task would wait for its own end, and keep the
+        // address and the directory.
         left.into_iter().for_each(|joined| drop_here(joined, END_TIMEOUT));
     }
 

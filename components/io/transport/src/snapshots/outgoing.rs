@@ -117,8 +117,8 @@ impl OutgoingSnapshot {
                 Err(Attempt::GiveUp(cause)) => return Err(SendSnapshotError::GivenUp(cause)),
                 Err(error) => error,
             };
-            // A receiver that refuses, as one whose disk is full, keeps nothing of what it had: the next stream would end
-            // as this one did, and so on for ever.
+            // A receiver that refuses, as one whose disk is full, keeps nothing of what it had: the next stream would
+            // end as this one did, and so on for ever.
             let refused = matches!(error, Attempt::Retry(_));
             let progressed = std::mem::take(&mut self.progressed);
             if progressed && !refused {

@@ -1,5 +1,5 @@
-//! A connection of frames as two streams of messages, as gRPC gives them. Snapshots need no more than that; raft's messages go
-//! without it, because each step from task to task costs them time.
+//! A connection of frames as two streams of messages, as gRPC gives them. Snapshots need no more than that; raft's
+//! messages go without it, because each step from task to task costs them time.
 
 use futures::StreamExt;
 use prost::Message;

@@ -1,6 +1,6 @@
-//! What an entry of the raft log holds, byte by byte; `docs/internals/format.md` describes it. These bytes lie on disks: a change of
-//! them is a new version. Version 2 added the commands below the first three tests, version 3 the steps of a merge, version 4 the changes of
-//! records, version 5 guarded batches; none changed anything else.
+//! What an entry of the raft log holds, byte by byte; `docs/internals/format.md` describes it. These bytes lie on
+//! disks: a change of them is a new version. Version 2 added the commands below the first three tests, version 3 the
+//! steps of a merge, version 4 the changes of records, version 5 guarded batches; none changed anything else.
 
 use bytes::Bytes;
 use prost::Message;

@@ -21,7 +21,8 @@ pub(crate) const RESERVE_STEP: u64 = 1000;
 /// write.
 pub(crate) const RESERVE_LOW: u64 = 200;
 
-/// How many ids a block has. Small enough that ids stay short behind a loss; so large that a heartbeat comes in between.
+/// How many ids a block has. Small enough that ids stay short behind a loss; so large that a heartbeat comes in
+/// between.
 pub const BLOCK: u64 = 1_000_000;
 
 /// The first bound of the block that lies `blocks` behind the one that a bound is in.

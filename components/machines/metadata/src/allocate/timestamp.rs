@@ -5,9 +5,9 @@
 //! begins at the durable bound, which is above every earlier timestamp. The wall clock can only move the physical part
 //! forward. The logical part counts within a millisecond, and overflows into the physical part.
 //!
-//! Locks expire by the physical part. So while the wall clock is behind, the physical part goes on at half the speed of the
-//! monotonic clock, and the wall clock catches up in the end (T17). When that would take too long, it goes on at full speed.
-//! A raw cluster has no locks, and waits for the wall clock.
+//! Locks expire by the physical part. So while the wall clock is behind, the physical part goes on at half the speed of
+//! the monotonic clock, and the wall clock catches up in the end (T17). When that would take too long, it goes on at
+//! full speed. A raw cluster has no locks, and waits for the wall clock.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ pub const BOUND_AHEAD_MS: u64 = 3000;
 /// How far ahead of the timestamps the bound is set at least, in milliseconds.
 const LEAST_BOUND_AHEAD_MS: u64 = 50;
 
-/// Timestamps are *far ahead* when they lead the wall clock by more than this. No change of the leader and no recovery goes so far.
+/// Timestamps are *far ahead* when they lead the wall clock by more than this. No change of the leader and no recovery
+/// goes so far.
 pub const FAR_AHEAD: Duration = Duration::from_secs(300);
 
 /// Largest physical part; larger ones would make a timestamp negative for clients that keep it signed.
@@ -142,8 +143,9 @@ impl TimestampOracle {
         bound_behind(self.physical_ms(at), self.window_ms(at))
     }
 
-    /// How far ahead of the timestamps the bound is set. The next leader skips what is left of this window. So timestamps that lead
-    /// the clock get no larger window than this leadership has used up, and changes of the leader do not add to their lead.
+    /// How far ahead of the timestamps the bound is set. The next leader skips what is left of this window. So
+    /// timestamps that lead the clock get no larger window than this leadership has used up, and changes of the leader
+    /// do not add to their lead.
     fn window_ms(&self, at: Moment) -> u64 {
         let used_ms = self.physical_ms(at) - self.resumed_ms;
         let by_clock_ms = BOUND_AHEAD_MS.saturating_sub(self.lead(at).as_millis() as u64);

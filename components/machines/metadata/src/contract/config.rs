@@ -40,8 +40,8 @@ pub struct CoordinatorConfig {
     pub split_keys: Vec<Bytes>,
     /// How many stores must have joined before a fresh cluster is laid out. At least `replicas`.
     pub expected_stores: usize,
-    /// How regions are placed, where people have not changed it since. Its number of replicas does not count: that is the
-    /// one which the cluster was made with.
+    /// How regions are placed, where people have not changed it since. Its number of replicas does not count: that is
+    /// the one which the cluster was made with.
     pub placement: PlacementConfig,
     /// Bounds that only tests change.
     pub capacities: Capacities,

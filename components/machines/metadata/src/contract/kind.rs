@@ -1,8 +1,8 @@
 //! Borders of regions in each kind of cluster (T21).
 //!
-//! A transactional client decodes each border that the coordinator tells it. With a border that does not decode, the client
-//! never reaches a store, and some clients then report a commit that has written nothing. For a raw client an encoded border is
-//! a key like any other. So a cluster has only encoded borders until it is raw.
+//! A transactional client decodes each border that the coordinator tells it. With a border that does not decode, the
+//! client never reaches a store, and some clients then report a commit that has written nothing. For a raw client an
+//! encoded border is a key like any other. So a cluster has only encoded borders until it is raw.
 
 use bytes::Bytes;
 use types::ClusterKind;
@@ -15,8 +15,8 @@ pub fn is_plain(border: &[u8]) -> bool {
     !border.is_empty() && mvcc::key::decode(border).is_none()
 }
 
-/// The border for a key that people give. A cluster for transactions encodes a plain key. It takes an encoded key as it is,
-/// because answers show borders, and tools send them back.
+/// The border for a key that people give. A cluster for transactions encodes a plain key. It takes an encoded key as it
+/// is, because answers show borders, and tools send them back.
 pub fn border(kind: ClusterKind, key: Bytes) -> Bytes {
     if kind == ClusterKind::TXN && is_plain(&key) { mvcc::key::encode(&key) } else { key }
 }

@@ -8,7 +8,8 @@ use types::{ClusterKind, StoreId};
 
 use crate::contract::pause::Pause;
 
-/// A change in scheduling, or of the cluster's kind or time. A new leadership also tells of the pauses, evictions and rules that it has loaded.
+/// A change in scheduling, or of the cluster's kind or time. A new leadership also tells of the pauses, evictions and
+/// rules that it has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A store has become slow, or less so (B7).

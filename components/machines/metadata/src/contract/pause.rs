@@ -1,8 +1,8 @@
 //! The pause of a scheduler.
 //!
-//! A wall clock may jump, so a pause uses none. It runs on the monotonic clock, which means nothing to the next process.
-//! So its record holds the time that remains, and is written again each minute. A pause never ends early: the time
-//! without a coordinator does not count, and a restart adds up to a minute.
+//! A wall clock may jump, so a pause uses none. It runs on the monotonic clock, which means nothing to the next
+//! process. So its record holds the time that remains, and is written again each minute. A pause never ends early: the
+//! time without a coordinator does not count, and a restart adds up to a minute.
 
 use std::time::Duration;
 

@@ -40,7 +40,8 @@ pub struct StoreAnswer {
     pub state: StoreState,
     /// The oldest version in the cluster.
     pub cluster_version: String,
-    /// What the coordinator gave away so far lies within these. To be kept on disk, for the day on which its own is lost.
+    /// What the coordinator gave away so far lies within these. To be kept on disk, for the day on which its own is
+    /// lost.
     pub bounds: Bounds,
 }
 
@@ -126,11 +127,13 @@ pub enum Change {
         /// Told which.
         reply: Reply<IdBatch>,
     },
-    /// A store registers, at each of its starts. Its id was allocated here; its labels replace the known ones, if it names any.
+    /// A store registers, at each of its starts. Its id was allocated here; its labels replace the known ones, if it
+    /// names any.
     PutStore {
         /// The store's description.
         store: Box<StoreDescription>,
-        /// The kind that it has or asks for; open for any. An open cluster takes it, and a cluster of another kind refuses.
+        /// The kind that it has or asks for; open for any. An open cluster takes it, and a cluster of another kind
+        /// refuses.
         kind: ClusterKind,
         /// Told the kind of the cluster, when the store is registered.
         reply: Reply<ClusterKind>,
@@ -149,16 +152,17 @@ pub enum Change {
         /// Told where it is in its life now.
         reply: Reply<StoreState>,
     },
-    /// A store's disk is lost for good. The store is gone at once, so its address is free, and its peers are replaced as
-    /// soon as other stores can take them. Refused for a store that reports, and while a region needs the store's vote.
+    /// A store's disk is lost for good. The store is gone at once, so its address is free, and its peers are replaced
+    /// as soon as other stores can take them. Refused for a store that reports, and while a region needs the store's
+    /// vote.
     LoseStore {
         /// The store.
         store: StoreId,
         /// Told when it is gone.
         reply: Reply<()>,
     },
-    /// A recovery has banned a store (U7). The store is gone at once, however few stores stay. In a transactional cluster the
-    /// first ban of a store also ends all cursors and transactions (U12).
+    /// A recovery has banned a store (U7). The store is gone at once, however few stores stay. In a transactional
+    /// cluster the first ban of a store also ends all cursors and transactions (U12).
     BanStore {
         /// The store.
         store: StoreId,
@@ -258,16 +262,16 @@ pub enum Change {
         /// Told when it may serve.
         reply: Reply<()>,
     },
-    /// Old versions before this timestamp may be collected. The transaction safe point comes along, and barriers may hold both
-    /// back. A target behind the safe point changes nothing.
+    /// Old versions before this timestamp may be collected. The transaction safe point comes along, and barriers may
+    /// hold both back. A target behind the safe point changes nothing.
     AdvanceGcSafePoint {
         /// The timestamp; not in the future.
         target: Timestamp,
         /// Told the safe point.
         reply: Reply<Timestamp>,
     },
-    /// No transaction that began before this timestamp may read; barriers may hold it back. A target behind the safe point
-    /// changes nothing, and is an error in a raw cluster.
+    /// No transaction that began before this timestamp may read; barriers may hold it back. A target behind the safe
+    /// point changes nothing, and is an error in a raw cluster.
     AdvanceTxnSafePoint {
         /// The timestamp; not in the future.
         target: Timestamp,
@@ -292,8 +296,8 @@ pub enum Change {
         /// Told the barrier, if there was one.
         reply: Reply<Option<Barrier>>,
     },
-    /// The older form of both: a service needs old versions from a timestamp on, for some time. One behind the transaction
-    /// safe point is not taken: compare the answer.
+    /// The older form of both: a service needs old versions from a timestamp on, for some time. One behind the
+    /// transaction safe point is not taken: compare the answer.
     UpdateServiceSafePoint {
         /// The service.
         service: Bytes,
@@ -304,8 +308,9 @@ pub enum Change {
         /// Told who needs the oldest.
         reply: Reply<ServiceAnswer>,
     },
-    /// The single coordinator gives its records to a new system region, and never serves again. All stores must be connected, and
-    /// of a release that can host a coordinator. [`Effect::Sealed`](crate::Effect::Sealed) soon has the records.
+    /// The single coordinator gives its records to a new system region, and never serves again. All stores must be
+    /// connected, and of a release that can host a coordinator. [`Effect::Sealed`](crate::Effect::Sealed) soon has the
+    /// records.
     Seal {
         /// Told when the seal is durable.
         reply: Reply<()>,

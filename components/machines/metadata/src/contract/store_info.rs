@@ -38,8 +38,8 @@ pub struct StoreDescription {
     pub start_timestamp: i64,
     /// Its place and its purpose.
     pub labels: BTreeMap<String, String>,
-    /// Its disk; `None` from a release that cannot host a coordinator. A [`StoreRecord`] has the instance in its own field, and
-    /// `None` here.
+    /// Its disk; `None` from a release that cannot host a coordinator. A [`StoreRecord`] has the instance in its own
+    /// field, and `None` here.
     pub instance: Option<InstanceId>,
     /// Whether it says that it is a member already. False in a [`StoreRecord`].
     pub has_joined: bool,

@@ -1,4 +1,5 @@
-//! Changes that belong to the system region: who may join (C8), the bound of its records (C1), and the seal of a move-in.
+//! Changes that belong to the system region: who may join (C8), the bound of its records (C1), and the seal of a
+//! move-in.
 
 use placement::table::store::is_for_coordinator;
 use types::system::MAX_RECORDS_BYTES;
@@ -15,7 +16,8 @@ use crate::records::record::Record;
 const SPARE_BYTES: usize = 512 << 10;
 
 impl MetaUpdate<'_> {
-    /// The instance that a store's record has after the store has registered. A hosted coordinator commits it with the id.
+    /// The instance that a store's record has after the store has registered. A hosted coordinator commits it with the
+    /// id.
     pub(super) fn admit(&self, description: &StoreDescription) -> Result<Option<InstanceId>, CoordinatorError> {
         let StoreDescription { id: store, instance, has_joined, .. } = *description;
         let refuse = |reason: &str| Err(CoordinatorError::InvalidStore { store, reason: reason.to_owned() });
@@ -45,7 +47,8 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may return.
+    /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may
+    /// return.
     pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<(), CoordinatorError> {
         let (address, holder) = (holder.description.address.clone(), holder.description.id);
         if self.admission.is_none() {

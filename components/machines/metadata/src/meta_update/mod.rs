@@ -244,7 +244,8 @@ impl MetaUpdate<'_> {
         Ok(replaced)
     }
 
-    /// A store that holds nothing is gone at once; any other leaves, and is gone when it is asked again once it is empty.
+    /// A store that holds nothing is gone at once; any other leaves, and is gone when it is asked again once it is
+    /// empty.
     fn remove_store(&mut self, now: Instant, store: StoreId) -> Result<StoreState, CoordinatorError> {
         let record = (**self.meta.live_store(store)?).clone();
         let has_layout = self.meta.layout.is_some();

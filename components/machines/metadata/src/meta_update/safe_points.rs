@@ -30,7 +30,8 @@ impl MetaUpdate<'_> {
 
     pub(super) fn advance_txn(&mut self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
         let current = self.meta.safe_points.txn;
-        // In other clusters the stores advance the safe points too, so an application cannot know where they stand (T19).
+        // In other clusters the stores advance the safe points too, so an application cannot know where they stand
+        // (T19).
         if target < current && self.is_raw() {
             return Err(CoordinatorError::SafePointBehind { target, current });
         }
@@ -49,7 +50,8 @@ impl MetaUpdate<'_> {
         self.set_safe_points(at, SafePoints { txn, ..self.meta.safe_points });
     }
 
-    /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be timestamps of the oracle.
+    /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be
+    /// timestamps of the oracle.
     fn is_raw(&self) -> bool {
         self.meta.cluster.kind == ClusterKind::Raw
     }
@@ -75,8 +77,8 @@ impl MetaUpdate<'_> {
         if points == self.meta.safe_points {
             return;
         }
-        // In the same write: the safe point may be newer than every given timestamp, and later timestamps must lie above it,
-        // also after a restart with a clock that was set back.
+        // In the same write: the safe point may be newer than every given timestamp, and later timestamps must lie
+        // above it, also after a restart with a clock that was set back.
         if points.txn > self.meta.safe_points.txn && !self.is_raw() {
             self.oracle.pass(points.txn);
             if points.txn.physical_ms() >= self.meta.timestamp_bound_ms {
@@ -116,8 +118,8 @@ impl MetaUpdate<'_> {
         Arc::make_mut(&mut self.meta.barriers).remove(name)
     }
 
-    /// A service's safe point behind the transaction safe point is not taken. The service sees that in the answer and gives
-    /// up, so it would never remove its barrier.
+    /// A service's safe point behind the transaction safe point is not taken. The service sees that in the answer and
+    /// gives up, so it would never remove its barrier.
     pub(super) fn update_service(
         &mut self,
         at: Moment,
@@ -134,7 +136,8 @@ impl MetaUpdate<'_> {
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
         } else if is_collector {
-            // An application's collector announces its target so. As a barrier it would stop all resolve-locks passes after the collector's last run.
+            // An application's collector announces its target so. As a barrier it would stop all resolve-locks passes
+            // after the collector's last run.
             self.advance_txn(at, safe_point)?;
         } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;

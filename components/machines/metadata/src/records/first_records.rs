@@ -1,8 +1,8 @@
 //! The first voters and records of a system region, for each way in (C3).
 //!
-//! A hosted coordinator never founds a cluster: it loads the records that one durable decision gave to all first voters. The
-//! layout in these records is empty. The first regions soon have other members, and so would only misroute a later leader's
-//! clients.
+//! A hosted coordinator never founds a cluster: it loads the records that one durable decision gave to all first
+//! voters. The layout in these records is empty. The first regions soon have other members, and so would only misroute
+//! a later leader's clients.
 
 use std::collections::BTreeMap;
 
@@ -74,10 +74,11 @@ pub struct Member {
     pub is_removed: bool,
 }
 
-/// A new cluster on one store: the system region, and the first regions of `config`. Each has its only voter on the founder.
+/// A new cluster on one store: the system region, and the first regions of `config`. Each has its only voter on the
+/// founder.
 ///
-/// A founder with the id 0 gets the id 1. The ids up to its own and up to `config.expected_stores` count as allocated, so other
-/// stores may join under them.
+/// A founder with the id 0 gets the id 1. The ids up to its own and up to `config.expected_stores` count as allocated,
+/// so other stores may join under them.
 ///
 /// # Errors
 /// `Config`, or `InvalidStore` for the founder's description.
@@ -100,8 +101,8 @@ pub fn for_founding(
     Ok((assemble(config, &[store], last_id, unix_ms, records)?, regions))
 }
 
-/// The coordinator of a static cluster, whose counter has given no id above `last_id` and is closed by the same decision. The
-/// voters are the first three of `members` that were not removed.
+/// The coordinator of a static cluster, whose counter has given no id above `last_id` and is closed by the same
+/// decision. The voters are the first three of `members` that were not removed.
 ///
 /// # Errors
 /// `Config`, or `Invalid` without members or with too many.
@@ -126,8 +127,8 @@ pub fn for_members(
     assemble(config, &voters, last_id, unix_ms, members.iter().map(record).collect())
 }
 
-/// The records of a sealed coordinator, as the system region gets them. The result depends only on the stored bytes, so all first
-/// voters get the same records, also from different starts of the coordinator.
+/// The records of a sealed coordinator, as the system region gets them. The result depends only on the stored bytes, so
+/// all first voters get the same records, also from different starts of the coordinator.
 pub(crate) fn for_move_in(system: RegionDescriptor, stored: &[RawRecord]) -> Result<FirstRecords, CoordinatorError> {
     let mut records = vec![empty_layout().raw()];
     for (key, value) in stored {

@@ -102,8 +102,8 @@ impl Meta {
         Err(CoordinatorError::NotBootstrapped { joined: self.joined().len(), expected: self.expected_stores(config) })
     }
 
-    /// How regions are placed: as configured, but with the replicas that the cluster was made with, and with what people
-    /// changed since.
+    /// How regions are placed: as configured, but with the replicas that the cluster was made with, and with what
+    /// people changed since.
     ///
     /// # Errors
     /// `Failed` when a change was written by a build that knows more.
@@ -122,8 +122,8 @@ impl Meta {
         }
     }
 
-    /// The time by which barriers expire. By a wall clock that is set back, a store's barrier would stop all collection for as long.
-    /// So only raw clusters, whose safe points need not be timestamps, go by the wall clock.
+    /// The time by which barriers expire. By a wall clock that is set back, a store's barrier would stop all collection
+    /// for as long. So only raw clusters, whose safe points need not be timestamps, go by the wall clock.
     pub(crate) fn barrier_time_ms(&self, unix_ms: u64, present: Timestamp) -> u64 {
         if self.cluster.kind == ClusterKind::Raw { unix_ms } else { present.physical_ms() }
     }

@@ -1,4 +1,5 @@
-//! Ticks, and the pauses, evictions and rules that people set: in force only when durable, and without a trace afterwards.
+//! Ticks, and the pauses, evictions and rules that people set: in force only when durable, and without a trace
+//! afterwards.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! What each request declares, and which timestamps raise max_ts (T9).
 //!
-//! A reader raises max_ts here, before it looks at the latches. A prewrite reads max_ts in its evaluation, after it has its latches.
-//! So the prewrite sees the reader's timestamp, or the reader waits for the prewrite.
+//! A reader raises max_ts here, before it looks at the latches. A prewrite reads max_ts in its evaluation, after it has
+//! its latches. So the prewrite sees the reader's timestamp, or the reader waits for the prewrite.
 
 use bytes::Bytes;
 use layer::Access;
@@ -57,7 +57,8 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
         Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: scan.max_version },
         Request::Validate(validate) => Access::Scan { ranges: validated_ranges(validate), at: validate.commit_ts },
         Request::Changes(changes) => Access::Scan { ranges: vec![changes_range(changes)], at: changes.at_ts },
-        // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses the write.
+        // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses
+        // the write.
         Request::Prewrite(prewrite) => Access::Write {
             rows,
             blocks_from: (prewrite.use_async_commit || prewrite.try_one_pc).then_some(prewrite.start_version),
@@ -148,7 +149,8 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
         Request::ScanLock(scan) => only(scan.max_version),
         Request::Cleanup(cleanup) => only(cleanup.start_version),
         Request::CheckSecondaryLocks(check) => only(check.start_version),
-        // max_ts rises to `current_ts`. So a late async prewrite of an expired transaction exceeds its max_commit_ts, and falls back.
+        // max_ts rises to `current_ts`. So a late async prewrite of an expired transaction exceeds its max_commit_ts,
+        // and falls back.
         Request::CheckTxnStatus(check) => [check.lock_ts, check.current_ts, check.caller_start_ts],
         Request::Prewrite(prewrite)
             if prewrite.mutations.iter().any(|mutation| matches!(mutation.op(), Op::Insert | Op::CheckNotExists)) =>
@@ -167,8 +169,8 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
 }
 
 impl Request {
-    /// The largest timestamp that the request claims to have from the oracle; zero if there is none (T11). A `min_commit_ts` is one
-    /// above such a timestamp.
+    /// The largest timestamp that the request claims to have from the oracle; zero if there is none (T11). A
+    /// `min_commit_ts` is one above such a timestamp.
     pub fn newest_timestamp(&self) -> Timestamp {
         let before = |min_commit_ts: u64| min_commit_ts.saturating_sub(1);
         let others = match self {
@@ -196,8 +198,8 @@ impl Request {
 }
 
 impl Answer {
-    /// The timestamp just below the commit that the answer tells of; zero if it tells of none. When the oracle has given this one,
-    /// each new transaction sees the commit (T11).
+    /// The timestamp just below the commit that the answer tells of; zero if it tells of none. When the oracle has
+    /// given this one, each new transaction sees the commit (T11).
     pub fn newest_timestamp(&self) -> Timestamp {
         let commit_ts = match self {
             Self::Prewrite(prewrite) => prewrite.one_pc_commit_ts.max(prewrite.min_commit_ts),

@@ -14,7 +14,8 @@ use crate::state::Mvcc;
 
 /// A read waits so long for the leader and the oracle. Then the leader serves it better.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A read waits for two answers as a rule: the question that was on its way, and its own. It needs both for V10, and again for V11.
+/// A read waits for two answers as a rule: the question that was on its way, and its own. It needs both for V10, and
+/// again for V11.
 const MOST_WAITS: u8 = 6;
 
 /// The timestamp of a read that its client has allowed at a follower, and that a statement can cover.
@@ -26,7 +27,8 @@ pub(super) fn timestamp(request: &Request) -> Option<Timestamp> {
         _ => return None,
     };
     let context = context.as_ref().filter(|context| context.replica_read || context.stale_read)?;
-    // The other levels pass locks, or look above the timestamp. Only a leader knows the range deletes that a backup must hear of (K10).
+    // The other levels pass locks, or look above the timestamp. Only a leader knows the range deletes that a backup
+    // must hear of (K10).
     let is_plain = context.isolation_level == IsolationLevel::Si as i32 && context.request_source != BACKUP_SOURCE;
     Some(Timestamp(version)).filter(|at| is_plain && at.is_finite())
 }
@@ -95,7 +97,8 @@ impl ReplicaRead {
         Step::Again
     }
 
-    /// Gives the answer if no sweep in its snapshot has passed its timestamp (V11). The answer waits, so new sweeps cannot starve it.
+    /// Gives the answer if no sweep in its snapshot has passed its timestamp (V11). The answer waits, so new sweeps
+    /// cannot starve it.
     fn check_sweeps(&mut self, here: AtReplica<'_>, answer: Answer, sweeps: u64) -> Result<Step<Answer>, ReadError> {
         let AtReplica { mvcc, replica, at, .. } = here;
         if !replica.covers(sweeps) && !planted!("replica-ignores-sweep") {

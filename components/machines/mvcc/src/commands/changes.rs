@@ -1,7 +1,7 @@
 //! `Changes`: one page of the versions between two timestamps, for a watch (W11).
 //!
-//! The request is an ordinary scan at V, so its rows are closed at V (T4, T9). The locks of the same snapshot say how far they are
-//! resolved. Each page stands alone: the next one has another snapshot, and may come from another tenure.
+//! The request is an ordinary scan at V, so its rows are closed at V (T4, T9). The locks of the same snapshot say how
+//! far they are resolved. Each page stands alone: the next one has another snapshot, and may come from another tenure.
 
 use bytes::Bytes;
 use layer::{Cursor, ReadError, Step};
@@ -40,7 +40,8 @@ pub(super) fn changes(
     // A continued read has passed this check on the same snapshot.
     if !context.turn.is_long() {
         context.await_sync()?;
-        // W14: a sweep may remove a delete at the safe point itself, and a cursor inside a commit timestamp still needs such deletes.
+        // W14: a sweep may remove a delete at the safe point itself, and a cursor inside a commit timestamp still needs
+        // such deletes.
         let needed = Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()));
         planted!("history-off-by-one", needed = Timestamp(request.after_ts));
         let oldest = context.mvcc.safe_points().txn;
@@ -146,7 +147,8 @@ impl Page {
         }
     }
 
-    /// Adds the row's wanted versions. The newest one is stored first, so the cursor goes back. Returns whether the row has ended.
+    /// Adds the row's wanted versions. The newest one is stored first, so the cursor goes back. Returns whether the row
+    /// has ended.
     fn read_versions(
         &mut self,
         context: Context<'_>,

@@ -48,9 +48,9 @@ pub(super) fn commit(
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
                 Some(Outcome::RolledBack) | None => {
-                    // The version may be collected, and "not found" would make the client run its transaction again (T18).
-                    // A rollback record proves no more: a status check writes one where the version was.
-                    // After the recovery of a coordinator only the txn safe point bounds the earlier GC passes.
+                    // The version may be collected, and "not found" would make the client run its transaction again
+                    // (T18). A rollback record proves no more: a status check writes one where the version was. After
+                    // the recovery of a coordinator only the txn safe point bounds the earlier GC passes.
                     context.await_sync()?;
                     let safe_point = context.mvcc.safe_points().txn;
                     let is_old = start_ts <= safe_point;
@@ -71,7 +71,8 @@ fn is_primary(row: &[u8], lock: &Lock) -> bool {
     lock.kind != Kind::Pessimistic && key::encode(&lock.primary) == row
 }
 
-/// Some clients roll back after a commit with an unknown outcome. So a prewritten secondary goes only with its primary, or after it.
+/// Some clients roll back after a commit with an unknown outcome. So a prewritten secondary goes only with its primary,
+/// or after it.
 pub(super) fn roll_back(
     context: Context<'_>,
     request: &BatchRollbackRequest,
@@ -126,7 +127,8 @@ pub(super) fn roll_back(
     Ok(progress.write_part(changes, left, Some(BatchRollbackResponse::default())))
 }
 
-/// The status check of old clients: rolls an expired lock back, and tells the commit timestamp of a committed transaction.
+/// The status check of old clients: rolls an expired lock back, and tells the commit timestamp of a committed
+/// transaction.
 pub(super) fn clean_up(
     context: Context<'_>,
     request: &CleanupRequest,

@@ -12,8 +12,8 @@ use crate::errors::abort;
 use crate::key;
 use crate::range_deletes::BACKUP_SOURCE;
 
-/// Up to so many stored keys and bytes are deleted one by one. Some applications delete many small ranges, and each range tombstone
-/// slows all reads until a compaction removes it.
+/// Up to so many stored keys and bytes are deleted one by one. Some applications delete many small ranges, and each
+/// range tombstone slows all reads until a compaction removes it.
 const MOST_KEYS: usize = 1024;
 const MOST_BYTES: usize = 256 << 10;
 /// A range with so many deleted entries in a row counts as large.

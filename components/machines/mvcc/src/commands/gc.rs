@@ -1,7 +1,8 @@
 //! Deletes the versions that no read at or above the GC safe point can see (T20).
 //!
-//! Of a row's keys at or below the safe point only the newest put stays. A newest delete goes last, after all versions that it hides.
-//! These keys never change, because the resolve-locks pass has resolved all older locks. So a batch needs no second look under its latches.
+//! Of a row's keys at or below the safe point only the newest put stays. A newest delete goes last, after all versions
+//! that it hides. These keys never change, because the resolve-locks pass has resolved all older locks. So a batch
+//! needs no second look under its latches.
 
 use bytes::Bytes;
 use layer::{Step, WriteBatch};
@@ -86,7 +87,8 @@ impl GcPass {
             return Ok(Step::Answer(self.response.clone()));
         }
         if self.position.is_none() {
-            // One safe point for the whole request: under a newer one, the versions before the position would have been judged differently.
+            // One safe point for the whole request: under a newer one, the versions before the position would have been
+            // judged differently.
             self.response.safe_point = context.mvcc.safe_points().gc.0;
             if self.response.safe_point == 0 {
                 return Ok(Step::Answer(self.response.clone()));

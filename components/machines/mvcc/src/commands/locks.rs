@@ -1,7 +1,7 @@
 //! Commands over many locks of a region: listing them, resolving them, and releasing pessimistic ones.
 //!
-//! A request without keys searches without latches, then latches the rows that it has found and reads them again. Each such batch
-//! is atomic, and the whole request is not.
+//! A request without keys searches without latches, then latches the rows that it has found and reads them again. Each
+//! such batch is atomic, and the whole request is not.
 
 use std::collections::BTreeMap;
 

@@ -164,14 +164,15 @@ impl Mvcc {
             Ok(step) => step,
             Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
             Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
-            // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
+            // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next
+            // slice repeats it.
             Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
             Err(Stop::Read(error)) => return Err(error),
         })
     }
 
-    /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `keep` says which
-    /// locks of the last batch may stay in memory (T31).
+    /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `keep` says
+    /// which locks of the last batch may stay in memory (T31).
     fn run<R, E>(
         &self,
         memory: &Memory,
@@ -183,7 +184,8 @@ impl Mvcc {
         let view = std::mem::take(&mut progress.view);
         let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
         if let Ok(Step::Write(batch, answer)) = &mut evaluated {
-            // A request may still fail after an earlier batch, and the store must then know that the batch had an effect (T1).
+            // A request may still fail after an earlier batch, and the store must then know that the batch had an
+            // effect (T1).
             let keep = if answer.is_some() { keep } else { Keep::None };
             progress.announced = memory.locks.announce(batch, keep, |row| view.newest(row), || turn.may_keep());
         }

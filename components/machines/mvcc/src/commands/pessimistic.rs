@@ -1,5 +1,5 @@
-//! Pessimistic locks, and the wait for the lock of another transaction (T16). All keys of a request are checked before any is
-//! locked.
+//! Pessimistic locks, and the wait for the lock of another transaction (T16). All keys of a request are checked before
+//! any is locked.
 
 use std::time::Duration;
 
@@ -48,8 +48,8 @@ fn is_forced(request: &PessimisticLockRequest) -> bool {
 
 /// Whether the prewrite would notice each write between the loss of these locks and the commit (T31).
 ///
-/// client-rust locks a key again for each write, at a new timestamp. It sets no `min_commit_ts`, and client-go always does. A late copy
-/// of a forced request would take a lost lock again above the write.
+/// client-rust locks a key again for each write, at a new timestamp. It sets no `min_commit_ts`, and client-go always
+/// does. A late copy of a forced request would take a lost lock again above the write.
 pub(super) fn survives_loss(request: &PessimisticLockRequest) -> bool {
     let is_ours = request.context.as_ref().is_some_and(|sent| sent.request_source == LOCKS_ONCE_SOURCE);
     (is_ours || request.min_commit_ts != 0) && !is_forced(request)

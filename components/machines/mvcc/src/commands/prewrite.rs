@@ -1,4 +1,5 @@
-//! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are checked before any is written.
+//! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are checked before
+//! any is written.
 
 use bytes::Bytes;
 use layer::{ReadError, Step};
@@ -26,7 +27,8 @@ const VERSION_VALUE_BYTES: usize = 1024;
 
 /// What a prewrite finds at one key.
 enum Found {
-    /// The key may be written. It may have the transaction's pessimistic lock, and a version that the commit must stay above.
+    /// The key may be written. It may have the transaction's pessimistic lock, and a version that the commit must stay
+    /// above.
     Free {
         held: Option<Lock>,
         newest: Timestamp,
@@ -100,7 +102,8 @@ pub(super) fn prewrite(
         // After the look for the own locks and commit, so that a repeat still succeeds (T18).
         context.check_new_lock(prewrite.start_ts)?;
         if newest_version > context.memory.given() {
-            // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet (T10).
+            // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet
+            // (T10).
             return Err(context.sync_again());
         }
         let held = free
@@ -119,7 +122,8 @@ pub(super) fn prewrite(
         pending = Some(guard);
     }
 
-    // An earlier copy has chosen the mode. A request falls back as a whole, and one-phase commit never falls back to async commit.
+    // An earlier copy has chosen the mode. A request falls back as a whole, and one-phase commit never falls back to
+    // async commit.
     let is_too_late = request.max_commit_ts != 0
         && commit_ts.0 > request.max_commit_ts
         && (!free.is_empty() || prewritten.is_empty());
@@ -133,8 +137,8 @@ pub(super) fn prewrite(
         if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
     // client-rust cannot resolve a lock whose primary key was never written.
     free.sort_by_key(|(mutation, ..)| mutation.key != request.primary_lock);
-    // A one-phase commit is atomic only as one batch. A value that fits no entry must get its refusal before any write: after a write
-    // the outcome would be unknown.
+    // A one-phase commit is atomic only as one batch. A value that fits no entry must get its refusal before any write:
+    // after a write the outcome would be unknown.
     let is_whole = mode == CommitMode::OnePhase
         || free.iter().any(|(mutation, ..)| mutation.value.len() > context.turn.max_batch_bytes());
     for (mutation, row, held) in free {
@@ -157,8 +161,9 @@ impl Prewrite<'_> {
         }
     }
 
-    /// The `min_commit_ts` of a lock for two phases. Above the floor, an old transaction holds no watch at its start (W2). max_ts would
-    /// be wrong here: it may lie ahead of the oracle. Zero says that the lock cannot be pushed (T24), and stays.
+    /// The `min_commit_ts` of a lock for two phases. Above the floor, an old transaction holds no watch at its start
+    /// (W2). max_ts would be wrong here: it may lie ahead of the oracle. Zero says that the lock cannot be pushed
+    /// (T24), and stays.
     fn least_second_phase(&self) -> Timestamp {
         match Timestamp(self.request.min_commit_ts) {
             Timestamp::ZERO => Timestamp::ZERO,
@@ -197,7 +202,8 @@ impl Prewrite<'_> {
             (Some(Outcome::RolledBack), ..) => {
                 conflict(ConflictingWrite { start_ts, commit_ts: start_ts }, Reason::SelfRolledBack)
             }
-            // Without its time to live the client resolves the lock at once. Else two such prewrites could wait for each other for ever.
+            // Without its time to live the client resolves the lock at once. Else two such prewrites could wait for
+            // each other for ever.
             (None, Some(lock), _) if action.is_some() => errors::locked(key, &Lock { ttl_ms: 0, ..lock }).into(),
             (None, Some(lock), _) => errors::locked(key, &lock).into(),
             (None, None, Some(newer)) if !is_blind => conflict(
@@ -238,7 +244,8 @@ impl Prewrite<'_> {
         Ok(failed.map_or(Found::Free { held: Some(lock), newest: Timestamp::ZERO }, Found::from))
     }
 
-    /// Checks what the mutation says of the key's present value. The level `Fast` checks only keys whose conflicts were checked.
+    /// Checks what the mutation says of the key's present value. The level `Fast` checks only keys whose conflicts were
+    /// checked.
     fn check_value(&self, mutation: &Mutation, row: &[u8], is_checked: bool) -> Result<Option<KeyError>, Stop> {
         let must_be_new = matches!(mutation.op(), Op::Insert | Op::CheckNotExists);
         let level = self.request.assertion_level();

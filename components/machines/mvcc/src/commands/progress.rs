@@ -27,7 +27,8 @@ pub(super) const PART_ROWS: usize = 32 << 10;
 pub struct CommandProgress {
     /// Why the request is beyond the limits.
     pub(super) refusal: Option<String>,
-    /// The rows of the request's keys, in their order. For a request in parts or without keys, the rows of its next batch.
+    /// The rows of the request's keys, in their order. For a request in parts or without keys, the rows of its next
+    /// batch.
     pub(super) rows: Vec<Bytes>,
     /// The rows of the parts behind the next one.
     pub(super) later: VecDeque<Bytes>,
@@ -62,8 +63,8 @@ pub struct CommandProgress {
 }
 
 impl CommandProgress {
-    /// Writes the changes of the present part, and chooses the next one. `left` are the rows that have found no space in the batch. The
-    /// answer is given after the last part.
+    /// Writes the changes of the present part, and chooses the next one. `left` are the rows that have found no space
+    /// in the batch. The answer is given after the last part.
     pub(super) fn write_part<R>(&mut self, changes: Changes<'_>, left: Vec<Bytes>, answer: Option<R>) -> Step<R> {
         // Rows without space are read again. So a part is not much larger than an entry.
         let count = (2 * (self.rows.len() - left.len())).clamp(1, PART_ROWS);

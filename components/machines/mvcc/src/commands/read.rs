@@ -45,7 +45,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The timestamp at which the reader looks for versions. With `RcCheckTs` a newer version is an error, and so must be found.
+    /// The timestamp at which the reader looks for versions. With `RcCheckTs` a newer version is an error, and so must
+    /// be found.
     pub(super) fn horizon(&self) -> Timestamp {
         if self.isolation == IsolationLevel::RcCheckTs { Timestamp::MAX } else { self.at }
     }

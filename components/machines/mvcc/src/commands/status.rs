@@ -126,8 +126,9 @@ fn check_lock(
 
 /// The `min_commit_ts` of a lock after a push. `None` if this caller must wait.
 ///
-/// The client of a lock without `min_commit_ts` cannot take a second commit timestamp. So only a backup pushes such a lock, and only past
-/// timestamps that are too old to be in use (K2). The lock then has the last timestamp of a millisecond, and other readers still wait.
+/// The client of a lock without `min_commit_ts` cannot take a second commit timestamp. So only a backup pushes such a
+/// lock, and only past timestamps that are too old to be in use (K2). The lock then has the last timestamp of a
+/// millisecond, and other readers still wait.
 fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
     let current_ts = Timestamp(request.current_ts);
     let caller = Timestamp(request.caller_start_ts);

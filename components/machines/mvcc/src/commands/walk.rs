@@ -1,7 +1,7 @@
 //! The walk over a range, chunk by chunk: it skips known gaps, drops dead rows, and finds new gaps (G1).
 //!
-//! Each chunk reads versions first, and then only the locks between them. So a short scan does not pass the deleted locks of the whole
-//! region.
+//! Each chunk reads versions first, and then only the locks between them. So a short scan does not pass the deleted
+//! locks of the whole region.
 
 use bytes::{Bytes, BytesMut};
 use engine::EngineError;
@@ -95,7 +95,8 @@ impl Walk {
         Self { watch, crowded: None }
     }
 
-    /// Skips one gap, or reads until the query has its values, the slice is over, or a gap begins. The rest is always shorter.
+    /// Skips one gap, or reads until the query has its values, the slice is over, or a gap begins. The rest is always
+    /// shorter.
     pub(super) fn next(&mut self, context: Context<'_>, range: &KeyRange, query: Query) -> Result<Chunk, ReadError> {
         let direction = query.direction;
         let metrics = context.mvcc.metrics();
@@ -229,7 +230,8 @@ fn merge(rows: Vec<Row>, locks: Locks, direction: Direction) -> Vec<Row> {
     merged
 }
 
-/// The *runs* of one chunk: the ranges between its rows that are not dead. The long ones become gaps, and so may the outer two.
+/// The *runs* of one chunk: the ranges between its rows that are not dead. The long ones become gaps, and so may the
+/// outer two.
 struct Runs<'a> {
     range: &'a KeyRange,
     direction: Direction,
@@ -293,7 +295,8 @@ impl<'a> Runs<'a> {
     }
 
     fn end(&mut self, behind: Option<&Bytes>) {
-        // Backwards the cursor leaves a row before the row has ended its run, so the tombstones may lie in the next run.
+        // Backwards the cursor leaves a row before the row has ended its run, so the tombstones may lie in the next
+        // run.
         let later = usize::from(self.direction == Direction::Reverse);
         if self.crowded.is_some_and(|crowded| (crowded..=crowded + later).contains(&self.number)) {
             self.rows += QUICK_DEAD;

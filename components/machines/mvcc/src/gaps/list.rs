@@ -118,8 +118,9 @@ impl GapList {
 
     /// The first of the two touching gaps whose join costs readers least.
     ///
-    /// A reader between the two timestamps loses the rows of the older gap. Most readers are recent, so the distance of the timestamps
-    /// counts in relation to their age. The newest gaps of a queue then stay apart, and old ones become one.
+    /// A reader between the two timestamps loses the rows of the older gap. Most readers are recent, so the distance of
+    /// the timestamps counts in relation to their age. The newest gaps of a queue then stay apart, and old ones become
+    /// one.
     fn cheapest_join(&self) -> Option<usize> {
         let newest = self.0.iter().map(|gap| gap.since).max()?;
         let cost = |pair: &[Gap]| {

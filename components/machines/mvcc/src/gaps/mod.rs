@@ -1,7 +1,8 @@
 //! The gaps of one tenure: ranges of dead rows that a scan has passed, and that later scans skip (G2 to G4).
 //!
-//! A gap never changes an answer: it says only what the reader's snapshot says too. So the tenure knows its running writes, and while
-//! scans run it keeps a journal of the writes that have ended. Together they name each row in which two snapshots may differ.
+//! A gap never changes an answer: it says only what the reader's snapshot says too. So the tenure knows its running
+//! writes, and while scans run it keeps a journal of the writes that have ended. Together they name each row in which
+//! two snapshots may differ.
 
 mod list;
 mod room;
@@ -126,7 +127,8 @@ impl Gaps {
         Self { bounds, state: Mutex::default() }
     }
 
-    /// Takes rows out of all gaps, and keeps them out while the result lives. It must live until the write is applied (G3).
+    /// Takes rows out of all gaps, and keeps them out while the result lives. It must live until the write is applied
+    /// (G3).
     pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, store: SharedByGaps<'_>) -> RunningWrite {
         let mut state = self.state.lock();
         let cuts = rows.iter().any(|row| state.list.find(row).is_some());
@@ -143,7 +145,8 @@ impl Gaps {
         RunningWrite { gaps: Arc::clone(self), number }
     }
 
-    /// Lets the share follow a list that has grown. In a full store the tenures with the oldest shares lose all their gaps (G4).
+    /// Lets the share follow a list that has grown. In a full store the tenures with the oldest shares lose all their
+    /// gaps (G4).
     fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, store: SharedByGaps<'_>) {
         let bytes = (size_of::<Self>() + state.list.bytes()).next_multiple_of(SHARE_STEP_BYTES);
         if state.share.is_some_and(|share| share.bytes >= bytes) {
@@ -205,7 +208,8 @@ pub(crate) struct Watch {
     gaps: Arc<Gaps>,
     /// The end of the journal before the snapshot.
     position: u64,
-    /// The gaps from before the snapshot, until they have become `chains`. A later gap may rest on deletions that the snapshot lacks.
+    /// The gaps from before the snapshot, until they have become `chains`. A later gap may rest on deletions that the
+    /// snapshot lacks.
     known: Option<Arc<GapList>>,
     chains: Vec<KeyRange>,
     has_gaps: bool,
@@ -221,7 +225,8 @@ impl Watch {
         self.has_gaps
     }
 
-    /// The sorted ranges in which the snapshot has no lock, no value, and no delete above `at`. Each call must have the same `at`.
+    /// The sorted ranges in which the snapshot has no lock, no value, and no delete above `at`. Each call must have the
+    /// same `at`.
     pub(crate) fn skippable(&mut self, at: Timestamp) -> &[KeyRange] {
         if let Some(mut list) = self.known.take() {
             let state = self.gaps.state.lock();

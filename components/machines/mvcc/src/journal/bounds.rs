@@ -8,7 +8,8 @@ const MAX_BYTES: u64 = 1 << 30;
 /// The bounds of the memory that serves watches, in bytes. An entry counts with its row and 96 bytes more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalBounds {
-    /// For the changes that the tap has brought, and that the journal has not taken. At the bound their regions begin anew.
+    /// For the changes that the tap has brought, and that the journal has not taken. At the bound their regions begin
+    /// anew.
     pub queue_bytes: usize,
     /// For the versions. At the bound the oldest ones go.
     pub journal_bytes: usize,

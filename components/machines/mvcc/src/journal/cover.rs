@@ -1,13 +1,15 @@
 //! The store's cover with a number for each of its states (W6).
 //!
-//! Each key remembers the number at which it has last joined or left. So the changes since any earlier state need no log.
+//! Each key remembers the number at which it has last joined or left. So the changes since any earlier state need no
+//! log.
 
 use layer::{Cover, CoverChanges};
 use types::KeyRange;
 
 use super::range_map::RangeMap;
 
-/// With more parts than this beyond twice the necessary ones, all keys get a new number, and each reader gets the whole cover again.
+/// With more parts than this beyond twice the necessary ones, all keys get a new number, and each reader gets the whole
+/// cover again.
 const MAX_NEEDLESS_PARTS: usize = 64 << 10;
 
 /// Whether a key is in the cover, and since which state.

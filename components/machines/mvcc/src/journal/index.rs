@@ -1,8 +1,8 @@
 //! The new versions and the locks of the watched ranges, and for which keys they are complete (W9, W10).
 //!
 //! Invariants:
-//! - In a part with a *since*, the table has each lock that has passed the tap and can hold the resolved timestamp. The list has each
-//!   version above *since* that has passed the tap.
+//! - In a part with a *since*, the table has each lock that has passed the tap and can hold the resolved timestamp. The
+//!   list has each version above *since* that has passed the tap.
 //! - Other parts have no locks in the table, unless they are beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +100,8 @@ impl Index {
         self.parts.select(range, is_wanted)
     }
 
-    /// The versions of all ranges behind a cursor, by commit timestamp and row. Without a row the cursor is behind its timestamp.
+    /// The versions of all ranges behind a cursor, by commit timestamp and row. Without a row the cursor is behind its
+    /// timestamp.
     pub(crate) fn versions(&self, after: Timestamp, after_row: Option<Bytes>) -> impl Iterator<Item = &Listed> {
         let start = after_row.map_or_else(|| Included((after.next(), Bytes::new())), |row| Excluded((after, row)));
         self.versions.range((start, Unbounded))
@@ -135,7 +136,8 @@ impl Index {
         }
     }
 
-    /// Takes a lock from a scan. The tap wins: if its news are older than the scan's snapshot, it also brings the later ones.
+    /// Takes a lock from a scan. The tap wins: if its news are older than the scan's snapshot, it also brings the later
+    /// ones.
     pub(super) fn add_scanned_lock(&mut self, row: Bytes, head: LockHead) {
         if self.parts.get(&row) == Part::Scanning && !self.locks.contains_key(&row) {
             self.insert_lock(row, Some(head));
@@ -165,7 +167,8 @@ impl Index {
         }
     }
 
-    /// Makes room in the list. *Since* rises only in the regions of the dropped versions, so cold regions keep theirs (W10).
+    /// Makes room in the list. *Since* rises only in the regions of the dropped versions, so cold regions keep theirs
+    /// (W10).
     fn drop_oldest(&mut self) {
         self.metrics.journal_full[JournalPart::Versions].inc();
         let goal = self.bounds.journal_bytes - (self.bounds.journal_bytes / DROPPED_SHARE).min(MAX_DROPPED_BYTES);
@@ -179,7 +182,8 @@ impl Index {
                 Some((_, (range, since))) if range.contains(&row) => *since = commit_ts,
                 _ => {
                     let range = region_of(&*self.store, &row);
-                    // A merge may have replaced a region with the same start meanwhile. The new range then encloses the old one.
+                    // A merge may have replaced a region with the same start meanwhile. The new range then encloses the
+                    // old one.
                     regions.insert(range.start.clone(), (range, commit_ts));
                 }
             }

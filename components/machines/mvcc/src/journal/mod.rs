@@ -1,11 +1,12 @@
 //! The journal: a store's index, in memory, of the new versions and the locks in the watched ranges (W9, W10).
 //!
-//! Apply fills a [queue](queue::Queue). Read workers move the queue into the [index](index::Index), and serve the requests of watches
-//! from there. `docs/internals/design/journal.md` has the rules.
+//! Apply fills a [queue](queue::Queue). Read workers move the queue into the [index](index::Index), and serve the
+//! requests of watches from there. `docs/internals/design/journal.md` has the rules.
 //!
 //! Invariants:
 //! - Without a subscription the store has no tap, no cover and no memory here.
-//! - Only read workers take the journal's mutex, and they read no data under it. Apply takes only the mutex of the queue.
+//! - Only read workers take the journal's mutex, and they read no data under it. Apply takes only the mutex of the
+//!   queue.
 //! - One task tends the journal. So a part that is `Scanned` was scanned before that task has asked for its timestamp.
 //!
 //! Reading order: `bounds`, `range_map`, `queue`, `index`, `cover`, `subscriptions`, this file, `upkeep`.
@@ -80,7 +81,8 @@ pub(crate) struct Active {
 
 /// How far a range has begun.
 pub enum Subscribed {
-    /// The journal is complete above each new timestamp. These stores have members of this store's regions in the range.
+    /// The journal is complete above each new timestamp. These stores have members of this store's regions in the
+    /// range.
     Ready(Vec<StoreId>),
     /// Ask again when this has completed, with or without an error.
     Beginning(oneshot::Receiver<()>),
@@ -156,8 +158,8 @@ impl Journal {
         })
     }
 
-    /// The sorted rows of a range that may have a version above `after` and at or below `at`. `None` if the journal does not reach
-    /// back so far. For a reader at `at` in the range's tenure, after its snapshot (W11).
+    /// The sorted rows of a range that may have a version above `after` and at or below `at`. `None` if the journal
+    /// does not reach back so far. For a reader at `at` in the range's tenure, after its snapshot (W11).
     pub(crate) fn rows(&self, range: &KeyRange, after: Timestamp, at: Timestamp) -> Option<Vec<Bytes>> {
         let mut rows = self.with_active(|active| {
             active.drain();

@@ -1,5 +1,5 @@
-//! The queue between apply and the journal (W9, W10). Apply never waits for the journal: a change that finds no room makes its region
-//! *lost*, and that region begins anew.
+//! The queue between apply and the journal (W9, W10). Apply never waits for the journal: a change that finds no room
+//! makes its region *lost*, and that region begins anew.
 
 use std::sync::Arc;
 

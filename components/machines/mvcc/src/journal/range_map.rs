@@ -6,7 +6,8 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use bytes::Bytes;
 use types::KeyRange;
 
-/// Each entry has the first key of a *part*, which ends at the next entry. The empty key has an entry, and neighbours differ.
+/// Each entry has the first key of a *part*, which ends at the next entry. The empty key has an entry, and neighbours
+/// differ.
 #[derive(Clone, Debug)]
 pub(super) struct RangeMap<T>(BTreeMap<Bytes, T>);
 

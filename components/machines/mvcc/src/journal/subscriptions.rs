@@ -90,7 +90,8 @@ impl Subscriptions {
         self.all.len() > before
     }
 
-    /// Ends the subscription that was not used for the longest time, but not that of `kept`. Returns the keys that are free now.
+    /// Ends the subscription that was not used for the longest time, but not that of `kept`. Returns the keys that are
+    /// free now.
     pub(super) fn end_oldest(&mut self, kept: &KeyRange) -> KeySet {
         let oldest = self.all.values().filter(|own| own.range != *kept).min_by_key(|own| own.used);
         let range = oldest.map(|own| own.range.clone());
@@ -111,7 +112,8 @@ impl Subscriptions {
         free
     }
 
-    /// Takes new versions, and the rows whose locks have changed. Both are sorted by their rows. Returns the number of late versions.
+    /// Takes new versions, and the rows whose locks have changed. Both are sorted by their rows. Returns the number of
+    /// late versions.
     pub(super) fn hear(&mut self, versions: &[Listed], locked: &[Bytes], cover: &NumberedCover) -> u64 {
         let before = self.alarms;
         for own in self.all.values_mut() {
@@ -132,7 +134,8 @@ impl Subscriptions {
         self.alarms - before
     }
 
-    /// Some parts have got another state. With a *since*, they may have versions up to it that the journal does not list.
+    /// Some parts have got another state. With a *since*, they may have versions up to it that the journal does not
+    /// list.
     pub(super) fn hear_of_parts(&mut self, parts: &[KeyRange], since: Timestamp) {
         if parts.is_empty() {
             return;

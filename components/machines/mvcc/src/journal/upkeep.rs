@@ -1,4 +1,5 @@
-//! The steps of the one task that tends the journal: ranges begin (W9), and unused subscriptions and old versions end (W10).
+//! The steps of the one task that tends the journal: ranges begin (W9), and unused subscriptions and old versions end
+//! (W10).
 
 use std::time::Duration;
 
@@ -82,8 +83,8 @@ impl Journal {
         })
     }
 
-    /// Ends the subscriptions that were not used for a life time, and drops the versions that no watch can ask for. Ranges whose
-    /// locks did not fit try again.
+    /// Ends the subscriptions that were not used for a life time, and drops the versions that no watch can ask for.
+    /// Ranges whose locks did not fit try again.
     pub(crate) fn expire(&self, now: Instant, life_time: Duration, safe_point: Timestamp) -> oneshot::Receiver<()> {
         self.run(true, move |journal, _| {
             journal.with_state(|state| {

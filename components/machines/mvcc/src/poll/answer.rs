@@ -53,7 +53,8 @@ pub(super) fn read(
     resolved: Resolved,
     room: Room,
 ) -> Result<Box<PollResponse>, RequestError> {
-    // After the snapshot: a sweep that the snapshot shows lies at or below the safe point that the store knows now (T18, W14).
+    // After the snapshot: a sweep that the snapshot shows lies at or below the safe point that the store knows now
+    // (T18, W14).
     let oldest = mvcc.safe_points().txn;
     if round.needed() < oldest {
         return Ok(Box::new(PollResponse { oldest_ts: oldest.0, ..PollResponse::default() }));

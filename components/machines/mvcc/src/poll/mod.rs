@@ -1,6 +1,8 @@
-//! The requests of watches to a whole store: `News`, and `Poll`, which resolves a range for all regions at once (W5, W11).
+//! The requests of watches to a whole store: `News`, and `Poll`, which resolves a range for all regions at once (W5,
+//! W11).
 //!
-//! This crate has the steps, and each runs on a read worker. The store's tasks join them with the oracle and with timers.
+//! This crate has the steps, and each runs on a read worker. The store's tasks join them with the oracle and with
+//! timers.
 //!
 //! Reading order: `resolve`, `answer`, this file.
 
@@ -35,9 +37,11 @@ pub struct Poll {
 pub enum Polled {
     /// The request ends.
     Answer(Result<Box<PollResponse>, RequestError>),
-    /// The cover has changed. Let the layer [learn](Mvcc::learn) the safe points from a question that leaves now, and poll again.
+    /// The cover has changed. Let the layer [learn](Mvcc::learn) the safe points from a question that leaves now, and
+    /// poll again.
     NeedsSafePoints(Box<Poll>),
-    /// Locks or pending prewrites hold the resolved timestamp below the wanted one. Poll again when all of these have completed.
+    /// Locks or pending prewrites hold the resolved timestamp below the wanted one. Poll again when all of these have
+    /// completed.
     Held(Box<Poll>, Vec<oneshot::Receiver<()>>),
 }
 
@@ -95,7 +99,8 @@ impl Mvcc {
         self.journal().subscribe(rows, visit)
     }
 
-    /// Subscribes [some rows](watched_rows). The inner receiver gets a timestamp above `after` when they may have a version there.
+    /// Subscribes [some rows](watched_rows). The inner receiver gets a timestamp above `after` when they may have a
+    /// version there.
     pub fn news(
         &self,
         rows: KeyRange,
@@ -128,7 +133,8 @@ impl Mvcc {
         receiver
     }
 
-    /// Reads the locks of the ranges that must begin. Only one task may tend the journal, with this and the next two functions.
+    /// Reads the locks of the ranges that must begin. Only one task may tend the journal, with this and the next two
+    /// functions.
     pub fn scan_journal(&self) -> oneshot::Receiver<Upkeep> {
         self.journal().scan()
     }

@@ -55,7 +55,8 @@ impl Token {
         self.0.map(u64::to_be_bytes).concat().into()
     }
 
-    /// The number and the count in a token of this journal. Another token names no state of the cover, and has missed no alarm.
+    /// The number and the count in a token of this journal. Another token names no state of the cover, and has missed
+    /// no alarm.
     fn read(bytes: &[u8], active: &Active) -> (u64, u64) {
         let (words, _) = bytes.as_chunks::<8>();
         match <[[u8; 8]; 3]>::try_from(words).map(|words| words.map(u64::from_be_bytes)) {
@@ -192,8 +193,8 @@ impl Round {
         })
     }
 
-    /// The first versions of the answered keys, and whether there are more. After many versions of other keys, this lowers the
-    /// resolved timestamp.
+    /// The first versions of the answered keys, and whether there are more. After many versions of other keys, this
+    /// lowers the resolved timestamp.
     fn pick(&self, active: &Active, response: &mut PollResponse) -> (Vec<Listed>, bool) {
         let most = self.max_bytes().div_ceil(size_of::<Change>());
         let after = Timestamp(self.request.after_ts);

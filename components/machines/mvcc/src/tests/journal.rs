@@ -1,4 +1,5 @@
-//! The floor, the pending set, the journal and `Poll` (W2 to W11), at a store whose tap, cover and workers the test moves.
+//! The floor, the pending set, the journal and `Poll` (W2 to W11), at a store whose tap, cover and workers the test
+//! moves.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Weak;

@@ -131,7 +131,8 @@ fn a_rollback_and_a_version_may_share_a_timestamp() {
     assert_eq!(region.value("a", 11).as_deref(), Some("1"));
 }
 
-/// The version of a committed transaction may be collected before a status check or a client writes the rollback record.
+/// The version of a committed transaction may be collected before a status check or a client writes the rollback
+/// record.
 #[test]
 fn a_rollback_record_below_the_safe_point_makes_no_transaction_run_again() {
     let mut region = Region::new();

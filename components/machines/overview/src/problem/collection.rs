@@ -10,7 +10,8 @@ use crate::poll::Poll;
 use crate::summary::RegionSummary;
 use crate::watches::HOLD_BARRIER;
 
-/// A resolve-locks pass begins when the GC safe point is two life times old (T19). It gets one more life time, and these seconds, to end.
+/// A resolve-locks pass begins when the GC safe point is two life times old (T19). It gets one more life time, and
+/// these seconds, to end.
 const LIFE_TIMES: u64 = 3;
 const SLACK_SECONDS: u64 = 5;
 

@@ -6,7 +6,8 @@ use super::{Kind, Problem, agree, count, name};
 use crate::answers::Expiry;
 use crate::poll::Poll;
 
-/// Keys that wait so long for their deletion are a problem. A region with millions of ends rests for minutes between two passes.
+/// Keys that wait so long for their deletion are a problem. A region with millions of ends rests for minutes between
+/// two passes.
 const MAX_LAG_SECONDS: u64 = 600;
 
 /// A smaller offset may come from a late heartbeat.

@@ -8,7 +8,8 @@ use super::{Kind, NAMED, Problem, count, name, recover};
 use crate::answers::{BlobGarbage, Store};
 use crate::poll::{PendingFinding, Poll};
 
-/// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not count as free.
+/// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not
+/// count as free.
 const NEARLY_FULL: f64 = 0.05;
 
 /// A disk is slow when the log's writes take so long on average.
@@ -17,8 +18,8 @@ const SLOW_WRITE_MS: u64 = 100;
 /// The same for a store of an earlier release, which tells its slow score alone: four reports in a row had slow writes.
 const SLOW_SCORE: u64 = 16;
 
-/// Garbage in blob files is a problem from so many bytes on, when its collection has made no progress for so long. A collection of
-/// scattered keys rewrites all tables before it deletes a file.
+/// Garbage in blob files is a problem from so many bytes on, when its collection has made no progress for so long. A
+/// collection of scattered keys rewrites all tables before it deletes a file.
 const STUCK_GARBAGE_BYTES: u64 = 64 << 20;
 const STUCK_GARBAGE_SECONDS: u64 = 3600;
 

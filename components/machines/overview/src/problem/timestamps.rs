@@ -1,4 +1,5 @@
-//! Compares a new timestamp with the clocks of the stores. The caller's clock has no say: all callers must get the same verdict.
+//! Compares a new timestamp with the clocks of the stores. The caller's clock has no say: all callers must get the same
+//! verdict.
 
 use types::ClusterKind;
 
@@ -41,7 +42,8 @@ fn differing(poll: &Poll) -> Option<(u64, u64)> {
     (timestamp.abs_diff(clock) > MAX_OFFSET_MS).then_some((timestamp, clock))
 }
 
-/// The median of the stores' clocks. Stores of an earlier release tell none: the coordinator's clock at their last report counts then.
+/// The median of the stores' clocks. Stores of an earlier release tell none: the coordinator's clock at their last
+/// report counts then.
 fn clock(poll: &Poll) -> Option<u64> {
     let mut clocks: Vec<u64> = poll.probes.answers.values().filter_map(|now| now.unix_ms).collect();
     clocks.sort_unstable();

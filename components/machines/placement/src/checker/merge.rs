@@ -50,8 +50,8 @@ fn is_small(context: Context<'_>, region: &RegionReport) -> bool {
         && region.approximate_keys <= context.config.max_merge_region_keys
 }
 
-/// A hot region does not merge, because the merge would move it from where the load balancer has put it (B2). It need not have
-/// been calm for longer than `split-merge-interval`.
+/// A hot region does not merge, because the merge would move it from where the load balancer has put it (B2). It need
+/// not have been calm for longer than `split-merge-interval`.
 fn is_hot(context: Context<'_>, region: &RegionReport) -> bool {
     let warm = context.cluster.table().last_warm(region.id());
     warm.is_some_and(|warm| context.now.since(warm) <= context.config.split_merge_interval)

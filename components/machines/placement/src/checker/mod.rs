@@ -11,8 +11,8 @@
 //! 8. A leader moves away from a store that is evicted or slow, or that its rule does not want.
 //! 9. Small regions merge.
 //!
-//! The first seven are *repairs*. They wait for no rest, and go before the balancers. The system region has only the steps
-//! 1 to 3, 5 and 8, and a search for better stores of its own.
+//! The first seven are *repairs*. They wait for no rest, and go before the balancers. The system region has only the
+//! steps 1 to 3, 5 and 8, and a search for better stores of its own.
 
 mod joint;
 pub(crate) mod leader;

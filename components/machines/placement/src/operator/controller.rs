@@ -313,8 +313,8 @@ impl Controller {
         let is_there = |peer: &Peer| cluster.store(peer.store_id).is_some_and(|store| store.is_connected(now));
         let lacks = |operator: &Operator| {
             let planned = operator.plan.get(operator.current)?;
-            // A copy of a balancer or of the system region does not wait for its target to return: it would keep repairs from
-            // the region.
+            // A copy of a balancer or of the system region does not wait for its target to return: it would keep
+            // repairs from the region.
             let is_system = cluster.system().is_some_and(|system| system.id() == operator.region);
             let is_in_vain = (is_system || matches!(operator.origin, Origin::Scheduler(_)))
                 && matches!(&planned.step, Step::AddLearner { peer } if !is_there(peer));

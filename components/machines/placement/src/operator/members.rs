@@ -1,7 +1,7 @@
 //! A region's membership, and what each change makes of it.
 //!
-//! The arithmetic of conf_ver is that of the stores: one for a simple change, the number of changes for entering a joint
-//! configuration, the number of peers in joint roles for leaving it.
+//! The arithmetic of conf_ver is that of the stores: one for a simple change, the number of changes for entering a
+//! joint configuration, the number of peers in joint roles for leaving it.
 
 use types::{Peer, PeerRole, RegionDescriptor};
 

@@ -13,8 +13,8 @@ use crate::config::PlacementConfig;
 /// For so long the bytes of a removed replica count as free, because its store frees them only by compaction (B5).
 const FREED_WITHIN: Duration = Duration::from_secs(10 * 60);
 
-/// Leaders that have moved without an operator begin no rest while so many leaders rest. People move few leaders by hand, but the
-/// loss of a zone moves a third of them.
+/// Leaders that have moved without an operator begin no rest while so many leaders rest. People move few leaders by
+/// hand, but the loss of a zone moves a third of them.
 const MAX_UNPLANNED_RESTS: usize = 4096;
 
 /// Rests of regions (B3), bytes that have left stores (B5), and the stores that were to get a peer (C11).

@@ -169,8 +169,8 @@ pub(crate) fn plan_steps(start: Members, steps: Vec<Step>) -> Result<Vec<Planned
 }
 
 impl PlannedStep {
-    /// Where the step stands in a region, given the steps behind it: a leader that goes ahead by itself (it leaves joint
-    /// configurations and promotes learners) is as good as one that obeys.
+    /// Where the step stands in a region, given the steps behind it: a leader that goes ahead by itself (it leaves
+    /// joint configurations and promotes learners) is as good as one that obeys.
     pub(crate) fn progress(&self, region: &RegionReport, later: &[Self]) -> StepProgress {
         let now = Members::of(&region.descriptor);
         let is_at = |members: &Members| *members == now;
@@ -205,8 +205,8 @@ impl PlannedStep {
         }
     }
 
-    /// Why the step cannot succeed while only some stores are there, if it cannot. The region's leader refuses such a step
-    /// each time, and another plan may need only these stores.
+    /// Why the step cannot succeed while only some stores are there, if it cannot. The region's leader refuses such a
+    /// step each time, and another plan may need only these stores.
     pub(crate) fn lacks_stores(&self, is_there: impl Fn(&Peer) -> bool) -> Option<&'static str> {
         match &self.step {
             Step::Promote { .. } | Step::Demote { .. } | Step::EnterJoint { .. }

@@ -160,9 +160,9 @@ impl<'a> Context<'a> {
         self.controller.influence(store).shift.applied_to(self.cluster.counts(store))
     }
 
-    /// The best store that passes `check`, for a new peer of a region whose peers on `others` stay. It is the best isolated
-    /// one, then the emptiest. A store that the rule needs as a leader comes first, and for the system region one of the
-    /// coordinator's own stores. A slow or evicted store comes last.
+    /// The best store that passes `check`, for a new peer of a region whose peers on `others` stay. It is the best
+    /// isolated one, then the emptiest. A store that the rule needs as a leader comes first, and for the system region
+    /// one of the coordinator's own stores. A slow or evicted store comes last.
     ///
     /// # Errors
     /// What stands in the way of the stores that are nearest to be fit.
@@ -199,7 +199,8 @@ impl<'a> Context<'a> {
                 if !is_apart && nearest >= Unfit::Isolation {
                     break;
                 }
-                // While a zone is lost, each report comes here. So a store is not examined if it cannot change the answer.
+                // While a zone is lost, each report comes here. So a store is not examined if it cannot change the
+                // answer.
                 let is_no_better = nearest >= Unfit::Disconnected && !store.is_connected(self.now)
                     || nearest == Unfit::Limited && !allows_add(store.id);
                 if is_no_better || region.peer_on(store.id).is_some() {

@@ -4,7 +4,8 @@ use crate::plan::candidates::Context;
 use crate::table::StoreState;
 use crate::table::store::YOUNG_STORE_REGIONS;
 
-/// A shed replica goes to a store that stays so many percent below `low-space-ratio`. So that store does not shed it again.
+/// A shed replica goes to a store that stays so many percent below `low-space-ratio`. So that store does not shed it
+/// again.
 const SHEDDING_MARGIN_PERCENT: u64 = 10;
 
 impl Context<'_> {
@@ -25,13 +26,15 @@ impl Context<'_> {
         is_nearly_full(store, store.used_bytes().saturating_sub(gone), low)
     }
 
-    /// Whether a young store would shed as soon as it is old. Balancers stop halfway to that age, so that splits do not reach it.
+    /// Whether a young store would shed as soon as it is old. Balancers stop halfway to that age, so that splits do not
+    /// reach it.
     pub(crate) fn would_shed(&self, store: &StoreState) -> bool {
         is_nearly_full(store, store.used_bytes(), self.config.low_space_percent)
             && self.counts_ahead(store.id).regions >= YOUNG_STORE_REGIONS / 2
     }
 
-    /// Whether a store may take a shed replica of that many bytes. Young stores have no exception here: they will grow old.
+    /// Whether a store may take a shed replica of that many bytes. Young stores have no exception here: they will grow
+    /// old.
     pub(crate) fn takes_shed(&self, store: &StoreState, bytes: u64) -> bool {
         let used = store.used_bytes().saturating_add(self.controller.influence(store.id).adding_bytes + bytes);
         let most_percent = self.config.low_space_percent.saturating_sub(SHEDDING_MARGIN_PERCENT);

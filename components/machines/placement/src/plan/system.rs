@@ -38,13 +38,14 @@ impl Context<'_> {
         if region.is_system() && store.is_for_coordinator() { Ok(()) } else { check_labels(self.rule(region), store) }
     }
 
-    /// How well a store suits the system region, beside the voters on `others`. Only labels count, so all coordinators agree.
+    /// How well a store suits the system region, beside the voters on `others`. Only labels count, so all coordinators
+    /// agree.
     pub(crate) fn suitability(&self, store: &StoreState, others: &[&StoreState]) -> (bool, u64) {
         (store.is_for_coordinator(), isolation(&self.config.location_labels, store, others.iter().copied()))
     }
 
-    /// The system region's voters by the cost of their leaving. The leader is the last among equals: otherwise each coordinator
-    /// would hand over, and none would move a peer.
+    /// The system region's voters by the cost of their leaving. The leader is the last among equals: otherwise each
+    /// coordinator would hand over, and none would move a peer.
     pub(crate) fn worst_system_voters(&self, region: &RegionReport) -> Vec<Peer> {
         let mut voters: Vec<Peer> = region.voters().collect();
         voters.sort_by_cached_key(|peer| {

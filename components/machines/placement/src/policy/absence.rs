@@ -8,7 +8,8 @@ use types::{Instant, StoreId};
 /// A store gets leaders again so long after its return. client-go avoids a store for up to 30 s after a failed request.
 pub const RETURN_DELAY: Duration = Duration::from_secs(35);
 
-/// The stores that other stores do not hear. These notice a failure within an election timeout, long before the coordinator does.
+/// The stores that other stores do not hear. These notice a failure within an election timeout, long before the
+/// coordinator does.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Absences {
     /// The silent neighbours that each store has named last.
@@ -20,7 +21,8 @@ pub(crate) struct Absences {
 }
 
 impl Absences {
-    /// Takes the silent neighbours that a store names. Only a new name counts, so a lasting cut does not bar a store for ever.
+    /// Takes the silent neighbours that a store names. Only a new name counts, so a lasting cut does not bar a store
+    /// for ever.
     pub(crate) fn hear_neighbours(&mut self, now: Instant, witness: StoreId, silent: BTreeSet<StoreId>) {
         let before = self.named.remove(&witness).unwrap_or_default();
         // A store that was cut off itself has lost all others.

@@ -1,7 +1,8 @@
-//! The limits on where replicas and leaders may be: rules for key ranges, evictions, slow and absent stores, and paused schedulers.
+//! The limits on where replicas and leaders may be: rules for key ranges, evictions, slow and absent stores, and paused
+//! schedulers.
 //!
-//! The coordinator keeps rules, evictions and pauses durable, and gives them to each new [`Placement`](crate::Placement). Slow
-//! and absent stores are known from heartbeats alone.
+//! The coordinator keeps rules, evictions and pauses durable, and gives them to each new
+//! [`Placement`](crate::Placement). Slow and absent stores are known from heartbeats alone.
 
 mod absence;
 mod label;
@@ -21,8 +22,8 @@ pub(crate) use self::slow::SlowStores;
 use crate::operator::Scheduler;
 use crate::table::StoreState;
 
-/// Why a store should not lead a region, from the weakest reason to the strongest. A leader moves only to a store with a weaker
-/// reason, or with none. So these moves end.
+/// Why a store should not lead a region, from the weakest reason to the strongest. A leader moves only to a store with
+/// a weaker reason, or with none. So these moves end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LeaderBar {
     /// The region's rule wants other labels.

@@ -75,7 +75,8 @@ impl Rule {
         self.fits(store) && self.leader_constraints.iter().all(|constraint| constraint.holds_for(store))
     }
 
-    /// Whether a store may get a new replica. An exclusive store gets one only if the constraints name its exclusive labels.
+    /// Whether a store may get a new replica. An exclusive store gets one only if the constraints name its exclusive
+    /// labels.
     pub(crate) fn admits(&self, store: &StoreState) -> bool {
         let is_named = |key: &str| self.constraints.iter().any(|constraint| constraint.key == key);
         self.fits(store) && store.exclusive_labels().all(is_named)

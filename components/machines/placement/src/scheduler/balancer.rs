@@ -20,8 +20,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many sources may wait for a limit before a tick's search ends.
 const MAX_WAITING_SOURCES: u32 = 16;
 
-/// The work that a balancer may still do in one tick, counted in stores that it ranks or checks as targets. Regions that
-/// it reads count too.
+/// The work that a balancer may still do in one tick, counted in stores that it ranks or checks as targets. Regions
+/// that it reads count too.
 #[derive(Debug)]
 pub(crate) struct Budget(usize);
 

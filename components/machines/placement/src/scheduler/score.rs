@@ -150,7 +150,8 @@ impl LoadRange {
 
     /// B2: whether a move for fill or leaders may take so much load along.
     ///
-    /// Even load stays even, so the load balancer never has to undo the move. Uneven load gets no worse above the floor.
+    /// Even load stays even, so the load balancer never has to undo the move. Uneven load gets no worse above the
+    /// floor.
     pub(super) fn allows(&self, from: &Scored<'_>, to: &Scored<'_>, amount: f64) -> bool {
         let from = from.load - amount;
         let to = to.load + amount;

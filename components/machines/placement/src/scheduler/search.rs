@@ -17,7 +17,8 @@ const OFFERS: usize = 64;
 const MAX_READ: usize = 4 * OFFERS;
 /// Reading a region of a large table takes as long as checking so many stores.
 const CHECKS_FOR_READ: usize = 8;
-/// A search that has a move reads so many regions, divided by the number of stores. A large cluster needs many moves in a tick.
+/// A search that has a move reads so many regions, divided by the number of stores. A large cluster needs many moves in
+/// a tick.
 const READ_FOR_BETTER: usize = 32 * MAX_READ;
 
 /// A move that passes all checks and limits.
@@ -71,7 +72,8 @@ impl<'a> Search<'a> {
         open.first().is_some_and(|open| 2.0 * open.score < from.score + to.score)
     }
 
-    /// The best move among the regions behind the cursor, or else the move that came nearest. Counts its work in `checks`.
+    /// The best move among the regions behind the cursor, or else the move that came nearest. Counts its work in
+    /// `checks`.
     pub(super) fn best_move(
         &self,
         from: Scored<'a>,
@@ -96,7 +98,8 @@ impl<'a> Search<'a> {
             .filter(|offer| offer.amount(measure) > 0.0);
         // A leadership costs less than a copy, and a copy alone costs less than both.
         let worth = |Found { offer, to }: &Found<'_>| {
-            // If the largest regions went first, the smallest would stay together on the first stores, with all their leaders.
+            // If the largest regions went first, the smallest would stay together on the first stores, with all their
+            // leaders.
             let gain = if measure == Measure::Fill { -to.score } else { from.gain(to, offer.amount(measure)) };
             (offer.kind == Kind::Leadership, offer.is_simple(), gain)
         };

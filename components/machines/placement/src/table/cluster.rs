@@ -11,7 +11,8 @@ use super::store::StoreState;
 use super::store_index::StoreCounts;
 use super::store_map::StoreMap;
 
-/// Stores and regions. A region that has not reported has a route in the [`table`](Self::table), and counts nowhere else.
+/// Stores and regions. A region that has not reported has a route in the [`table`](Self::table), and counts nowhere
+/// else.
 #[derive(Clone, Debug)]
 pub struct ClusterState {
     /// Ordered by location.
@@ -71,7 +72,8 @@ impl ClusterState {
         self.system().is_some_and(|system| system.peer_on(store).is_some())
     }
 
-    /// How many peers a store has by the reports. As in the store's own count, a peer of the system region is among them.
+    /// How many peers a store has by the reports. As in the store's own count, a peer of the system region is among
+    /// them.
     pub fn peers(&self, store: StoreId) -> u64 {
         self.counts(store).regions + u64::from(self.has_system_peer(store))
     }
@@ -92,7 +94,8 @@ impl ClusterState {
         self.table.by_store().regions(store).into_iter().flat_map(RegionSet::iter)
     }
 
-    /// The regions on a store, or only the hot ones, each once. They begin behind the cursor, and go on at the lowest id.
+    /// The regions on a store, or only the hot ones, each once. They begin behind the cursor, and go on at the lowest
+    /// id.
     pub(crate) fn regions_behind(&self, store: StoreId, cursor: RegionId, hot: bool) -> impl Iterator<Item = RegionId> {
         let regions = if hot { self.table.hot_regions().on(store) } else { self.table.by_store().regions(store) };
         regions.into_iter().flat_map(move |regions| regions.behind(cursor))

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::ops::Deref;
 
-/// A list that needs no allocation for one item. While a zone is lost, every region has one peer that is down and pending.
+/// A list that needs no allocation for one item. While a zone is lost, every region has one peer that is down and
+/// pending.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Few<T>(Items<T>);
 

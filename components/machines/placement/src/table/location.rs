@@ -9,8 +9,8 @@ use crate::config::MAX_LOCATION_LEVELS;
 /// The level has no label.
 const UNKNOWN: u64 = 0;
 
-/// A hash of a store's label at each level, from the widest level on. The case of letters does not count. If two labels had
-/// the same hash, their stores would only seem nearer than they are.
+/// A hash of a store's label at each level, from the widest level on. The case of letters does not count. If two labels
+/// had the same hash, their stores would only seem nearer than they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Location([u64; MAX_LOCATION_LEVELS]);
 
@@ -22,8 +22,8 @@ impl Location {
         Self(std::array::from_fn(|at| levels.get(at).and_then(|level| labels.get(level)).map_or(UNKNOWN, hash)))
     }
 
-    /// The first level at which two locations differ. A store without a label may be anywhere, so it counts as being in the
-    /// same location.
+    /// The first level at which two locations differ. A store without a label may be anywhere, so it counts as being in
+    /// the same location.
     pub(crate) fn differing_level(&self, other: &Self) -> Option<usize> {
         self.0.iter().zip(&other.0).position(|(left, right)| left != right && *left != UNKNOWN && *right != UNKNOWN)
     }

@@ -3,12 +3,14 @@
 //! Invariants:
 //! - A region has one record, a [`RegionInfo`], which holds its leader's last [`RegionReport`].
 //! - No two regions have a key in common. A region never goes back to an older epoch or term.
-//! - A key that was in a region keeps a [`Route`]: until another region reports the key, the route leads to the last one.
+//! - A key that was in a region keeps a [`Route`]: until another region reports the key, the route leads to the last
+//!   one.
 //! - The system region is known by its id alone. It is in no index, count or route (C1).
 //! - The indexes by key and by store, and the counts of each store, agree with the records after every call.
-//! - The cost of a report grows with the logarithm of the number of regions. A report of an unchanged descriptor changes
-//!   no index.
-//! - A region takes less than 600 bytes, also while one of its peers is down. `make bench ARGS="placement --large"` measures it.
+//! - The cost of a report grows with the logarithm of the number of regions. A report of an unchanged descriptor
+//!   changes no index.
+//! - A region takes less than 600 bytes, also while one of its peers is down. `make bench ARGS="placement --large"`
+//!   measures it.
 //!
 //! This folder knows no other folder of the crate.
 

@@ -9,8 +9,8 @@ use super::info::RegionInfo;
 /// The records in a page. It fills one of the allocator's sizes.
 const PAGE: usize = (1 << 20) / size_of::<Option<RegionInfo>>();
 
-/// The records lie side by side. In the nodes of a tree, or each in a box of the allocator's sizes, they would take more memory.
-/// They lie in pages, so that no report has to wait for a copy of all of them.
+/// The records lie side by side. In the nodes of a tree, or each in a box of the allocator's sizes, they would take
+/// more memory. They lie in pages, so that no report has to wait for a copy of all of them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Records {
     slots: BTreeMap<RegionId, u32>,

@@ -415,7 +415,8 @@ fn shareable(key: &Bytes) -> Bytes {
     Bytes::from_owner(short).slice(..key.len())
 }
 
-/// Prepares a descriptor for its stay in the table: it gets an equal range whose memory is shared, and loses its spare room.
+/// Prepares a descriptor for its stay in the table: it gets an equal range whose memory is shared, and loses its spare
+/// room.
 fn compact(descriptor: &mut Arc<RegionDescriptor>, range: KeyRange) {
     // A copy of a descriptor that others share would take more than it saves.
     let Some(descriptor) = Arc::get_mut(descriptor) else { return };

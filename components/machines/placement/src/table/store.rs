@@ -10,8 +10,9 @@ use super::location::Location;
 /// A store that was silent for longer gets no new peers and no leaders.
 pub const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 
-/// A store with fewer regions is young, and is not low on space while it has [`YOUNG_STORE_FREE_BYTES`] free. Other files fill
-/// its disk, as on a laptop, and a first cluster there must be able to move regions. pd-server has such a rule too.
+/// A store with fewer regions is young, and is not low on space while it has [`YOUNG_STORE_FREE_BYTES`] free. Other
+/// files fill its disk, as on a laptop, and a first cluster there must be able to move regions. pd-server has such a
+/// rule too.
 pub const YOUNG_STORE_REGIONS: u64 = 100;
 
 /// See [`YOUNG_STORE_REGIONS`].

@@ -1,8 +1,8 @@
 //! A cluster on one seed that obeys a coordinator as real stores do: late, sometimes not at all, sometimes twice.
 //!
-//! Time goes in seconds. Heartbeats and commands travel with delays, overtake each other and get lost. Learners take their
-//! time; leaders leave joint configurations by themselves, fail over, split their regions. The coordinator restarts and
-//! forgets everything. What must hold is checked at every second.
+//! Time goes in seconds. Heartbeats and commands travel with delays, overtake each other and get lost. Learners take
+//! their time; leaders leave joint configurations by themselves, fail over, split their regions. The coordinator
+//! restarts and forgets everything. What must hold is checked at every second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -8,8 +8,9 @@
 //! A difference does not show which peer is wrong. So each peer sends its hash to the leader, and the leader counts. A
 //! peer that differs from most voters is told so and is *quarantined*; this can be the leader itself. A quarantined
 //! peer still votes and acknowledges, because its log is correct. But it does not lead until its store starts again,
-//! and so it serves no requests. The mark belongs to the data: it passes to the children of a split, to the target of a merge and to
-//! the peer's next machine, and a snapshot ends it. If no hash has a majority, the difference is only reported.
+//! and so it serves no requests. The mark belongs to the data: it passes to the children of a split, to the target of a
+//! merge and to the peer's next machine, and a snapshot ends it. If no hash has a majority, the difference is only
+//! reported.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,7 +134,8 @@ impl Consistency {
         (self.open, self.ours, self.stated) = (None, None, None);
     }
 
-    /// A leader counts a member's hash. Once a majority agrees, returns its hash and the members that are newly known to differ.
+    /// A leader counts a member's hash. Once a majority agrees, returns its hash and the members that are newly known
+    /// to differ.
     pub(crate) fn count_hash(
         &mut self,
         core: &Core,

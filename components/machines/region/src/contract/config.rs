@@ -30,17 +30,18 @@ pub struct RegionConfig {
     pub compact_entries: u64,
     /// The same in bytes. When the writes have ended, a 64th of them is enough.
     pub compact_bytes: u64,
-    /// Most bytes of log; members that need more are left to a snapshot. For a member that is away less is kept, by the size of
-    /// the region's data and the free space on the disk, but 16 times `compact_bytes` while there is free space.
+    /// Most bytes of log; members that need more are left to a snapshot. For a member that is away less is kept, by the
+    /// size of the region's data and the free space on the disk, but 16 times `compact_bytes` while there is free
+    /// space.
     pub max_log_bytes: u64,
-    /// Ticks without progress after which learners that were added to become voters are removed again. While a snapshot is on
-    /// its way to one, they count only if it turns out to be in vain.
+    /// Ticks without progress after which learners that were added to become voters are removed again. While a snapshot
+    /// is on its way to one, they count only if it turns out to be in vain.
     pub newcomer_ticks: u32,
-    /// Ticks for which a leader stays in a joint configuration, so that a coordinator that sends each step can ask for its
-    /// end; zero for a leader that ends it by itself.
+    /// Ticks for which a leader stays in a joint configuration, so that a coordinator that sends each step can ask for
+    /// its end; zero for a leader that ends it by itself.
     pub joint_ticks: u32,
-    /// Ticks without a leader's message after which a peer asks the members that it knows whether it still is one, and again
-    /// after as many; four election timeouts are enough for one that knows of its removal.
+    /// Ticks without a leader's message after which a peer asks the members that it knows whether it still is one, and
+    /// again after as many; four election timeouts are enough for one that knows of its removal.
     pub stale_ticks: u32,
     /// Whether a leader serves reads under a lease. Without leases each read asks a quorum, and no clock matters.
     pub lease_reads: bool,
@@ -54,8 +55,8 @@ pub struct RegionConfig {
 }
 
 impl RegionConfig {
-    /// Largest entry of work that no client can make smaller, such as a split or the end of locks. A low setting must not stop
-    /// that work for ever.
+    /// Largest entry of work that no client can make smaller, such as a split or the end of locks. A low setting must
+    /// not stop that work for ever.
     pub(crate) fn max_upkeep_entry_bytes(&self) -> u64 {
         self.max_entry_bytes.max(limits::MAX_ENTRY_BYTES as u64)
     }

@@ -44,8 +44,8 @@ pub enum SnapshotEffect {
 pub enum RangeEffect {
     /// The region was split.
     Split(Split),
-    /// The region is frozen. Give the request as [`RangeInput::Absorb`](crate::RangeInput::Absorb) to the neighbour's peer
-    /// on this store, or to the peer of the region in which the neighbour has ended.
+    /// The region is frozen. Give the request as [`RangeInput::Absorb`](crate::RangeInput::Absorb) to the neighbour's
+    /// peer on this store, or to the peer of the region in which the neighbour has ended.
     AskToAbsorb(Box<AbsorbRequest>),
     /// Tell a frozen neighbour that the merge will not happen.
     Decline(Decline),
@@ -67,11 +67,11 @@ pub enum RangeEffect {
 pub enum MembersEffect {
     /// The role, leader or term changed, or the leader has become a known member.
     RoleChanged(RoleChange),
-    /// The members changed. Update the table and report to the coordinator. If this peer is no longer a member, the table
-    /// does not show it any more, and it sends no reports, but it runs until it is destroyed (D9).
+    /// The members changed. Update the table and report to the coordinator. If this peer is no longer a member, the
+    /// table does not show it any more, and it sends no reports, but it runs until it is destroyed (D9).
     Changed(Arc<RegionDescriptor>),
-    /// The peer has had no leader for long, and has asked the members that it knows. Ask the coordinator too, if there is
-    /// one, and return its answer as [`Input::Members`](crate::Input::Members).
+    /// The peer has had no leader for long, and has asked the members that it knows. Ask the coordinator too, if there
+    /// is one, and return its answer as [`Input::Members`](crate::Input::Members).
     LeaderMissing(RegionId),
     /// Remove the peer. The machine has ended.
     Destroy(Destroy),
@@ -82,8 +82,8 @@ pub enum MembersEffect {
 pub enum ConsistencyEffect {
     /// Hash the region on a worker, then return [`Completion::HashComputed`](crate::Completion::HashComputed).
     Hash(Generation, HashTask),
-    /// This store's data in these keys differ from most others'. The region may have split since the comparison, so send
-    /// [`RangeInput::Quarantine`](crate::RangeInput::Quarantine) to all present and future peers with these data.
+    /// This store's data in these keys differ from most others'. The region may have split since the comparison, so
+    /// send [`RangeInput::Quarantine`](crate::RangeInput::Quarantine) to all present and future peers with these data.
     Quarantined(KeyRange),
     /// Replicas differ. Report it with region, range and stores, and stop serving the minority's data.
     Inconsistent(Inconsistency),
@@ -171,10 +171,10 @@ pub struct Split {
 }
 
 /// The region's log has an entry that absorbs a neighbour. The region applies nothing from this entry on, until the
-/// neighbour's peer on this store has ended. The driver sends that peer a [`RangeInput::Yield`](crate::RangeInput::Yield). When
-/// the peer's machine has ended and S holds everything that it applied, the driver returns an
-/// [`RangeInput::Drained`](crate::RangeInput::Drained). The machine repeats this effect at every tick, because the neighbour's
-/// peer may start later, through its parent's replay.
+/// neighbour's peer on this store has ended. The driver sends that peer a
+/// [`RangeInput::Yield`](crate::RangeInput::Yield). When the peer's machine has ended and S holds everything that it
+/// applied, the driver returns an [`RangeInput::Drained`](crate::RangeInput::Drained). The machine repeats this effect
+/// at every tick, because the neighbour's peer may start later, through its parent's replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drain {
     /// The region.
@@ -196,8 +196,8 @@ pub struct Yielded {
     pub is_quarantined: bool,
 }
 
-/// The region has passed the epoch under which it could absorb a frozen neighbour. The driver sends the neighbour's peer an
-/// [`RangeInput::Decline`](crate::RangeInput::Decline).
+/// The region has passed the epoch under which it could absorb a frozen neighbour. The driver sends the neighbour's
+/// peer an [`RangeInput::Decline`](crate::RangeInput::Decline).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decline {
     /// The neighbour.
@@ -237,8 +237,8 @@ pub struct Inconsistency {
 }
 
 /// Build a snapshot of the region for a member. Data, descriptor and applied index must come from one snapshot of the
-/// state engine, taken after this effect. Then return [`Completion::SnapshotBuilt`](crate::Completion::SnapshotBuilt), also after
-/// a failure.
+/// state engine, taken after this effect. Then return [`Completion::SnapshotBuilt`](crate::Completion::SnapshotBuilt),
+/// also after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuildSnapshot {
     /// The region.
@@ -254,8 +254,8 @@ pub struct BuildSnapshot {
 }
 
 /// Send a finished snapshot to the member's store: first the message, then the data. Then return
-/// [`Completion::SnapshotSent`](crate::Completion::SnapshotSent), also after a failure, because raft sends the member nothing
-/// else until then.
+/// [`Completion::SnapshotSent`](crate::Completion::SnapshotSent), also after a failure, because raft sends the member
+/// nothing else until then.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SendSnapshot {
     /// The `RawNode` that sends.

@@ -74,8 +74,8 @@ pub enum StoreInput {
         /// `None` if all of them fit.
         bytes: Option<u64>,
     },
-    /// The log that each busy region may keep for its members, so that all logs fit into the log engine's memory. A machine
-    /// begins without a limit.
+    /// The log that each busy region may keep for its members, so that all logs fit into the log engine's memory. A
+    /// machine begins without a limit.
     LogShare {
         /// A leader compacts a longer log, as far as all members have it.
         bytes: u64,
@@ -95,7 +95,8 @@ pub enum StoreInput {
 /// A question or an answer about the leadership.
 #[derive(Debug)]
 pub enum LeaseInput {
-    /// A [`Note::AskIndex`](crate::Note::AskIndex) arrived. The driver adds the time, which decides about the lease (V6).
+    /// A [`Note::AskIndex`](crate::Note::AskIndex) arrived. The driver adds the time, which decides about the lease
+    /// (V6).
     IndexAsked {
         /// The asking member.
         from: Peer,
@@ -147,7 +148,8 @@ pub enum RangeInput {
         /// Whether the neighbour's data differ from most others'.
         is_quarantined: bool,
     },
-    /// The answer to a [`Drain`](crate::Drain): a recovery has ended the neighbour's peer on this store. This peer is stranded (U10).
+    /// The answer to a [`Drain`](crate::Drain): a recovery has ended the neighbour's peer on this store. This peer is
+    /// stranded (U10).
     SourceGone,
     /// This peer of another region claims this peer's keys for that region.
     Contested(Peer),

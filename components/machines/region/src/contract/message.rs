@@ -49,14 +49,16 @@ pub enum Note {
     },
     /// This neighbour is frozen for our region under the message's epoch. A follower says so to its leader (D13).
     Absorb(Box<FrozenRegion>),
-    /// The neighbour has not absorbed our frozen region, as far as my store can tell. A follower says so to its leader (D13).
+    /// The neighbour has not absorbed our frozen region, as far as my store can tell. A follower says so to its leader
+    /// (D13).
     Declined {
         /// The entry that froze the region.
         freeze: LogIndex,
         /// What the store knows.
         evidence: Evidence,
     },
-    /// [`Gc`](Self::Gc) from a store that knows the target in which the region has ended. The message's list has the region.
+    /// [`Gc`](Self::Gc) from a store that knows the target in which the region has ended. The message's list has the
+    /// region.
     Ended {
         /// The neighbour that absorbed the region.
         target: RegionId,
@@ -66,8 +68,9 @@ pub enum Note {
 /// What a store knows against a merge, while the frozen region's peer lives there (D13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Evidence {
-    /// The target's peer has passed the epoch of the freeze, or has gone, and has not absorbed the region on this store. But the
-    /// peer may have skipped the merge. Only the same statement from the stores of all voters is a proof.
+    /// The target's peer has passed the epoch of the freeze, or has gone, and has not absorbed the region on this
+    /// store. But the peer may have skipped the merge. Only the same statement from the stores of all voters is a
+    /// proof.
     Local,
     /// The target's log has changed the epoch in another way, so the merge will never happen.
     Proof,
@@ -88,12 +91,12 @@ pub struct RegionMessage {
     pub raft: Message,
     /// What is said beside raft.
     pub note: Option<Note>,
-    /// Where the region lies, in a message by which its receiver [may be made](Self::may_make_a_peer): a store that still
-    /// has another region there waits for that one to split, or to go.
+    /// Where the region lies, in a message by which its receiver [may be made](Self::may_make_a_peer): a store that
+    /// still has another region there waits for that one to split, or to go.
     pub range: Option<KeyRange>,
-    /// The last changes of the region's range, with a snapshot and with [`Note::Gc`]: what the receiver must apply first, if its
-    /// own log holds them (D9, D10). They also come with a leader's heartbeat that may make a peer, for the regions that have ended in this
-    /// one. Empty in other messages, and from older builds.
+    /// The last changes of the region's range, with a snapshot and with [`Note::Gc`]: what the receiver must apply
+    /// first, if its own log holds them (D9, D10). They also come with a leader's heartbeat that may make a peer, for
+    /// the regions that have ended in this one. Empty in other messages, and from older builds.
     pub range_changes: RangeChanges,
     /// Whether the disk of the sender's store is full, so that it wants nothing that it is not needed for.
     pub is_disk_full: bool,
@@ -104,15 +107,16 @@ pub struct RegionMessage {
 }
 
 impl RegionMessage {
-    /// Whether a store that has no peer for the message may make one: a request for a vote, or a heartbeat of a leader that
-    /// does not know that anything of the region is there. Everything else speaks to a peer that was there before.
+    /// Whether a store that has no peer for the message may make one: a request for a vote, or a heartbeat of a leader
+    /// that does not know that anything of the region is there. Everything else speaks to a peer that was there before.
     pub fn may_make_a_peer(&self) -> bool {
         let is_first_heartbeat = self.raft.get_msg_type() == MessageType::MsgHeartbeat && self.raft.commit == 0;
         self.note.is_none() && (self.asks_for_vote() || is_first_heartbeat)
     }
 
-    /// Whether the message decides who leads: a heartbeat, a request for a vote, or an answer to these. Such a message is small, and
-    /// needs no earlier message: a heartbeat tells no commit beyond what its receiver has acknowledged. So it may overtake appends.
+    /// Whether the message decides who leads: a heartbeat, a request for a vote, or an answer to these. Such a message
+    /// is small, and needs no earlier message: a heartbeat tells no commit beyond what its receiver has acknowledged.
+    /// So it may overtake appends.
     pub fn is_urgent(&self) -> bool {
         self.note.is_none()
             && matches!(
@@ -147,7 +151,8 @@ impl RegionMessage {
         [PRE_TRANSFER_MARK, &index.0.to_be_bytes()].concat().into()
     }
 
-    /// Whether the message says that its own region has ended in another one. A store says so for a peer that was there.
+    /// Whether the message says that its own region has ended in another one. A store says so for a peer that was
+    /// there.
     pub fn tells_of_end(&self) -> bool {
         matches!(self.note, Some(Note::Gc | Note::Ended { .. })) && self.range_changes.names(self.region)
     }

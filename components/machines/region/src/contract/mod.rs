@@ -1,7 +1,8 @@
 //! The contract between a region's machine and its driver: [`Input`], [`Effect`], and the types inside them.
 //!
-//! The content of an effect lists the driver's steps. One duty has no effect: for a message to a peer that does not exist
-//! here, the driver creates the peer ([`Restored::uninitialized`]) and records the sender, if no later peer was here (D7, D11).
+//! The content of an effect lists the driver's steps. One duty has no effect: for a message to a peer that does not
+//! exist here, the driver creates the peer ([`Restored::uninitialized`]) and records the sender, if no later peer was
+//! here (D7, D11).
 
 mod config;
 mod dropped;
@@ -72,7 +73,8 @@ pub enum Effect {
     ReadLog(ReadLog),
     /// Answer a caller at once. Only the success of a split waits until the children have started.
     Answer(Answer),
-    /// Publish a read lease, or ask about a leader. Both may be late: a lease ends by itself (V2), and a question is repeated.
+    /// Publish a read lease, or ask about a leader. Both may be late: a lease ends by itself (V2), and a question is
+    /// repeated.
     Lease(LeaseEffect),
     /// Work on a snapshot. Install one only after the machine's writes are complete (D10).
     Snapshot(SnapshotEffect),
@@ -82,7 +84,8 @@ pub enum Effect {
     Members(MembersEffect),
     /// Hash on a worker, or act on replicas that differ. The machine has ended its own reads before (V2).
     Consistency(ConsistencyEffect),
-    /// Have the layer write its memory of this tenure. Report each end of that work as [`RangeInput::HandedOver`] (T27).
+    /// Have the layer write its memory of this tenure. Report each end of that work as [`RangeInput::HandedOver`]
+    /// (T27).
     HandOver(Tenure),
 }
 

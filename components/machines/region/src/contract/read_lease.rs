@@ -1,8 +1,8 @@
 //! What readers check on their own threads: the range guard, the tenure and the read lease.
 //!
-//! A reader takes a [`RangeGuard`], reads the region's data, and *then* checks whether the guard has ended (V1). A guard
-//! ends *before* an event that makes it untrue (V2). So if the guard has not ended, the reader has seen the region's
-//! data, although apply, snapshots and removals continue during the read.
+//! A reader takes a [`RangeGuard`], reads the region's data, and *then* checks whether the guard has ended (V1). A
+//! guard ends *before* an event that makes it untrue (V2). So if the guard has not ended, the reader has seen the
+//! region's data, although apply, snapshots and removals continue during the read.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering, fence};
@@ -69,8 +69,9 @@ impl RangeGuard {
     }
 }
 
-/// The time in which one peer leads one range in one term (T1). At its beginning every earlier write to the range is applied, or never
-/// will be. It needs no lease, and outlasts changes of members and sleep. Its range and term never change.
+/// The time in which one peer leads one range in one term (T1). At its beginning every earlier write to the range is
+/// applied, or never will be. It needs no lease, and outlasts changes of members and sleep. Its range and term never
+/// change.
 #[derive(Clone, Debug)]
 pub struct Tenure(Arc<SharedTenure>);
 
@@ -79,7 +80,8 @@ struct SharedTenure {
     range_guard: RangeGuard,
     term: Term,
     ended: AtomicBool,
-    /// `HAS_KEPT` and `IS_ENDING`. One word has both, so the layer sees the planned end, or the machine sees the layer's mark (T27).
+    /// `HAS_KEPT` and `IS_ENDING`. One word has both, so the layer sees the planned end, or the machine sees the
+    /// layer's mark (T27).
     handover: AtomicU8,
 }
 
@@ -93,7 +95,8 @@ impl Tenure {
         Self(Arc::new(SharedTenure { range_guard, term, ended: AtomicBool::new(false), handover: AtomicU8::new(0) }))
     }
 
-    /// What stands for a tenure when a follower serves a read (V9). It ends only with the range guard, and no write enters the log under it.
+    /// What stands for a tenure when a follower serves a read (V9). It ends only with the range guard, and no write
+    /// enters the log under it.
     pub fn of_replica(range_guard: RangeGuard) -> Self {
         Self::new(range_guard, Term(0))
     }
@@ -123,7 +126,8 @@ impl Tenure {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Whether the layer may keep a change only in its memory. After a yes, a planned end of the tenure waits for a handover (T27).
+    /// Whether the layer may keep a change only in its memory. After a yes, a planned end of the tenure waits for a
+    /// handover (T27).
     pub fn may_keep(&self) -> bool {
         let mark = |bits| (bits == 0).then_some(HAS_KEPT);
         let (Ok(bits) | Err(bits)) = self.0.handover.fetch_update(Ordering::SeqCst, Ordering::SeqCst, mark);
@@ -161,7 +165,8 @@ pub struct ReadGrant {
     pub tenure: Option<Tenure>,
 }
 
-/// Lets readers on any thread find out whether a peer leads, without a message. A read lease never changes, it only ends (V2).
+/// Lets readers on any thread find out whether a peer leads, without a message. A read lease never changes, it only
+/// ends (V2).
 #[derive(Debug)]
 pub struct ReadLease {
     /// The region. A reader checks the guard again after the read (V1).
@@ -184,8 +189,8 @@ impl ReadLease {
         Self { range_guard, term, tenure, leader, applied, supports, ended: EndFlag::default() }
     }
 
-    /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds every
-    /// write that was acknowledged before the moment.
+    /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds
+    /// every write that was acknowledged before the moment.
     pub fn holds(&self, at: Instant) -> bool {
         self.is_supported(at) && !self.has_ended()
     }
@@ -199,7 +204,8 @@ impl ReadLease {
         is_quorum(&self.range_guard.descriptor.peers, counts)
     }
 
-    /// All that [`is_supported`](Self::is_supported) depends on. Two results can be compared while both read leases live.
+    /// All that [`is_supported`](Self::is_supported) depends on. Two results can be compared while both read leases
+    /// live.
     pub fn backing(&self) -> Backing {
         let vote = |(peer, support): (&Peer, &Option<Arc<Support>>)| {
             let address = support.as_ref().map_or(0, |support| Arc::as_ptr(support).addr());
@@ -210,8 +216,8 @@ impl ReadLease {
         Backing(votes)
     }
 
-    /// Has the end of the read lease told. Ask [`has_ended`](Self::has_ended) afterwards: the end may have come before. A read lease
-    /// and a range guard keep their first listener, so all listeners of a region must do the same.
+    /// Has the end of the read lease told. Ask [`has_ended`](Self::has_ended) afterwards: the end may have come before.
+    /// A read lease and a range guard keep their first listener, so all listeners of a region must do the same.
     pub fn listen(&self, listener: &EndListener) {
         self.ended.listen(listener);
         self.range_guard.ended.listen(listener);

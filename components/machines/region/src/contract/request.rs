@@ -25,7 +25,8 @@ pub enum Request {
         /// Gets the result.
         responder: TransferResponder,
     },
-    /// Transfer the leadership as soon as the target has shown that it has caught up (B7). The region serves until then.
+    /// Transfer the leadership as soon as the target has shown that it has caught up (B7). The region serves until
+    /// then.
     TransferWhenCaughtUp {
         /// The next leader.
         to: PeerId,

@@ -1,9 +1,9 @@
 //! How a peer begins: from the engines, as the child of a split, uninitialized, or without its state.
 //!
-//! The first message for an uninitialized peer creates it. Such a peer knows only the ids of its region and of itself. It
-//! has no range and no members, and its epoch is 0. It may vote, because raft lets a peer with a shorter log vote for a
-//! candidate with a longer one. Its hard state is stored like that of other peers (D7). It never campaigns, applies
-//! nothing, and serves no requests. A snapshot gives it its range, members and data.
+//! The first message for an uninitialized peer creates it. Such a peer knows only the ids of its region and of itself.
+//! It has no range and no members, and its epoch is 0. It may vote, because raft lets a peer with a shorter log vote
+//! for a candidate with a longer one. Its hard state is stored like that of other peers (D7). It never campaigns,
+//! applies nothing, and serves no requests. A snapshot gives it its range, members and data.
 
 use engine::{ApplyState, HardState, Invitation, SnapshotMarker};
 use types::{Freeze, Gap, Generation, LogIndex, Peer, RangeChanges, RegionDescriptor, RegionId};
@@ -60,8 +60,8 @@ impl Restored {
         }
     }
 
-    /// A peer that has nothing yet but what it may have promised: a hard state of its own, all zero for one that was just
-    /// made. `may_have_voted` is for one that starts again (D8); the invitation is in its lifecycle record
+    /// A peer that has nothing yet but what it may have promised: a hard state of its own, all zero for one that was
+    /// just made. `may_have_voted` is for one that starts again (D8); the invitation is in its lifecycle record
     /// ([`Birth::Invited`](engine::Birth::Invited)).
     pub fn uninitialized(
         region: RegionId,
@@ -90,12 +90,13 @@ impl Restored {
         }
     }
 
-    /// A peer whose log was reset for a snapshot, as its marker says, and whose state is missing because the snapshot's files are
-    /// damaged (D10). It stays [fenced](crate::Region::is_fenced) until a new snapshot ends it.
+    /// A peer whose log was reset for a snapshot, as its marker says, and whose state is missing because the snapshot's
+    /// files are damaged (D10). It stays [fenced](crate::Region::is_fenced) until a new snapshot ends it.
     ///
     /// The marker stays in L until then, and the ranges that it clears stay reserved. An
-    /// [`ApplySnapshot`](crate::SnapshotEffect::Apply) of this peer writes a marker in its place that clears those ranges as well
-    /// and absorbs the same regions; a [`Destroy`](crate::MembersEffect::Destroy) clears them too, and drops the marker in its batch of L.
+    /// [`ApplySnapshot`](crate::SnapshotEffect::Apply) of this peer writes a marker in its place that clears those
+    /// ranges as well and absorbs the same regions; a [`Destroy`](crate::MembersEffect::Destroy) clears them too, and
+    /// drops the marker in its batch of L.
     pub fn fenced(marker: &SnapshotMarker, peer: Peer, hard_state: HardState, generation: Generation) -> Self {
         let (index, term) = (marker.index, marker.term);
         Self {

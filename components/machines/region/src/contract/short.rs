@@ -1,6 +1,7 @@
 //! The short form of a plain append and of its acknowledgement. Nearly all messages of busy regions are one of the two.
 //!
-//! The form leaves out the stores, which the connection knows, and every field that has its usual value. Each number is a varint.
+//! The form leaves out the stores, which the connection knows, and every field that has its usual value. Each number is
+//! a varint.
 //!
 //! | message | numbers and bytes |
 //! |---|---|

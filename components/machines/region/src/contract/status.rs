@@ -89,9 +89,11 @@ pub struct Waits {
 /// Which ticks a peer wants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pace {
-    /// No ticks. The driver must send one when the presence of a member's store, or the level of disk usage, changes (Q3).
+    /// No ticks. The driver must send one when the presence of a member's store, or the level of disk usage, changes
+    /// (Q3).
     Asleep,
-    /// One [`Input::SlowTick`](crate::Input::SlowTick) after an election timeout or later: the peer only waits to see whether more writes come.
+    /// One [`Input::SlowTick`](crate::Input::SlowTick) after an election timeout or later: the peer only waits to see
+    /// whether more writes come.
     Idle,
     /// Ticks as far as the store has time to spare: the peer has no leader, and no client waits for the peer (Q5).
     #[default]

@@ -1,7 +1,7 @@
 //! The entries of the peer's own log: their kinds, how they are proposed, and how far they are committed.
 //!
-//! A snapshot and a removal both delete the peer's log (D9, D10). The peer must not skip a committed split in that log: the
-//! child's data are among the peer's keys, and this disk may be the second of the two that a majority needs.
+//! A snapshot and a removal both delete the peer's log (D9, D10). The peer must not skip a committed split in that log:
+//! the child's data are among the peer's keys, and this disk may be the second of the two that a majority needs.
 //!
 //! A peer knows from its commit index which entries are committed, but the news of a commit may not have arrived. So
 //! each snapshot, and each order to go, carries the index and term of the region's last changes of range. If the peer's
@@ -24,8 +24,8 @@ use crate::contract::RegionError;
 /// Whether the commit index must be written down when it passes this entry.
 ///
 /// Raft refuses to campaign while a membership entry is committed and not applied. A peer whose commit index was lost
-/// would not know, could campaign under an old configuration, and win against the new one. The same holds for all entries
-/// that change the region itself. Changes of the range have a mark for that.
+/// would not know, could campaign under an old configuration, and win against the new one. The same holds for all
+/// entries that change the region itself. Changes of the range have a mark for that.
 pub(crate) fn must_record_commit(entry: &Entry) -> bool {
     match entry.get_entry_type() {
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => true,
@@ -119,8 +119,8 @@ impl Core {
         }
     }
 
-    /// Raises the commit index to the newest of these changes that the peer's own log holds. The next ready records it: the index
-    /// passes a change of range (D1).
+    /// Raises the commit index to the newest of these changes that the peer's own log holds. The next ready records it:
+    /// the index passes a change of range (D1).
     pub(crate) fn learn_commits(&mut self, changes: &RangeChanges) {
         let log = &self.node.raft.raft_log;
         let holds = |(index, term): &(LogIndex, Term)| {
@@ -138,7 +138,8 @@ impl Core {
         }
     }
 
-    /// Raises the commit index to the newest entry in front of the region's freeze, if the peer's own log holds that entry.
+    /// Raises the commit index to the newest entry in front of the region's freeze, if the peer's own log holds that
+    /// entry.
     pub(crate) fn learn_end(&mut self, ended: &EndedRegion) {
         let log = &self.node.raft.raft_log;
         if ended.last.0 > log.committed && log.match_term(ended.last.0, ended.last_term.0) {
@@ -146,8 +147,9 @@ impl Core {
         }
     }
 
-    /// Whether the next unapplied change of range in the durable log is committed. Raises the commit index if the log proves that: a
-    /// leader proposes under the version that it has applied, so a later entry with a higher version is a proof (U5).
+    /// Whether the next unapplied change of range in the durable log is committed. Raises the commit index if the log
+    /// proves that: a leader proposes under the version that it has applied, so a later entry with a higher version is
+    /// a proof (U5).
     pub(crate) fn prove_next_change(&mut self) -> Result<bool, RegionError> {
         let mut low = self.apply_state().applied.next();
         let mut change = None;

@@ -39,8 +39,8 @@ impl Pieces {
         Some(self.here.iter().take_while(|entry| entry.index < high.0).cloned().collect())
     }
 
-    /// Raft wants a piece and waits for it. While raft takes a piece the next one is not ordered: raft asks for that one at the
-    /// member's answer, so that no more is on its way than the member takes.
+    /// Raft wants a piece and waits for it. While raft takes a piece the next one is not ordered: raft asks for that
+    /// one at the member's answer, so that no more is on its way than the member takes.
     pub(super) fn want(&mut self, low: LogIndex, high: LogIndex, max_bytes: u64, context: GetEntriesContext) {
         if !self.here.is_empty() {
             return;
@@ -80,7 +80,8 @@ impl Core {
         let pieces = self.node.mut_store().pieces.get_mut();
         let Some(Wanted { waiting, .. }) = pieces.wanted.remove(&low) else { return Ok(()) };
         let entries = read?;
-        // A leader's log is the same for a whole term. Before and after that term other leaders may have replaced these entries.
+        // A leader's log is the same for a whole term. Before and after that term other leaders may have replaced these
+        // entries.
         let is_sound = self.node.raft.term == term.0 && self.node.raft.state == StateRole::Leader;
         if !is_sound || entries.is_empty() {
             return Ok(());

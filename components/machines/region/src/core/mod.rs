@@ -145,7 +145,8 @@ impl Core {
         self.descriptor = descriptor;
     }
 
-    /// Gives raft an applied change of members, and takes the descriptor. Returns the peers that the change has removed.
+    /// Gives raft an applied change of members, and takes the descriptor. Returns the peers that the change has
+    /// removed.
     pub(crate) fn adopt_members(
         &mut self,
         index: LogIndex,

@@ -60,10 +60,12 @@ impl Core {
         }
     }
 
-    /// Lets an append name the entry before its first entry. False if that is no longer possible, and the append must be dropped.
+    /// Lets an append name the entry before its first entry. False if that is no longer possible, and the append must
+    /// be dropped.
     ///
-    /// Raft 0.7 adds entries to a waiting append without entries, and does not look at its index. After a refusal in the same round,
-    /// these entries begin earlier. A member drops such an append, because raft would acknowledge entries that the member lacks.
+    /// Raft 0.7 adds entries to a waiting append without entries, and does not look at its index. After a refusal in
+    /// the same round, these entries begin earlier. A member drops such an append, because raft would acknowledge
+    /// entries that the member lacks.
     pub(crate) fn align_append(&self, message: &mut Message) -> bool {
         let before = message.entries.first().map_or(message.index, |first| first.index.saturating_sub(1));
         if message.get_msg_type() != MessageType::MsgAppend || before == message.index {
@@ -81,8 +83,8 @@ impl Core {
 
     /// Takes the entries out of a large probe: an append to a member of which raft does not know where its log ends.
     ///
-    /// Raft repeats a probe at each answer to a heartbeat, and heartbeats overtake appends. On a slow network the copies of a large
-    /// probe would fill the queue before the first one has arrived.
+    /// Raft repeats a probe at each answer to a heartbeat, and heartbeats overtake appends. On a slow network the
+    /// copies of a large probe would fill the queue before the first one has arrived.
     pub(crate) fn lighten_probe(&self, message: &mut Message) {
         let is_probe =
             |progress: &Progress| progress.state == ProgressState::Probe && progress.next_idx == message.index + 1;
@@ -96,8 +98,8 @@ impl Core {
         }
     }
 
-    /// A member has acknowledged the leader's log up to an index in this term. If that answers a probe without entries, sends the
-    /// entries: raft ends its probing only for an index that is news.
+    /// A member has acknowledged the leader's log up to an index in this term. If that answers a probe without entries,
+    /// sends the entries: raft ends its probing only for an index that is news.
     pub(crate) fn end_probe(&mut self, member: PeerId, index: LogIndex) {
         let raft = &mut self.node.raft;
         if raft.state != StateRole::Leader || index.0 >= raft.raft_log.last_index() {

@@ -24,8 +24,8 @@ pub(crate) enum CommittedReads {
     HandOut,
     /// A ready is made while apply is full: there are no entries for it.
     Withhold,
-    /// Before a campaign raft looks for changes of members that are not applied. Raft asks for all unapplied entries at once,
-    /// however many there are, and gets the changes alone.
+    /// Before a campaign raft looks for changes of members that are not applied. Raft asks for all unapplied entries at
+    /// once, however many there are, and gets the changes alone.
     FindChanges,
 }
 
@@ -101,7 +101,8 @@ impl LogStore {
         self.offered.remove(&to);
     }
 
-    /// The members for which raft asked in vain since the last call, and the index that it asked for. `None` without any.
+    /// The members for which raft asked in vain since the last call, and the index that it asked for. `None` without
+    /// any.
     pub(crate) fn take_wanted_snapshots(&self) -> Option<BTreeMap<PeerId, LogIndex>> {
         let is_wanted = !self.wanted.borrow().is_empty();
         is_wanted.then(|| self.wanted.take())
@@ -303,8 +304,8 @@ impl Storage for LogStore {
                 StorageError::LogTemporarilyUnavailable.into()
             });
         }
-        // Raft would take all that a follower lacks at once, up to its window of messages, whenever that follower answers.
-        // What is withheld it asks for again at the next answer, or at the answer to the next heartbeat.
+        // Raft would take all that a follower lacks at once, up to its window of messages, whenever that follower
+        // answers. What is withheld it asks for again at the next answer, or at the answer to the next heartbeat.
         if self.sending.get() >= max_bytes {
             return Err(StorageError::LogTemporarilyUnavailable.into());
         }

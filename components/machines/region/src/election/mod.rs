@@ -4,10 +4,10 @@
 //! - Every election timeout is a function of seed, region, peer and term. Raft's own random draw never counts.
 //! - A peer has at most one transfer on its way, and answers it exactly once.
 //!
-//! **A peer with many unapplied entries does not become leader.** Raft looks only at the log: a member with the whole log
-//! may win an election, however much it has applied. Such a leader could serve no request before it has applied its whole
-//! backlog. So a peer with a backlog lets others campaign. If a leader transfers the leadership to it, it waits until the
-//! backlog is short, or until the transfer is too old. A leader can avoid that wait by a `pre_transfer`.
+//! **A peer with many unapplied entries does not become leader.** Raft looks only at the log: a member with the whole
+//! log may win an election, however much it has applied. Such a leader could serve no request before it has applied its
+//! whole backlog. So a peer with a backlog lets others campaign. If a leader transfers the leadership to it, it waits
+//! until the backlog is short, or until the transfer is too old. A leader can avoid that wait by a `pre_transfer`.
 
 mod pre_transfer;
 mod restraint;
@@ -50,16 +50,16 @@ impl Election {
         };
         if restored.fenced {
             election.restraint.fence();
-            // From now on raft answers every message of a leader with a request for a snapshot that is at least as new as
-            // the lost one. `RawNode::request_snapshot` would do so only in the term of the lost snapshot.
+            // From now on raft answers every message of a leader with a request for a snapshot that is at least as new
+            // as the lost one. `RawNode::request_snapshot` would do so only in the term of the lost snapshot.
             core.raft_mut().pending_request_snapshot = core.last_index().0;
         }
         election.set_timeout(core);
         election
     }
 
-    /// Overwrites raft's election timeout, always: raft may have drawn a new one from its thread's random generator even
-    /// if nothing visible has changed.
+    /// Overwrites raft's election timeout, always: raft may have drawn a new one from its thread's random generator
+    /// even if nothing visible has changed.
     pub(crate) fn set_timeout(&mut self, core: &mut Core) {
         let ticks = self.timeouts.at(Term(core.raft().term));
         core.raft_mut().set_randomized_election_timeout(ticks);
@@ -79,8 +79,8 @@ impl Election {
         raft.leader_id = raft::INVALID_ID;
     }
 
-    /// Keeps the next tick from starting a campaign. Raft's clock must not stop altogether: the peer would then refuse votes
-    /// to the others, for the sake of a leader that may be long gone.
+    /// Keeps the next tick from starting a campaign. Raft's clock must not stop altogether: the peer would then refuse
+    /// votes to the others, for the sake of a leader that may be long gone.
     pub(crate) fn hold_back_campaign(&mut self, core: &mut Core) {
         let raft = core.raft_mut();
         if raft.state != StateRole::Leader {
@@ -104,7 +104,8 @@ impl Election {
         self.restraint.is_silent()
     }
 
-    /// Whether the peer still replays what was committed before it started (D8). A removed peer has nothing more to apply.
+    /// Whether the peer still replays what was committed before it started (D8). A removed peer has nothing more to
+    /// apply.
     pub(crate) fn is_replaying(&self, core: &Core) -> bool {
         !core.is_removed() && self.restraint.is_replaying(&core.apply_state())
     }

@@ -1,11 +1,13 @@
 //! The pre-transfer: a leader waits until the target of a transfer has caught up (B7).
 //!
-//! From the start of a transfer the region takes no writes, and the TimeoutNow ends the lease (P7). If the target is dead, has
-//! just started, or has a backlog, both last for an election timeout. So the leader asks first, and serves as usual meanwhile.
+//! From the start of a transfer the region takes no writes, and the TimeoutNow ends the lease (P7). If the target is
+//! dead, has just started, or has a backlog, both last for an election timeout. So the leader asks first, and serves as
+//! usual meanwhile.
 //!
-//! The question is a heartbeat whose context names an index that the leader has applied lately. Raft returns the context with
-//! the answer. A peer that has not applied so far, or would not obey a TimeoutNow, removes the context first. A peer of a release
-//! without this rule always returns the context. Its answer shows that the peer lives, and the leader checks the peer's log.
+//! The question is a heartbeat whose context names an index that the leader has applied lately. Raft returns the
+//! context with the answer. A peer that has not applied so far, or would not obey a TimeoutNow, removes the context
+//! first. A peer of a release without this rule always returns the context. Its answer shows that the peer lives, and
+//! the leader checks the peer's log.
 
 use raft::eraftpb::MessageType;
 use types::{LogIndex, PeerId, RequestError};

@@ -53,8 +53,9 @@ impl Restraint {
         apply_state.applied < self.replay_to
     }
 
-    /// Whether the peer must not take part in elections: its state is missing, or it forgot whether it heard a leader a moment
-    /// ago. The latter need not be kept from campaigning by itself, since every timeout of `ElectionTimeouts` is longer.
+    /// Whether the peer must not take part in elections: its state is missing, or it forgot whether it heard a leader a
+    /// moment ago. The latter need not be kept from campaigning by itself, since every timeout of `ElectionTimeouts` is
+    /// longer.
     pub(super) fn is_silent(&self) -> bool {
         self.fenced || self.silent_ticks > 0
     }

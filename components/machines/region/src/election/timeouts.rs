@@ -11,17 +11,17 @@ use crate::contract::RegionConfig;
 /// changes. The machine overwrites that draw after every step with [`at`](Self::at), so that it
 /// never matters.
 ///
-/// Purely random timeouts let two followers of a dead leader time out within one tick of each other, split the votes and cost
-/// the region a second timeout. So the voters share out the time from `election_ticks + 1` to `2 * election_ticks` in
-/// **slots** of equal width, one for each: the slot is the voter's rank by id, rotated by a hash of region and term.
-/// Every voter must compute the same rotation with any seed, so the rotation depends on region and term alone. It
-/// spreads the first slots, and with them the leaders of many regions, over the stores. Within the first half of its
-/// slot a voter's timeout is moved by a jitter from the store's own seed, so that the many regions of a dead store do
-/// not all campaign in the same tick; neighbours stay at least half a slot apart.
+/// Purely random timeouts let two followers of a dead leader time out within one tick of each other, split the votes
+/// and cost the region a second timeout. So the voters share out the time from `election_ticks + 1` to
+/// `2 * election_ticks` in **slots** of equal width, one for each: the slot is the voter's rank by id, rotated by a
+/// hash of region and term. Every voter must compute the same rotation with any seed, so the rotation depends on region
+/// and term alone. It spreads the first slots, and with them the leaders of many regions, over the stores. Within the
+/// first half of its slot a voter's timeout is moved by a jitter from the store's own seed, so that the many regions of
+/// a dead store do not all campaign in the same tick; neighbours stay at least half a slot apart.
 ///
 /// The first slot begins one tick late on purpose. A follower ignores a request for its vote, without an answer, until
-/// `election_ticks` of its own ticks passed since the leader's last message. The ticks of two stores are out of phase by
-/// up to one tick, so a candidate that asks after exactly `election_ticks` would often ask one tick too early, and
+/// `election_ticks` of its own ticks passed since the leader's last message. The ticks of two stores are out of phase
+/// by up to one tick, so a candidate that asks after exactly `election_ticks` would often ask one tick too early, and
 /// would then wait out a whole timeout.
 #[derive(Debug)]
 pub(super) struct ElectionTimeouts {
@@ -63,8 +63,9 @@ impl ElectionTimeouts {
         }
     }
 
-    /// The tick at which the peer campaigns after its fortification of a leader has ended. The other voters take turns, in an order
-    /// that depends on region and term. The first one waits a tick, so that the promises of the other stores have ended too.
+    /// The tick at which the peer campaigns after its fortification of a leader has ended. The other voters take turns,
+    /// in an order that depends on region and term. The first one waits a tick, so that the promises of the other
+    /// stores have ended too.
     pub(super) fn after_loss(&self, descriptor: &RegionDescriptor, leader: PeerId, term: Term) -> usize {
         let others = descriptor.peers.iter().filter(|peer| peer.role != PeerRole::Learner && peer.id != leader);
         let turn = |peer: PeerId| Seed(0).hash(&[self.region.0, term.0, peer.0]);

@@ -2,7 +2,8 @@
 //!
 //! A store keeps a part of its disk free for itself ([`engine::disk`]). When all other space is used, its disk counts
 //! as *full*, and every message of its peers says so. The leader then asks one question: do the members with free
-//! space, without the others, make a majority? A member that waits for a snapshot does not count: the snapshot may not fit on a disk.
+//! space, without the others, make a majority? A member that waits for a snapshot does not count: the snapshot may not
+//! fit on a disk.
 //!
 //! - **Yes.** Writes continue. Members with a full disk get no entries that make the data grow, because they must keep
 //!   their reserve for the case that they are needed. So they stop at the first such entry, and catch up when they have
@@ -10,12 +11,12 @@
 //! - **No.** The leader refuses writes that make the data grow, with `DiskFull`. Everything else continues: deletes,
 //!   splits, changes of members. Entries that are already in the log go to all members, also to those with full disks,
 //!   because a later delete cannot be committed before them.
-//!   A layer's writes that end begun work pass too, and so do its steps towards a delete while the needed members have more than
-//!   half of their reserve (T8).
+//!   A layer's writes that end begun work pass too, and so do its steps towards a delete while the needed members have
+//!   more than half of their reserve (T8).
 //!
-//! While a disk is full, the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was held back for
-//! long. This member gets a snapshot when it has space. It gets a nearly empty snapshot at once: its keys may have been
-//! deleted after the entries that it did not get, and then the snapshot frees its disk.
+//! While a disk is full, the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was
+//! held back for long. This member gets a snapshot when it has space. It gets a nearly empty snapshot at once: its keys
+//! may have been deleted after the entries that it did not get, and then the snapshot frees its disk.
 //!
 //! A follower also protects its own disk: see `entry_space.rs`.
 
@@ -116,15 +117,16 @@ impl Health {
         })
     }
 
-    /// Whether no member that gets a growing entry has spent its reserve. Without a quorum with space, all members get the entry.
+    /// Whether no member that gets a growing entry has spent its reserve. Without a quorum with space, all members get
+    /// the entry.
     fn has_reserve(&self, core: &Core) -> bool {
         let is_spent = |(member, full): (&PeerId, &FullDisk)| full.is_spent && self.is_healthy(core, *member);
         core.disk_usage() != DiskUsage::Spent
             && (self.has_quorum_with_space(core) || !self.full_disks.iter().any(is_spent))
     }
 
-    /// Whether the leader's disk is full, and the members with free space could do without the leader. Members that wait
-    /// for a snapshot count here, because a leader with free space can build it.
+    /// Whether the leader's disk is full, and the members with free space could do without the leader. Members that
+    /// wait for a snapshot count here, because a leader with free space can build it.
     pub(crate) fn should_make_way(&self, core: &Core) -> bool {
         core.is_disk_full() && is_quorum(&core.descriptor().peers, |_, peer| self.has_space(core, peer.id))
     }
@@ -177,8 +179,9 @@ impl Health {
         self.failed_build_pause = core.config().election_ticks;
     }
 
-    /// `None` if no snapshot may be built for a member now. Otherwise whether the snapshot must be tiny, because a store
-    /// with a full disk takes no other. A full disk on either side may make a snapshot fail, so a pause follows each attempt.
+    /// `None` if no snapshot may be built for a member now. Otherwise whether the snapshot must be tiny, because a
+    /// store with a full disk takes no other. A full disk on either side may make a snapshot fail, so a pause follows
+    /// each attempt.
     pub(crate) fn admit_snapshot(&mut self, core: &Core, member: PeerId) -> Option<bool> {
         if self.failed_build_pause > 0 {
             return None;

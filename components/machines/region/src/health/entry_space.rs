@@ -1,7 +1,7 @@
 //! A follower takes only the missed entries for which its store has space (D18).
 //!
-//! A member that is behind gets many entries at once, and its leader may ignore disks. So the limit holds whether the disk is full
-//! or not. The leader sends the other entries again.
+//! A member that is behind gets many entries at once, and its leader may ignore disks. So the limit holds whether the
+//! disk is full or not. The leader sends the other entries again.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -26,8 +26,8 @@ impl EntrySpace {
         self.bytes = bytes;
     }
 
-    /// Removes from a leader's append the entries that do not fit, if the region has committed without this member. Otherwise the
-    /// entries may depend on this member, and stay. False if the message must be dropped.
+    /// Removes from a leader's append the entries that do not fit, if the region has committed without this member.
+    /// Otherwise the entries may depend on this member, and stay. False if the message must be dropped.
     pub(crate) fn admit(&mut self, core: &Core, message: &mut Message) -> bool {
         let log = &core.raft().raft_log;
         let committed = message.commit;

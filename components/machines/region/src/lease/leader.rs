@@ -1,4 +1,5 @@
-//! The leader's side of a lease: the fortifications of its members, and the read lease that rests on them (P4, P7, V2, V3).
+//! The leader's side of a lease: the fortifications of its members, and the read lease that rests on them (P4, P7, V2,
+//! V3).
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ struct Fortifier {
 pub(crate) struct LeaderLease {
     fortifiers: Vec<Fortifier>,
     read_lease: Option<Arc<ReadLease>>,
-    /// Whether a TimeoutNow has left. The message may arrive at any later time, so the rest of this term has no lease (P7).
+    /// Whether a TimeoutNow has left. The message may arrive at any later time, so the rest of this term has no lease
+    /// (P7).
     is_forfeited: bool,
 }
 
@@ -39,8 +41,8 @@ impl LeaderLease {
         }
     }
 
-    /// Finds the support behind each fortification. A fortification may come before the liveness response with its number,
-    /// and may outlive its promise (P4).
+    /// Finds the support behind each fortification. A fortification may come before the liveness response with its
+    /// number, and may outlive its promise (P4).
     pub(crate) fn find_supports(&mut self, core: &mut Core) {
         if core.neighbours().is_none() {
             return;

@@ -1,8 +1,8 @@
 //! The member's side of a lease: a peer that has fortified a leader does not help to replace that leader (P4 to P6).
 //! [`LeaderLease`] is the leader's side.
 //!
-//! Raft has a similar rule of its own. That rule is not enough, because almost any message of a higher term turns it off.
-//! So the machine itself drops requests for votes, and stops raft's clock.
+//! Raft has a similar rule of its own. That rule is not enough, because almost any message of a higher term turns it
+//! off. So the machine itself drops requests for votes, and stops raft's clock.
 
 mod leader;
 
@@ -71,7 +71,8 @@ impl Lease {
     pub(crate) fn fortify(&mut self, core: &Core, from: Peer) {
         let raft = core.raft();
         if raft.state != StateRole::Follower {
-            // Only its leader's TimeoutNow lets a fortifying peer campaign, and that leader has given up its lease (P7).
+            // Only its leader's TimeoutNow lets a fortifying peer campaign, and that leader has given up its lease
+            // (P7).
             self.fortification = None;
         } else if raft.leader_id == from.id.0 && !self.follows_fortified_leader(core) {
             // An older fortification may end: a later leader was elected, so the older lease is over (P5).
@@ -81,7 +82,8 @@ impl Lease {
         }
     }
 
-    /// The number that goes with a message, if the message answers the fortified leader in the term of the fortification (P4).
+    /// The number that goes with a message, if the message answers the fortified leader in the term of the
+    /// fortification (P4).
     pub(crate) fn number_for(&self, core: &Core, message: &Message, to: Peer) -> Option<PromiseNumber> {
         if !matches!(message.get_msg_type(), MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse) {
             return None;
@@ -94,15 +96,17 @@ impl Lease {
         Some(given.promise.number)
     }
 
-    /// Whether a message would break the fortification: a pre-vote that waited for the disk while the peer found its leader again.
+    /// Whether a message would break the fortification: a pre-vote that waited for the disk while the peer found its
+    /// leader again.
     pub(crate) fn forbids(&self, message: &Message) -> bool {
         let kind = message.get_msg_type();
         let is_pre_vote = matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse);
         is_pre_vote && !message.reject && self.fortification.is_some()
     }
 
-    /// Moves the fortification to a new promise of the leader's process, if the old promise has ended: a short stall must not
-    /// cost an election in every region. Returns false if there is no new promise, so that the fortification must [end](Self::end).
+    /// Moves the fortification to a new promise of the leader's process, if the old promise has ended: a short stall
+    /// must not cost an election in every region. Returns false if there is no new promise, so that the fortification
+    /// must [end](Self::end).
     pub(crate) fn renew(&mut self, core: &Core, effects: &mut Vec<Effect>) -> bool {
         let Some(given) = self.fortification.as_mut().filter(|given| given.promise.has_ended()) else { return true };
         let renewed = promise_to(core, given.leader.store_id).filter(|promise| promise.to == given.promise.to);
@@ -118,8 +122,8 @@ impl Lease {
         self.fortification.take().map(|given| (given.leader.id, given.term))
     }
 
-    /// Whether the peer may have given a fortification in the store's previous process that still counts (P6). A fortification
-    /// leaves only after its term is durable (D1), and the first term has no leader.
+    /// Whether the peer may have given a fortification in the store's previous process that still counts (P6). A
+    /// fortification leaves only after its term is durable (D1), and the first term has no leader.
     pub(crate) fn may_have_forgotten(&self, core: &Core) -> bool {
         if planted!("restarted-voter-votes") {
             return false;
@@ -127,8 +131,8 @@ impl Lease {
         core.neighbours().is_some_and(|neighbours| neighbours.is_young()) && self.started_in.0 > INITIAL_LOG_TERM
     }
 
-    /// Whether a request for a vote shows that the fortified leader has given up its lease: the request follows a TimeoutNow,
-    /// or comes from that leader itself (P5).
+    /// Whether a request for a vote shows that the fortified leader has given up its lease: the request follows a
+    /// TimeoutNow, or comes from that leader itself (P5).
     pub(crate) fn is_freed_by(&self, request: &RegionMessage, is_transfer: bool) -> bool {
         let frees = |given: &Fortification| {
             request.raft.term > given.term.0 && (is_transfer || request.from.id == given.leader.id)

@@ -9,9 +9,11 @@
 //! snapshot. [`max_log_bytes`](crate::RegionConfig::max_log_bytes) limits every log. While a disk is full, this limit
 //! is lower: see `health/disks.rs`.
 //!
-//! The more regions of a store are busy, the sooner each of them compacts: the store tells them their share of the log engine's memory.
+//! The more regions of a store are busy, the sooner each of them compacts: the store tells them their share of the log
+//! engine's memory.
 //!
-//! A leader also compacts a short log before it falls asleep. Otherwise many idle regions would keep their last writes for ever.
+//! A leader also compacts a short log before it falls asleep. Otherwise many idle regions would keep their last writes
+//! for ever.
 //!
 //! A leader decides by the length of its own log. Other members may have a longer log than a leader that began from a
 //! snapshot. Such a leader once lets them compact to the start of its own log.
@@ -32,18 +34,19 @@ const SHORT_ABSENCE: u64 = 16;
 /// The same while the disk has little free space.
 const SHORTEST_ABSENCE: u64 = 2;
 
-/// The cost of a byte of log, compared with a byte of a snapshot: it is written to the log, and then to the data as well.
+/// The cost of a byte of log, compared with a byte of a snapshot: it is written to the log, and then to the data as
+/// well.
 const COST_OF_LOG: u64 = 2;
 
-/// The log for an absent member takes at most one in so many free bytes of the disk. So a hundred long logs take less than
-/// half of the free space, and no number of logs takes all.
+/// The log for an absent member takes at most one in so many free bytes of the disk. So a hundred long logs take less
+/// than half of the free space, and no number of logs takes all.
 const SHARE_OF_DISK: u64 = 128;
 
 /// How many times shorter logs are while a member's disk is full.
 const FULL_DISK_DIVISOR: u64 = 16;
 
-/// An idle region keeps one in so many of [`compact_bytes`](crate::RegionConfig::compact_bytes). A shorter log is not worth an
-/// entry after each pause of the clients.
+/// An idle region keeps one in so many of [`compact_bytes`](crate::RegionConfig::compact_bytes). A shorter log is not
+/// worth an entry after each pause of the clients.
 const IDLE_SHARE: u64 = 64;
 
 /// A busy region keeps so many small entries, however small its share is. Each compaction costs as much as a write.
@@ -75,8 +78,8 @@ impl LeaderLog {
         self.catching_up = catching_up;
     }
 
-    /// Proposes a compaction if one is worth its entry, and no other one is on its way. `is_idle` says whether the writes
-    /// have ended.
+    /// Proposes a compaction if one is worth its entry, and no other one is on its way. `is_idle` says whether the
+    /// writes have ended.
     pub(crate) fn compact(
         &mut self,
         core: &mut Core,
@@ -91,7 +94,8 @@ impl LeaderLog {
         self.compaction = None;
         let retention = Retention { core, log, leader: self, health };
         let target = retention.compactable();
-        // The leader's own short log says nothing about the other logs. They are compacted once to where this one begins.
+        // The leader's own short log says nothing about the other logs. They are compacted once to where this one
+        // begins.
         let shortens_others = log.began_at.is_some_and(|began| target >= began);
         let worth = retention.is_worth_compacting(target) || shortens_others || is_idle && retention.has_idle_log();
         if !worth || core.has_transferee() || !core.raft().commit_to_current_term() {
@@ -208,8 +212,8 @@ impl Retention<'_> {
             || self.log.bytes >= self.most_log_bytes()
     }
 
-    /// About how many bytes a compaction to this index frees. Entries count as equally large, because the exact size of an
-    /// entry outside the cache would cost a read of the engine.
+    /// About how many bytes a compaction to this index frees. Entries count as equally large, because the exact size of
+    /// an entry outside the cache would cost a read of the engine.
     fn bytes_up_to(&self, target: LogIndex) -> u64 {
         let truncated = self.core.apply_state().truncated;
         let entries = target.0.saturating_sub(truncated.0);

@@ -102,7 +102,8 @@ impl Log {
         self.persists.has_capacity()
     }
 
-    /// Whether raft's next ready may be taken. A ready without a write waits for no write, so commits and reads go on (D19).
+    /// Whether raft's next ready may be taken. A ready without a write waits for no write, so commits and reads go on
+    /// (D19).
     pub(crate) fn can_take_ready(&self, core: &Core) -> bool {
         let raft = core.raft();
         let needs_write = || {
@@ -231,10 +232,12 @@ impl Log {
         self.applies.applied(applied);
     }
 
-    /// Tells raft how far the log is applied and compacted, and drops the entries that the peer no longer needs in memory.
+    /// Tells raft how far the log is applied and compacted, and drops the entries that the peer no longer needs in
+    /// memory.
     pub(crate) fn advance_apply(&mut self, core: &mut Core, state: ApplyState) -> Result<(), RegionError> {
         core.node_mut().advance_apply_to(state.applied.0);
-        // A follower keeps no applied entries. If the follower comes to lead a member that lags, a worker reads them again.
+        // A follower keeps no applied entries. If the follower comes to lead a member that lags, a worker reads them
+        // again.
         let members = core.leads().then(|| core.raft().prs().iter()).into_iter().flatten();
         let needless = members.map(|(_, progress)| LogIndex(progress.matched)).fold(state.applied, Ord::min);
         let storage = core.storage_mut();
@@ -266,7 +269,8 @@ impl Log {
         self.applies.held()
     }
 
-    /// The held entry, at most once in a tick, and only after all entries before it are applied: they may decide about it.
+    /// The held entry, at most once in a tick, and only after all entries before it are applied: they may decide about
+    /// it.
     pub(crate) fn poll_held(&mut self, core: &Core) -> Option<LogIndex> {
         self.applies.held().filter(|_| self.is_at_held(core) && !core.is_removed() && self.applies.may_ask())
     }

@@ -91,8 +91,8 @@ impl Persists {
         Demand { write: barrier || has_entries, barrier }
     }
 
-    /// The commit index for a write: raft's own if that is at least `least_step` entries ahead, and otherwise the one of the last
-    /// write. The log engine then needs no record for the hard state (D1).
+    /// The commit index for a write: raft's own if that is at least `least_step` entries ahead, and otherwise the one
+    /// of the last write. The log engine then needs no record for the hard state (D1).
     pub(super) fn record_commit(&mut self, commit: LogIndex, least_step: u64) -> LogIndex {
         if commit.0 >= self.commit.0 + least_step || commit > self.commit && self.unrecorded_bytes >= UNRECORDED_BYTES {
             self.commit = commit;
@@ -101,8 +101,8 @@ impl Persists {
         self.commit
     }
 
-    /// Takes a ready in. Returns whether it is complete at once: nothing of it must be written, and nothing before it is
-    /// on its way.
+    /// Takes a ready in. Returns whether it is complete at once: nothing of it must be written, and nothing before it
+    /// is on its way.
     pub(super) fn begin(&mut self, number: ReadyNumber, demand: Demand) -> bool {
         assert!(number > self.newest, "ready {number} came after ready {}", self.newest);
         assert!(demand.write || !demand.barrier, "ready {number} has a barrier that no write would lift");

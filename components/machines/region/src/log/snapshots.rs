@@ -105,7 +105,8 @@ impl LeaderLog {
         core.raft_mut().send_append(to.0);
     }
 
-    /// The driver's task for raft's snapshot message; `None` if the snapshot was cancelled while the message waited for the log.
+    /// The driver's task for raft's snapshot message; `None` if the snapshot was cancelled while the message waited for
+    /// the log.
     pub(crate) fn send_snapshot(&mut self, core: &mut Core, mut message: RegionMessage) -> Option<SendSnapshot> {
         let to = message.to.id;
         let outgoing = self.snapshots.get_mut(&to)?;

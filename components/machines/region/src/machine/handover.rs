@@ -1,7 +1,8 @@
 //! The steps of a handover (T27). `range/handover.rs` has its state.
 //!
-//! Each change that ends the tenure passes its checks, calls `begin_handover`, and goes on unless the layer writes. A caller's request
-//! then waits, and passes all its checks again afterwards. The leader tries its other changes again by itself.
+//! Each change that ends the tenure passes its checks, calls `begin_handover`, and goes on unless the layer writes. A
+//! caller's request then waits, and passes all its checks again afterwards. The leader tries its other changes again by
+//! itself.
 
 use super::Region;
 use crate::contract::{Effect, RegionError, Request, Tenure};

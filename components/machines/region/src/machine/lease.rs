@@ -83,8 +83,8 @@ impl Region {
         }
     }
 
-    /// After a failed transfer the leader hands the leadership to itself, because only a new term can have a lease (P7). The
-    /// leader waits for a moment in which the election interrupts nothing.
+    /// After a failed transfer the leader hands the leadership to itself, because only a new term can have a lease
+    /// (P7). The leader waits for a moment in which the election interrupts nothing.
     pub(super) fn renew_term(&mut self) {
         let Some(leader) = self.leader.as_ref().filter(|leader| leader.lease.is_forfeited()) else { return };
         let core = &mut self.core;

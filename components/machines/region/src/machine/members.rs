@@ -77,8 +77,8 @@ impl Region {
         Ok(())
     }
 
-    /// A leader that will not vote after the joint configuration transfers the leadership first: nothing that it proposed
-    /// afterwards could be committed.
+    /// A leader that will not vote after the joint configuration transfers the leadership first: nothing that it
+    /// proposed afterwards could be committed.
     fn leave_joint(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         if self.core.peer().role.votes_afterwards() {
             return self.propose_members(&[], effects).map(drop);
@@ -117,8 +117,8 @@ impl Region {
     ) -> Result<(), RegionError> {
         info!(self.core.logger(), "members changed";
             "index" => index.0, "changes" => listed(changes), "members" => listed(&descriptor.peers));
-        // Before raft gets the change: raft would go on leading a configuration without this peer, and would then look for
-        // the peer's own progress in vain. An entry of an earlier leader can remove this one.
+        // Before raft gets the change: raft would go on leading a configuration without this peer, and would then look
+        // for the peer's own progress in vain. An entry of an earlier leader can remove this one.
         if descriptor.peer(self.core.peer().id).is_none_or(|peer| peer.role == PeerRole::Learner) {
             self.step_down(|peer| descriptor.peer(peer.id).is_some_and(|peer| peer.role.votes_afterwards()), effects);
         }
@@ -132,7 +132,8 @@ impl Region {
         }
         effects.push(Effect::Members(MembersEffect::Changed(Arc::clone(self.core.descriptor()))));
         if !knew_leader && self.core.known_leader().is_some() {
-            // The peer has followed this leader before it knew the leader as a member. No change of role may come for days.
+            // The peer has followed this leader before it knew the leader as a member. No change of role may come for
+            // days.
             self.core.report_role(effects);
         }
         if let Some(leader) = &mut self.leader {

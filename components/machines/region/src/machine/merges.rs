@@ -1,4 +1,5 @@
-//! The steps of a merge (D13): first in the source, then in the target. `range/merge.rs` and `range/absorb.rs` explain the protocol.
+//! The steps of a merge (D13): first in the source, then in the target. `range/merge.rs` and `range/absorb.rs` explain
+//! the protocol.
 
 use std::sync::Arc;
 
@@ -129,8 +130,8 @@ impl Region {
 
 /// The target.
 impl Region {
-    /// A frozen neighbour wants to end in this region, or in a region that has ended here since. The neighbour asks again at
-    /// every tick, so there is no answer that says "later".
+    /// A frozen neighbour wants to end in this region, or in a region that has ended here since. The neighbour asks
+    /// again at every tick, so there is no answer that says "later".
     pub(super) fn on_absorb(&mut self, request: AbsorbRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let evidence = self.range.evidence_against(&self.core, &request);
         let AbsorbRequest { source, freeze, is_overdue } = request;
@@ -147,7 +148,8 @@ impl Region {
         }
         let source = FrozenRegion { descriptor: source, freeze: freeze.index, last_term: freeze.last_term };
         match self.core.known_leader().filter(|leader| is_overdue && leader.id != self.core.peer().id) {
-            // The neighbour's peer on the leader's store may be cut off from its own leader, and know nothing of the freeze.
+            // The neighbour's peer on the leader's store may be cut off from its own leader, and know nothing of the
+            // freeze.
             Some(leader) => self.core.send_note(leader, Note::Absorb(Box::new(source)), effects),
             None => self.propose_absorb(&source, effects)?,
         }
@@ -171,7 +173,8 @@ impl Region {
 
     fn propose_absorb(&mut self, source: &FrozenRegion, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
-        // Before the check: this region's own merge gives way, because the neighbour is frozen already and serves no request.
+        // Before the check: this region's own merge gives way, because the neighbour is frozen already and serves no
+        // request.
         leader.range.refuse_merge(RequestError::ServerIsBusy { reason: "a neighbour ends in the region" }, effects);
         if leader.range.check_free(&self.core, &self.range).is_err()
             || self.core.descriptor().absorb(&source.descriptor).is_err()
@@ -186,7 +189,8 @@ impl Region {
         self.propose_change(admin::Kind::Absorb(source.into()), InFlightCommand::Absorb, effects)
     }
 
-    /// Continues with an entry that absorbs a neighbour: has the neighbour's peer drained, or lets the entry go to apply.
+    /// Continues with an entry that absorbs a neighbour: has the neighbour's peer drained, or lets the entry go to
+    /// apply.
     pub(super) fn settle_held(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let Some(index) = self.log.poll_held(&self.core) else { return Ok(()) };
         let entry = self.core.storage().entry(index)?;

@@ -100,7 +100,8 @@ impl Region {
             if raft.request_snapshot == raft::INVALID_INDEX {
                 leader.lease.note_fortification(&mut self.core, member, message.fortification);
                 leader.health.note_answer(member.id);
-                // A fenced member sends only requests for a snapshot. So an earlier request is settled, or arrived late.
+                // A fenced member sends only requests for a snapshot. So an earlier request is settled, or arrived
+                // late.
                 if let Some(progress) = self.core.progress_mut(member.id) {
                     progress.pending_request_snapshot = raft::INVALID_INDEX;
                 }

@@ -5,7 +5,8 @@ use types::prefetch;
 use super::Region;
 
 impl Region {
-    /// Asks the processor for the values that the machine's fields point to. The fields themselves should be loaded by now.
+    /// Asks the processor for the values that the machine's fields point to. The fields themselves should be loaded by
+    /// now.
     pub fn prefetch_parts(&self) {
         prefetch::value(&**self.core.descriptor());
         self.core.storage().prefetch();

@@ -1,7 +1,7 @@
 //! From raft's readies to effects, and from the completions of these effects back to raft.
 //!
-//! D1 decides the order of the steps in `take_ready`: a message leaves the store only after the write that it relies on.
-//! D12 and V2 decide the order in `on_applied`.
+//! D1 decides the order of the steps in `take_ready`: a message leaves the store only after the write that it relies
+//! on. D12 and V2 decide the order in `on_applied`.
 
 use engine::{ApplyState, Change, ChangeKind, Entry};
 use raft::SnapshotStatus;
@@ -101,7 +101,8 @@ impl Region {
         self.log.trim_cache(&mut self.core);
     }
 
-    /// Frees the memory of the entries that are cached only for members that lag. These members then get them from the log engine.
+    /// Frees the memory of the entries that are cached only for members that lag. These members then get them from the
+    /// log engine.
     pub fn shed_cache(&mut self) {
         self.log.shed_cache(&mut self.core);
     }

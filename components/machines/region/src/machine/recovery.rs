@@ -17,8 +17,8 @@ impl Region {
         self.recovery.is_recovery_fenced()
     }
 
-    /// Commits the next change of range if the peer's log proves it, and says how the peer stands (U2, U5). The driver must end the
-    /// round afterwards.
+    /// Commits the next change of range if the peer's log proves it, and says how the peer stands (U2, U5). The driver
+    /// must end the round afterwards.
     ///
     /// # Errors
     /// As [`step`](Self::step).

@@ -98,7 +98,8 @@ impl Region {
         merged: Option<Arc<RegionDescriptor>>,
         effects: &mut Vec<Effect>,
     ) {
-        // Before `end_if_due`: the target takes the keys as they are, so the peer must apply its log up to the freeze (D13).
+        // Before `end_if_due`: the target takes the keys as they are, so the peer must apply its log up to the freeze
+        // (D13).
         self.core.learn_end(ended);
         self.members.order_end(EndReason::Merged(to, merged));
         self.end_if_due(effects);
@@ -115,8 +116,8 @@ impl Region {
         Ok(())
     }
 
-    /// Whether the peer's own log holds entries that the peer knows to be committed and has not applied. A removed or stranded peer
-    /// applies nothing more.
+    /// Whether the peer's own log holds entries that the peer knows to be committed and has not applied. A removed or
+    /// stranded peer applies nothing more.
     pub(super) fn is_behind_its_log(&self) -> bool {
         if planted!("split-skipped") {
             return self.election.is_replaying(&self.core);

@@ -18,7 +18,8 @@ impl Region {
         }
     }
 
-    /// Returns the bytes that the write takes in an entry. A client with a stale route hears that first, and "busy" last.
+    /// Returns the bytes that the write takes in an entry. A client with a stale route hears that first, and "busy"
+    /// last.
     fn check_proposal(&self, proposal: &Proposal) -> Result<u64, RequestError> {
         let Some(leader) = &self.leader else { return Err(self.core.not_leader()) };
         check_header(&self.core, &self.range, &proposal.header)?;

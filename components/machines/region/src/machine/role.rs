@@ -66,7 +66,8 @@ impl Region {
         }
     }
 
-    /// Ends the leadership at once. If the best of the members that fit has the whole log, it campaigns without a timeout.
+    /// Ends the leadership at once. If the best of the members that fit has the whole log, it campaigns without a
+    /// timeout.
     pub(super) fn step_down(&mut self, fit: impl Fn(&Peer) -> bool, effects: &mut Vec<Effect>) {
         if !self.core.leads() {
             return;
@@ -79,7 +80,8 @@ impl Region {
             raft.send_timeout_now(successor.0);
         }
         raft.become_follower(raft.term, raft::INVALID_ID);
-        // This peer cannot campaign. If no successor comes, its question for the members makes them look for a leader (Q4).
+        // This peer cannot campaign. If no successor comes, its question for the members makes them look for a leader
+        // (Q4).
         self.members.contest();
         self.follow_raft(effects);
     }

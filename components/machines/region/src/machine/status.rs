@@ -35,8 +35,8 @@ impl Region {
         self.election.is_fenced()
     }
 
-    /// Whether the machine has ended, with an [`ApplySnapshot`](crate::ApplySnapshot), a [`Destroy`](crate::Destroy) or a
-    /// [`Yielded`](crate::Yielded).
+    /// Whether the machine has ended, with an [`ApplySnapshot`](crate::ApplySnapshot), a [`Destroy`](crate::Destroy) or
+    /// a [`Yielded`](crate::Yielded).
     pub fn has_ended(&self) -> bool {
         self.members.has_ended()
     }

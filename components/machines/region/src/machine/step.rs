@@ -60,7 +60,8 @@ impl Region {
         // Before the readies: a leadership that has ended must end its lease before a vote leaves (V2).
         self.after_raft(effects)?;
         self.take_readies(effects)?;
-        // After the readies, in which raft has found the entry to hold back, and has asked for snapshots and old entries.
+        // After the readies, in which raft has found the entry to hold back, and has asked for snapshots and old
+        // entries.
         self.settle_held(effects)?;
         self.build_snapshots(effects);
         self.core.order_log_reads(effects);
@@ -76,8 +77,8 @@ impl Region {
         Ok(())
     }
 
-    /// Handles an input that the machine does not take. A request gets an answer, and a snapshot is declined. Everything else
-    /// is dropped.
+    /// Handles an input that the machine does not take. A request gets an answer, and a snapshot is declined.
+    /// Everything else is dropped.
     fn refuse(&self, input: Input, effects: &mut Vec<Effect>) {
         if let Some(Input::Message(message)) = input.send_away(self.core.region(), effects)
             && is_snapshot(&message.raft)

@@ -13,8 +13,9 @@ impl Region {
         self.sleep.pace()
     }
 
-    /// Whether a [`Completion::Applied`](crate::Completion::Applied) without changes may wait for the peer's next input. This
-    /// saves a round for each write (Q6). True only if a tick will come, and only the peer's sleep depends on the applied index.
+    /// Whether a [`Completion::Applied`](crate::Completion::Applied) without changes may wait for the peer's next
+    /// input. This saves a round for each write (Q6). True only if a tick will come, and only the peer's sleep depends
+    /// on the applied index.
     pub fn can_defer_applied(&self) -> bool {
         let is_settled = |leader: &Leader| leader.lease.has_read_lease() && !leader.is_changing();
         matches!(self.sleep.pace(), Pace::Idle | Pace::Awake)
@@ -100,7 +101,8 @@ impl Region {
             self.trust_fortifications();
         }
         if is_quiet || self.lease.fortification().is_some() {
-            // A follower must not campaign (P5). A leader's next check for a quorum must not come before the first answers.
+            // A follower must not campaign (P5). A leader's next check for a quorum must not come before the first
+            // answers.
             self.core.raft_mut().election_elapsed = 0;
         } else if !self.election.is_replaying(&self.core) && self.may_campaign() {
             if self.lease.may_have_forgotten(&self.core) && self.leader.is_none() {

@@ -13,14 +13,15 @@
 //! 4. Learners that must go are removed.
 //!
 //! A leader that will no longer vote first transfers the leadership, and its successor gets the request. The leader
-//! takes no step after which a quorum would need voters that do not answer: a majority of the remaining voters must answer
-//! a `roll_call` right before step 3. The end of a joint configuration needs no call, because both halves commit it.
+//! takes no step after which a quorum would need voters that do not answer: a majority of the remaining voters must
+//! answer a `roll_call` right before step 3. The end of a joint configuration needs no call, because both halves commit
+//! it.
 //!
-//! The leader ends a joint configuration by itself, and so does every later leader that finds one. There is one exception:
-//! a coordinator that sends each operator step separately ([`joint_ticks`](crate::RegionConfig::joint_ticks)). It
-//! transfers the leadership to a new member during the joint configuration, and then asks for its end. The leader waits
-//! so many ticks for that request. The members may have different settings: a leader that does not wait ends the
-//! configuration early, which does no harm.
+//! The leader ends a joint configuration by itself, and so does every later leader that finds one. There is one
+//! exception: a coordinator that sends each operator step separately
+//! ([`joint_ticks`](crate::RegionConfig::joint_ticks)). It transfers the leadership to a new member during the joint
+//! configuration, and then asks for its end. The leader waits so many ticks for that request. The members may have
+//! different settings: a leader that does not wait ends the configuration early, which does no harm.
 
 use prost::Message as _;
 use proto::log::ChangeMembers;
@@ -43,7 +44,8 @@ pub(super) struct Change {
     /// The wanted result.
     wanted: Vec<MemberChange>,
     responder: MembersResponder,
-    /// Learners that the change has added. No quorum depends on them yet, so they are removed if the change is given up.
+    /// Learners that the change has added. No quorum depends on them yet, so they are removed if the change is given
+    /// up.
     added: Vec<MemberChange>,
     /// Whether the change is done once the region is in a joint configuration.
     ends_in_joint: bool,
@@ -52,7 +54,8 @@ pub(super) struct Change {
     /// The sum of the learners' matched indexes when it last grew, and the ticks without progress since.
     caught_up_to: u64,
     idle_ticks: u32,
-    /// The ticks since then in which a snapshot was on its way to a healthy learner. They count as idle if another snapshot is needed.
+    /// The ticks since then in which a snapshot was on its way to a healthy learner. They count as idle if another
+    /// snapshot is needed.
     snapshot_ticks: u32,
     /// Why the change is rolled back, if it is.
     refusal: Option<String>,
@@ -89,7 +92,8 @@ impl LeaderMembers {
         });
     }
 
-    /// In a joint configuration: answers a change that ends there, and returns whether the leader must end the configuration now.
+    /// In a joint configuration: answers a change that ends there, and returns whether the leader must end the
+    /// configuration now.
     pub(crate) fn settle_joint(&mut self, core: &Core, effects: &mut Vec<Effect>) -> bool {
         match &self.change {
             Some(change) if change.ends_in_joint => {
@@ -124,8 +128,8 @@ impl LeaderMembers {
         None
     }
 
-    /// Returns a step as soon as the voters that it needs have answered the roll call. If they do not, returns the first
-    /// step of the rollback.
+    /// Returns a step as soon as the voters that it needs have answered the roll call. If they do not, returns the
+    /// first step of the rollback.
     fn check_step(
         &mut self,
         core: &mut Core,
@@ -193,7 +197,8 @@ impl LeaderMembers {
         }
     }
 
-    /// Counts the ticks without progress of learners that will vote. Returns the reason for a rollback once there are too many.
+    /// Counts the ticks without progress of learners that will vote. Returns the reason for a rollback once there are
+    /// too many.
     pub(crate) fn tick_learners(&mut self, core: &Core, health: &Health, log: &LeaderLog) -> Option<String> {
         let change = self.change.as_mut()?;
         let step = next_step(core.descriptor(), &change.wanted, |peer| has_caught_up(core, health, peer));
@@ -239,7 +244,8 @@ pub(crate) fn successor_for(
     Ok(successor)
 }
 
-/// Whether these changes are done once the region is in a joint configuration, because the coordinator sends the next step.
+/// Whether these changes are done once the region is in a joint configuration, because the coordinator sends the next
+/// step.
 fn ends_in_joint(core: &Core, wanted: &[MemberChange]) -> bool {
     let removes = wanted.iter().any(|change| change.kind == MemberChangeKind::Remove);
     if core.config().joint_ticks == 0 || removes || core.descriptor().is_joint() {
@@ -308,7 +314,8 @@ pub(crate) fn propose_changes(core: &mut Core, changes: &[MemberChange]) -> Resu
     Ok(Some(index))
 }
 
-/// The changes as raft reads them. One change is simple, several are joint, and an empty list ends a joint configuration.
+/// The changes as raft reads them. One change is simple, several are joint, and an empty list ends a joint
+/// configuration.
 pub(crate) fn conf_change(changes: &[MemberChange]) -> ConfChangeV2 {
     let single = |change: &MemberChange| {
         let mut single = ConfChangeSingle { node_id: change.peer.0, ..ConfChangeSingle::default() };

@@ -29,7 +29,8 @@ impl Contacts {
         }
     }
 
-    /// Remembers a peer that an answer has named. Returns whether to ask it: once until [`Self::forget_answers`], within a bound.
+    /// Remembers a peer that an answer has named. Returns whether to ask it: once until [`Self::forget_answers`],
+    /// within a bound.
     pub(super) fn add_named(&mut self, peer: Peer) -> bool {
         self.add(peer);
         if self.named.len() == MAX_NAMED {

@@ -28,12 +28,13 @@ use crate::core::Core;
 pub(crate) struct Members {
     /// Peers that are not in the descriptor, and whose messages have a newer epoch.
     contacts: Contacts,
-    /// A conf_ver by which a peer without a descriptor had been added, and perhaps removed again; zero if none is known.
+    /// A conf_ver by which a peer without a descriptor had been added, and perhaps removed again; zero if none is
+    /// known.
     added_by: u64,
     /// Ticks since the last message of a leader.
     leaderless_ticks: u32,
-    /// Whether the membership is in doubt since then: another region claims the peer's keys, its leader's store does not
-    /// know it as a member, or it has given up its own leadership.
+    /// Whether the membership is in doubt since then: another region claims the peer's keys, its leader's store does
+    /// not know it as a member, or it has given up its own leadership.
     is_contested: bool,
     /// Why the peer must end, if it must.
     end_reason: Option<EndReason>,

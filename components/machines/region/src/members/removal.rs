@@ -35,7 +35,8 @@ const LEADERLESS_TIMEOUTS: u32 = 10;
 pub(crate) enum EndReason {
     /// The peer is no member any more. These regions have ended in its own.
     Removed(Vec<EndedRegion>),
-    /// The region has ended in another one. The descriptor has the region's keys, and is there if clients may be sent to it.
+    /// The region has ended in another one. The descriptor has the region's keys, and is there if clients may be sent
+    /// to it.
     Merged(RegionId, Option<Arc<RegionDescriptor>>),
 }
 
@@ -123,7 +124,8 @@ impl Members {
         if core.is_removed() {
             return conf_ver >= ours;
         }
-        // A message gets its epoch when it leaves. So the last message to this peer may carry the conf_ver of its removal.
+        // A message gets its epoch when it leaves. So the last message to this peer may carry the conf_ver of its
+        // removal.
         (ours > 0 || self.added_by > 0) && conf_ver > ours && conf_ver >= self.added_by
     }
 
@@ -141,8 +143,8 @@ impl Members {
         self.is_contested
     }
 
-    /// Another region claims this peer's keys. The peer asks the claimant's store too: that store may know that this region has
-    /// ended, while all members that the peer knows had left before.
+    /// Another region claims this peer's keys. The peer asks the claimant's store too: that store may know that this
+    /// region has ended, while all members that the peer knows had left before.
     pub(crate) fn on_contested(&mut self, core: &Core, by: Peer) {
         self.contest();
         if core.descriptor().peer_on(by.store_id).is_none() {
@@ -150,7 +152,8 @@ impl Members {
         }
     }
 
-    /// Learns members from another peer or the coordinator. A peer that still has no leader asks those that it did not know.
+    /// Learns members from another peer or the coordinator. A peer that still has no leader asks those that it did not
+    /// know.
     pub(crate) fn on_members(
         &mut self,
         core: &Core,
@@ -167,7 +170,8 @@ impl Members {
             if member.id == core.peer().id || self.address(core, leader, member.id).is_some() {
                 continue;
             }
-            // Full contacts forget a member at once. Each answer would then bring new questions, without a pause or an end.
+            // Full contacts forget a member at once. Each answer would then bring new questions, without a pause or an
+            // end.
             let is_new = self.contacts.add_named(*member);
             if is_new {
                 core.send_note(*member, Note::WhoAreMembers, effects);
@@ -175,7 +179,8 @@ impl Members {
         }
     }
 
-    /// If a message is for a later peer of the region on this store, this peer was probably removed, and asks the sender.
+    /// If a message is for a later peer of the region on this store, this peer was probably removed, and asks the
+    /// sender.
     pub(crate) fn ask_if_replaced(&mut self, core: &Core, message: &RegionMessage, effects: &mut Vec<Effect>) {
         let peer = core.peer();
         let own = message.region == core.region() && message.to.store_id == peer.store_id;

@@ -26,8 +26,8 @@ pub(crate) fn is_sound_source(core: &Core, FrozenRegion { descriptor, freeze, la
 }
 
 impl Range {
-    /// What this peer knows against a merge. The evidence is only for a peer of the neighbour that lives on this store: a merge
-    /// that this peer had applied, or had found in the list of a snapshot, would have ended that peer.
+    /// What this peer knows against a merge. The evidence is only for a peer of the neighbour that lives on this store:
+    /// a merge that this peer had applied, or had found in the list of a snapshot, would have ended that peer.
     pub(crate) fn evidence_against(
         &self,
         core: &Core,

@@ -13,7 +13,8 @@ pub(super) enum GuardState {
     Complete(Arc<EndFlag>),
     /// A change of the range at this index is on its way through apply. Reads wait until it is adopted.
     Splitting(LogIndex),
-    /// The region ends in its neighbour, unless it thaws. A split after the thaw may be on its way already, at this index.
+    /// The region ends in its neighbour, unless it thaws. A split after the thaw may be on its way already, at this
+    /// index.
     Frozen(Option<LogIndex>),
     /// This machine serves no more reads.
     Over,

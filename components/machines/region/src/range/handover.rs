@@ -9,8 +9,8 @@ use crate::core::Core;
 /// Election timeouts for which a change waits for the layer.
 const WAIT_TIMEOUTS: u32 = 1;
 
-/// Election timeouts without a change on its way, after which the layer may use its memory again. A change that the leader tries at
-/// each tick must find the handover done, and must not begin another one.
+/// Election timeouts without a change on its way, after which the layer may use its memory again. A change that the
+/// leader tries at each tick must find the handover done, and must not begin another one.
 const IDLE_TIMEOUTS: u32 = 1;
 
 /// The planned end of a tenure. While it is planned, the layer keeps no further change only in its memory.
@@ -83,7 +83,8 @@ impl Handover {
         }
     }
 
-    /// Ticks passed without a change on its way. After enough of them the end is no longer planned, and the handover is over.
+    /// Ticks passed without a change on its way. After enough of them the end is no longer planned, and the handover is
+    /// over.
     pub(crate) fn pass_idle(mut self, core: &Core, ticks: u32) -> Option<Self> {
         let Phase::Done { idle_ticks } = &mut self.phase else { return Some(self) };
         *idle_ticks += ticks;

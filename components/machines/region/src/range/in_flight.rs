@@ -59,8 +59,8 @@ impl LeaderRange {
         self.in_flight.is_some()
     }
 
-    /// Checks that the leader may propose a change of the epoch now. It must first apply an entry of its own term, because
-    /// commands of earlier terms could still change the region.
+    /// Checks that the leader may propose a change of the epoch now. It must first apply an entry of its own term,
+    /// because commands of earlier terms could still change the region.
     pub(crate) fn check_free(&self, core: &Core, range: &Range) -> Result<(), RequestError> {
         let busy = |reason| Err(RequestError::ServerIsBusy { reason });
         if core.has_transferee() {

@@ -5,14 +5,16 @@
 //! the leader freezes the region only while every member, learners included, has the whole log on disk. Writes wait in
 //! the leader until the logs are equal, because in a busy region they would never be equal otherwise.
 //!
-//! At every tick each member of the frozen region asks the neighbour's peer on its own store. Both regions have their members on
-//! the same stores, so usually one of them asks the neighbour's leader. If no decision comes, the neighbour's followers pass the
-//! request on: the two majorities share a store. Clients wait in the meantime, at most for one election timeout.
+//! At every tick each member of the frozen region asks the neighbour's peer on its own store. Both regions have their
+//! members on the same stores, so usually one of them asks the neighbour's leader. If no decision comes, the
+//! neighbour's followers pass the request on: the two majorities share a store. Clients wait in the meantime, at most
+//! for one election timeout.
 //!
-//! The region thaws when one store has a proof that the neighbour will never absorb it. A store may lack the proof, because it
-//! has skipped a part of the neighbour's log. Then the region thaws when the stores of all voters say that the neighbour went on
-//! without the merge there. That is a proof too. After a merge, the first voter with the neighbour's next change of epoch on disk
-//! also has the merge's commit there, so its store cannot skip the merge (D10). And until that change every list names the region.
+//! The region thaws when one store has a proof that the neighbour will never absorb it. A store may lack the proof,
+//! because it has skipped a part of the neighbour's log. Then the region thaws when the stores of all voters say that
+//! the neighbour went on without the merge there. That is a proof too. After a merge, the first voter with the
+//! neighbour's next change of epoch on disk also has the merge's commit there, so its store cannot skip the merge
+//! (D10). And until that change every list names the region.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +32,8 @@ use crate::core::Core;
 /// How long writes wait for equal logs, in tenths of the election timeout.
 const PENDING_TENTHS: u32 = 2;
 
-/// Election timeouts after which the request goes through the neighbour's followers too. Until then an election in either
-/// region explains the wait.
+/// Election timeouts after which the request goes through the neighbour's followers too. Until then an election in
+/// either region explains the wait.
 const OVERDUE_TIMEOUTS: u32 = 5;
 
 /// Election timeouts between two warnings that a region is still frozen.
@@ -210,8 +212,8 @@ impl Range {
         frozen.ticks == core.config().election_ticks
     }
 
-    /// Asks the neighbour's peer on this store to absorb the region. Only a peer that has applied the freeze asks: before
-    /// that, the region could still continue without the freeze (D13).
+    /// Asks the neighbour's peer on this store to absorb the region. Only a peer that has applied the freeze asks:
+    /// before that, the region could still continue without the freeze (D13).
     pub(crate) fn ask_target(&self, core: &Core, effects: &mut Vec<Effect>) {
         if let Some(Frozen { freeze, ticks, .. }) = self.frozen {
             let source = (**core.descriptor()).clone();
@@ -224,7 +226,8 @@ impl Range {
         }
     }
 
-    /// Tells the leader what this store knows against the merge. The leader's own store may have no peer of the neighbour.
+    /// Tells the leader what this store knows against the merge. The leader's own store may have no peer of the
+    /// neighbour.
     pub(crate) fn tell_decline(&self, core: &Core, effects: &mut Vec<Effect>) {
         if let Some(frozen) = &self.frozen
             && let Some(leader) = core.known_leader().filter(|leader| leader.id != core.peer().id)

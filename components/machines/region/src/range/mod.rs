@@ -1,9 +1,9 @@
 //! The region's range and epoch: splits, both sides of a merge, and the guard under which readers read.
 //!
 //! Invariants:
-//! - A leader has at most one command in flight that changes the epoch (D12). While a command changes the version, users'
-//!   writes wait in the leader, because apply would refuse a write after it. Afterwards the waiting writes get the answer
-//!   `EpochNotMatch`, with the regions that have the range now.
+//! - A leader has at most one command in flight that changes the epoch (D12). While a command changes the version,
+//!   users' writes wait in the leader, because apply would refuse a write after it. Afterwards the waiting writes get
+//!   the answer `EpochNotMatch`, with the regions that have the range now.
 //! - A range guard ends before the event that makes it untrue (V2). A frozen region has no guard.
 
 mod absorb;
@@ -83,8 +83,8 @@ impl Range {
 
     /// Begins a tenure, if the peer has none and may have one (T1).
     pub(crate) fn begin_tenure(&mut self, core: &Core) {
-        // An entry of the leader's own term stands behind all writes of earlier leaders. A change of the range ends the guard, and no
-        // write enters the log behind such a change.
+        // An entry of the leader's own term stands behind all writes of earlier leaders. A change of the range ends the
+        // guard, and no write enters the log behind such a change.
         if self.tenure.as_ref().is_none_or(Tenure::has_ended) && core.leads() && core.raft().apply_to_current_term() {
             self.tenure = self.guard(core).map(|guard| Tenure::new(guard, core.term()));
         }

@@ -24,7 +24,8 @@ impl Recovery {
         self.is_recovery_fenced
     }
 
-    /// Whether the peer takes an input. A recovery-fenced peer only applies its log, and lets a target on its store absorb it.
+    /// Whether the peer takes an input. A recovery-fenced peer only applies its log, and lets a target on its store
+    /// absorb it.
     pub(crate) fn admits(&self, input: &Input) -> bool {
         use RangeInput::{Drained, Quarantine, SourceGone, Yield};
         !self.is_recovery_fenced
@@ -52,8 +53,9 @@ impl Recovery {
         self.stranded_ticks.is_some()
     }
 
-    /// One tick passed. A stranded peer asks for a snapshot of its whole log. Raft acknowledges nothing meanwhile, and the leader
-    /// may need an acknowledgement to get so far. So the peer takes turns, until its log is committed in the leader's term.
+    /// One tick passed. A stranded peer asks for a snapshot of its whole log. Raft acknowledges nothing meanwhile, and
+    /// the leader may need an acknowledgement to get so far. So the peer takes turns, until its log is committed in the
+    /// leader's term.
     pub(crate) fn tick(&mut self, core: &mut Core) {
         let Some(ticks) = &mut self.stranded_ticks else { return };
         *ticks = ticks.wrapping_add(1);

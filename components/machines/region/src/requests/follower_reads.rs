@@ -1,8 +1,9 @@
 //! Linearizable reads at a follower (V6).
 //!
-//! The follower asks its leader for an index, once for all reads of a round. The leader treats the question like a read of
-//! its own, and answers with its applied index at the moment when it would read. The follower applies up to that index,
-//! and then reads its own data. No member is ahead of its leader (D17), so a later read at the leader sees no older data.
+//! The follower asks its leader for an index, once for all reads of a round. The leader treats the question like a read
+//! of its own, and answers with its applied index at the moment when it would read. The follower applies up to that
+//! index, and then reads its own data. No member is ahead of its leader (D17), so a later read at the leader sees no
+//! older data.
 
 use std::collections::VecDeque;
 

@@ -3,7 +3,8 @@
 //! Invariants:
 //! - A responder is in one queue at a time, and leaves the machine exactly once.
 //! - All queues together hold at most `max_waiting_requests`.
-//! - A read is granted only under a range guard, and after everything is applied that was committed when it was confirmed (V1).
+//! - A read is granted only under a range guard, and after everything is applied that was committed when it was
+//!   confirmed (V1).
 
 mod follower_reads;
 mod proposals;
@@ -88,7 +89,8 @@ impl Requests {
         *self = Self::default();
     }
 
-    /// The machine ends. Refuses the reads. Dropping a write's responder answers *unknown*: the members may still commit the write.
+    /// The machine ends. Refuses the reads. Dropping a write's responder answers *unknown*: the members may still
+    /// commit the write.
     pub(crate) fn abandon(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
         let Self { confirmed, follower_reads, .. } = std::mem::take(self);
         refuse_reads(confirmed.into_responders().chain(follower_reads.into_responders()), error, effects);

@@ -16,8 +16,8 @@ const BATCH_OVERHEAD_BYTES: u64 = 24;
 /// Most bytes that a command takes in an `EntryBatch` beside itself: a tag and a length.
 const COMMAND_OVERHEAD_BYTES: u64 = 6;
 
-/// Election timeouts without a leadership or a decision after which clients hear that the outcome of their writes is unknown: with
-/// the default timeout 15 seconds, far longer than an election takes.
+/// Election timeouts without a leadership or a decision after which clients hear that the outcome of their writes is
+/// unknown: with the default timeout 15 seconds, far longer than an election takes.
 const UNDECIDED_TIMEOUTS: u32 = 30;
 
 #[derive(Debug)]
@@ -49,7 +49,8 @@ impl Gathered {
         self.commands.push(GatheredCommand { proposal, bytes });
     }
 
-    /// Refuses the writes whose tenure has ended while they waited, for example behind a split that apply has refused (T2).
+    /// Refuses the writes whose tenure has ended while they waited, for example behind a split that apply has refused
+    /// (T2).
     fn refuse_unbound(&mut self, core: &Core, effects: &mut Vec<Effect>) {
         let is_unbound =
             |gathered: &mut GatheredCommand| gathered.proposal.tenure.as_ref().is_some_and(Tenure::has_ended);

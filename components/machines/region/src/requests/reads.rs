@@ -30,8 +30,8 @@ fn context(term: Term, number: u64) -> Vec<u8> {
 /// A read that waits in the machine.
 #[derive(Debug)]
 pub(super) enum WaitingRead {
-    /// A client's read, and the version of the region that it was asked for: a read that meets a split must not be answered
-    /// with what the parent kept.
+    /// A client's read, and the version of the region that it was asked for: a read that meets a split must not be
+    /// answered with what the parent kept.
     Client { responder: GrantResponder, version: u64 },
     /// A follower's question for an index. The question gets no refusal: the follower gives up by itself.
     Member { peer: Peer, number: u64 },
@@ -79,7 +79,8 @@ impl UnconfirmedReads {
         self.queued.push(read);
     }
 
-    /// Makes a question of the queued reads, if there are any and fewer than `most` questions are open. Gives its context.
+    /// Makes a question of the queued reads, if there are any and fewer than `most` questions are open. Gives its
+    /// context.
     fn ask(&mut self, term: Term, most: usize) -> Option<Vec<u8>> {
         if self.queued.is_empty() || self.asked.len() >= most {
             return None;
@@ -151,8 +152,8 @@ impl LeaderRequests {
     }
 
     /// Asks the members to confirm the leadership for the queued reads. Raft drops the question while the leader has
-    /// committed nothing in its term, so the reads stay queued until then. A lost question or answer needs nothing here:
-    /// each of raft's heartbeats repeats the newest question, and its answer stands for all before it.
+    /// committed nothing in its term, so the reads stay queued until then. A lost question or answer needs nothing
+    /// here: each of raft's heartbeats repeats the newest question, and its answer stands for all before it.
     pub(crate) fn ask_quorum(&mut self, core: &mut Core) {
         if self.reads.queued.is_empty() || !core.raft().commit_to_current_term() {
             return;
@@ -203,8 +204,9 @@ impl Requests {
         }
     }
 
-    /// Grants the confirmed reads that are applied far enough, unless the region's range has changed meanwhile. While a split
-    /// is on its way through apply, or the region is frozen, they wait: the outcome says which region has their keys.
+    /// Grants the confirmed reads that are applied far enough, unless the region's range has changed meanwhile. While a
+    /// split is on its way through apply, or the region is frozen, they wait: the outcome says which region has their
+    /// keys.
     pub(crate) fn grant_reads(&mut self, core: &Core, range: &Range, effects: &mut Vec<Effect>) {
         if self.confirmed.count() == 0 || range.suspends_reads() {
             return;

@@ -27,8 +27,8 @@ pub(super) struct Settled {
 /// entry of an older term at the same or a later index can never be committed any more, and one at an earlier index
 /// would have been seen before.
 ///
-/// Without a quorum that may take for ever. Then "unknown" is the answer in the end: responders hold memory and capacity that other
-/// regions need.
+/// Without a quorum that may take for ever. Then "unknown" is the answer in the end: responders hold memory and
+/// capacity that other regions need.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     /// Ordered by term, then index.

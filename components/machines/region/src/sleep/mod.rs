@@ -1,10 +1,11 @@
 //! The timers behind a peer's [`Pace`] (Q1, Q2, Q5). `machine/ticks.rs` has the list of reasons to stay awake.
 //!
-//! Liveness heartbeats between stores tell a follower that its leader lives, and a leader that its members live. So raft's
-//! heartbeats are needed only to bring a member up to date, and ticks only while something waits. Members do not agree on
-//! sleep: each peer decides for itself, and a sleeping peer takes every input as usual.
+//! Liveness heartbeats between stores tell a follower that its leader lives, and a leader that its members live. So
+//! raft's heartbeats are needed only to bring a member up to date, and ticks only while something waits. Members do not
+//! agree on sleep: each peer decides for itself, and a sleeping peer takes every input as usual.
 //!
-//! Invariant: only a tick makes the pace slower, and a peer falls asleep only after an election timeout without an entry.
+//! Invariant: only a tick makes the pace slower, and a peer falls asleep only after an election timeout without an
+//! entry.
 
 use engine::DiskUsage;
 use types::LogIndex;
@@ -112,7 +113,8 @@ impl Sleep {
         self.told_disk = core.disk_usage();
     }
 
-    /// Whether a follower needs a heartbeat: to learn the commit of old entries, or to answer with the state of its disk.
+    /// Whether a follower needs a heartbeat: to learn the commit of old entries, or to answer with the state of its
+    /// disk.
     pub(crate) fn needs_heartbeat(&self, core: &Core) -> bool {
         let lacks_commit = core.committed() < core.last_index() && self.idle_ticks / 2 >= core.config().election_ticks;
         lacks_commit || self.told_disk != core.disk_usage()

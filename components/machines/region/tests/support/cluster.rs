@@ -33,7 +33,8 @@ pub enum Answer {
 /// Every answer of every client, in order.
 pub type Answers = Arc<Mutex<Vec<(String, Answer)>>>;
 
-/// The members of a region, and of those that it is split into, and everything between them. Members go by their peer ids.
+/// The members of a region, and of those that it is split into, and everything between them. Members go by their peer
+/// ids.
 pub struct Cluster {
     pub config: RegionConfig,
     pub members: BTreeMap<u64, Member>,

@@ -1,4 +1,5 @@
-//! One member of a region: its machine, its log, and its state machine, which is the crate `apply` on an engine in memory.
+//! One member of a region: its machine, its log, and its state machine, which is the crate `apply` on an engine in
+//! memory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -150,8 +151,8 @@ impl Member {
         (self.is_initialized() && !self.applier.is_removed()).then_some(&self.applier.descriptor.range)
     }
 
-    /// A split makes the region here, of what the parent's state machine holds; a peer that a message had made keeps what it
-    /// promised (D11).
+    /// A split makes the region here, of what the parent's state machine holds; a peer that a message had made keeps
+    /// what it promised (D11).
     pub fn take_over(&mut self, descriptor: RegionDescriptor, pairs: Vec<(Bytes, Bytes)>) {
         let promised = self.hard_state();
         let hard_state = if promised.term > HardState::BORN.term { promised } else { HardState::BORN };

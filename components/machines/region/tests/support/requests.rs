@@ -106,8 +106,8 @@ impl Cluster {
         Input::Request(Request::TransferWhenCaughtUp { to: PeerId(to), responder: self.note(name, |()| Answer::Done) })
     }
 
-    /// An operator's split of a region at keys, as this member knows the region. A new region's peers are numbered by the
-    /// region and their place: those of region 2 are 21, 22 and so on.
+    /// An operator's split of a region at keys, as this member knows the region. A new region's peers are numbered by
+    /// the region and their place: those of region 2 are 21, 22 and so on.
     pub fn split(&self, region: &RegionDescriptor, cuts: &[(&str, u64)], right_derive: bool, name: &str) -> Input {
         let new = |(key, id): &(&str, u64)| NewRegion {
             key: key.as_bytes().to_vec().into(),
@@ -121,7 +121,8 @@ impl Cluster {
         Input::Request(Request::Split(Box::new(SplitRequest { epoch: region.epoch, plan, responder })))
     }
 
-    /// An order to end a region in its neighbour on the right: region 9, with the members 91, 92 and so on of the same stores.
+    /// An order to end a region in its neighbour on the right: region 9, with the members 91, 92 and so on of the same
+    /// stores.
     pub fn merge(&self, region: &RegionDescriptor, name: &str) -> Input {
         let peers = region.peers.iter().map(|peer| Peer { id: PeerId(90 + peer.store_id.0), ..*peer }).collect();
         let (range, epoch) = (KeyRange { start: region.range.end.clone(), end: "".into() }, RegionEpoch::INITIAL);

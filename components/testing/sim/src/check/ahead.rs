@@ -12,7 +12,8 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "ahead";
 
-/// Compares what members apply with what their leader has applied, once the leader has applied an entry of its own term.
+/// Compares what members apply with what their leader has applied, once the leader has applied an entry of its own
+/// term.
 #[derive(Debug, Default)]
 pub struct Ahead {
     /// The newest term of each region that any store has reported, and the store that leads in it.

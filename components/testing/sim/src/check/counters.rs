@@ -12,8 +12,8 @@ use crate::history::{Action, Operation, Outcome, Shown};
 
 /// Checks one counter.
 ///
-/// The final number is at least the count of acknowledged increments, and at most this count plus the increments of unknown
-/// outcome. No number is reached twice, and no read finds less than an earlier one.
+/// The final number is at least the count of acknowledged increments, and at most this count plus the increments of
+/// unknown outcome. No number is reached twice, and no read finds less than an earlier one.
 ///
 /// # Errors
 /// What is wrong, a line for each finding.

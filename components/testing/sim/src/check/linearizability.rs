@@ -6,7 +6,8 @@
 //! ([`search`]). It gives up only where dozens of operations are under way at once, and says so.
 //!
 //! How outcomes count: a refused operation must not have been seen; a read of unknown outcome says nothing; a write of
-//! unknown outcome took effect if a read saw it. Otherwise it is left out, because it may come after all other operations.
+//! unknown outcome took effect if a read saw it. Otherwise it is left out, because it may come after all other
+//! operations.
 
 pub mod clusters;
 pub mod search;

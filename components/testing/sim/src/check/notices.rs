@@ -1,4 +1,5 @@
-//! The checker `notices`: a copy that notices feed never goes back, and equals the data when the writes have ended (W17).
+//! The checker `notices`: a copy that notices feed never goes back, and equals the data when the writes have ended
+//! (W17).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! The coordinator's part of the checker `answers`: timestamps, ids and safe points are linearizable, whichever process gives them
-//! (C5), and timestamps stay near the true time (C13).
+//! The coordinator's part of the checker `answers`: timestamps, ids and safe points are linearizable, whichever process
+//! gives them (C5), and timestamps stay near the true time (C13).
 //!
-//! A request counts from its arrival at the coordinator's process, and an answer from the moment at which the process gives it. So
-//! the checker sees more than clients can, also the answers that the network loses.
+//! A request counts from its arrival at the coordinator's process, and an answer from the moment at which the process
+//! gives it. So the checker sees more than clients can, also the answers that the network loses.
 
 use std::time::Duration;
 

@@ -41,7 +41,8 @@ impl Owners {
         sign: &str,
         ledger: &Ledger,
     ) -> Result<(), Violation> {
-        // Failed stores that are a quorum by themselves serve until they hear of their bans. `disaster` bounds that time.
+        // Failed stores that are a quorum by themselves serve until they hear of their bans. `disaster` bounds that
+        // time.
         let is_absent = |other| other != store && !self.returned.contains(&other);
         let is_alone = ledger.is_given_up(store) && keeps_majority(region, &is_absent);
         ensure(NAME, is_alone || !self.taken.cover(region), || {

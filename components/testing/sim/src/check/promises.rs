@@ -114,8 +114,8 @@ fn is_ahead_of_its_term(message: &RegionMessage) -> bool {
     }
 }
 
-/// Whether the region's first state is durable for the peer, although its log has no entry: by its parent's log (D7), or by the
-/// store's first start (D14).
+/// Whether the region's first state is durable for the peer, although its log has no entry: by its parent's log (D7),
+/// or by the store's first start (D14).
 fn has_first_state(log: &LogAccount) -> bool {
     log.lifecycle.is_some_and(|lifecycle| matches!(lifecycle.birth, Birth::Split { .. } | Birth::Bootstrap))
 }

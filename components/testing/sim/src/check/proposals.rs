@@ -12,8 +12,8 @@ use crate::observation::{Event, Observation};
 
 pub(crate) const NAME: &str = "proposals";
 
-/// How long a request may wait in a healthy cluster. The coordinator never stops asking, so one may be on its way when a
-/// run ends.
+/// How long a request may wait in a healthy cluster. The coordinator never stops asking, so one may be on its way when
+/// a run ends.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// A request that waits.

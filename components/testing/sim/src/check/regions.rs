@@ -151,9 +151,9 @@ fn has_caught_up(store: StoreId, region: RegionId, ledger: &Ledger) -> bool {
     ledger.state(store, region).map(|state| state.apply_state.applied) == frontier
 }
 
-/// Whether a region still has any key of a range in what its store has applied. Between that and the moment at which the store
-/// shows it lies a write of the log, which may take its time; apply refuses what comes meanwhile. Several splits that were
-/// applied at once are shown one after the other.
+/// Whether a region still has any key of a range in what its store has applied. Between that and the moment at which
+/// the store shows it lies a write of the log, which may take its time; apply refuses what comes meanwhile. Several
+/// splits that were applied at once are shown one after the other.
 fn holds(store: StoreId, region: RegionId, range: &KeyRange, ledger: &Ledger) -> bool {
     ledger.state(store, region).is_some_and(|state| state.descriptor.range.overlaps(range))
 }

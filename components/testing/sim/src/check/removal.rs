@@ -18,7 +18,8 @@ pub struct Removal {
     at_start: BTreeMap<(StoreId, RegionId), LogIndex>,
     /// The peer of each region on each store, as written to the log engines.
     peers: BTreeMap<(StoreId, RegionId), PeerId>,
-    /// The peers that were recovery-fenced when their records left S. A recovery ends them, although their regions may count on them (U9).
+    /// The peers that were recovery-fenced when their records left S. A recovery ends them, although their regions may
+    /// count on them (U9).
     recovery_fenced: BTreeSet<PeerId>,
 }
 

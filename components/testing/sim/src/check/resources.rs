@@ -51,8 +51,8 @@ impl Resources {
         let capacity = regions * (self.config.mailbox_capacity + most_under_way(&self.config));
         let queued = load.queued;
         ensure(NAME, queued <= capacity, || format!("store {store} has {queued} messages in queues for {capacity}"))?;
-        // Beyond its bound a cache holds only what is not durable yet, which is bounded by what a leader may propose and
-        // a follower may be sent.
+        // Beyond its bound a cache holds only what is not durable yet, which is bounded by what a leader may propose
+        // and a follower may be sent.
         let config = &self.config.region;
         let on_its_way = config.max_uncommitted_bytes + config.max_entry_bytes;
         let sent = config.max_inflight_messages as u64 * (config.max_message_bytes + config.max_entry_bytes);
@@ -62,8 +62,8 @@ impl Resources {
     }
 }
 
-/// Inputs that a mailbox takes beyond its capacity: the completions of a region's writes, the entries that it has handed to
-/// apply, and their completions. A region bounds its writes by number, its entries by bytes.
+/// Inputs that a mailbox takes beyond its capacity: the completions of a region's writes, the entries that it has
+/// handed to apply, and their completions. A region bounds its writes by number, its entries by bytes.
 fn most_under_way(config: &StoreConfig) -> usize {
     let handed_out = config.region.max_apply_bytes / SMALLEST_ENTRY_BYTES + 1;
     MOST_WRITES + 2 * handed_out as usize
@@ -89,7 +89,8 @@ impl Checker for Resources {
     }
 
     fn finish(&mut self, ledger: &Ledger) -> Result<(), Violation> {
-        // A leader that began with a snapshot has less of a log than its followers: theirs goes with its next compaction.
+        // A leader that began with a snapshot has less of a log than its followers: theirs goes with its next
+        // compaction.
         let mut compacted: BTreeMap<RegionId, LogIndex> = BTreeMap::new();
         for (_, account) in ledger.stores().filter(|(_, account)| account.is_open) {
             for (region, state) in account.state.regions() {

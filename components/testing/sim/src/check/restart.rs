@@ -17,8 +17,8 @@ const NAME: &str = "restart";
 #[derive(Debug, Default)]
 struct Life {
     ticks: u32,
-    /// The regions that were active before this start, and so may have forgotten a leader. Regions that were never active,
-    /// or are created in this run, have not.
+    /// The regions that were active before this start, and so may have forgotten a leader. Regions that were never
+    /// active, or are created in this run, have not.
     restrained: BTreeMap<RegionId, Option<PeerId>>,
 }
 

@@ -1,6 +1,8 @@
-//! A successor has each committed write that a survivor had in its data or its log, once, and no other data (U5, U6, U8).
+//! A successor has each committed write that a survivor had in its data or its log, once, and no other data (U5, U6,
+//! U8).
 //!
-//! The checker asks the ledger and no report. A survivor's replicas count from its first complete report under a recovery fence.
+//! The checker asks the ledger and no report. A survivor's replicas count from its first complete report under a
+//! recovery fence.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +35,8 @@ struct Holding {
 pub struct Salvage {
     /// What the survivors had when they reported under a recovery fence, by store and recovery fence.
     reported: BTreeMap<(StoreId, u64), Vec<Holding>>,
-    /// The newest recovery fence at the last loss of a store, or with its report. Its plan may clear keys that the lost store has won.
+    /// The newest recovery fence at the last loss of a store, or with its report. Its plan may clear keys that the lost
+    /// store has won.
     outdated: u64,
     has_successors: bool,
 }

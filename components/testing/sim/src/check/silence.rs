@@ -1,4 +1,5 @@
-//! A peer without state sends nothing: while its snapshot is applied, or while it waits for its parent's split (D8, D10).
+//! A peer without state sends nothing: while its snapshot is applied, or while it waits for its parent's split (D8,
+//! D10).
 
 use engine::Birth;
 use types::{RegionId, StoreId};

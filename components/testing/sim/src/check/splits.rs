@@ -1,4 +1,5 @@
-//! No disk drops a log with a committed split that this disk has not applied (D9, D10): the children's keys would go with it.
+//! No disk drops a log with a committed split that this disk has not applied (D9, D10): the children's keys would go
+//! with it.
 
 use std::collections::BTreeMap;
 
@@ -36,8 +37,8 @@ impl Log {
         left.find(|(index, term)| self.owes(**index, **term, told, truth)).map(|(index, _)| *index)
     }
 
-    /// Whether a split took effect while the peer was a member, and the peer could know of it: by its commit index, or because it
-    /// is one of the last, of which leaders tell.
+    /// Whether a split took effect while the peer was a member, and the peer could know of it: by its commit index, or
+    /// because it is one of the last, of which leaders tell.
     fn owes(&self, index: LogIndex, term: Term, told: usize, truth: &RegionTruth) -> bool {
         let Some(entry) = truth.committed(index).filter(|entry| entry.term == term) else { return false };
         let is_member = entry.descriptor.peer(self.peer).is_some();
@@ -84,8 +85,8 @@ impl Splits {
                     }
                 }
                 LogOp::Remove { region, .. } => {
-                    // The state engine holds nothing of a peer that is being removed. The check was made when its records
-                    // were deleted.
+                    // The state engine holds nothing of a peer that is being removed. The check was made when its
+                    // records were deleted.
                     let applied = ledger.state(store, *region).map(|state| state.apply_state.applied);
                     if let Some(applied) = applied {
                         self.check(store, *region, applied, ledger)?;

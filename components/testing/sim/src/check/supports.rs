@@ -1,5 +1,5 @@
-//! A fortified peer sends no vote and no campaign while its store's promise lasts, unless its leader has given up the lease
-//! (P1, P4 to P6).
+//! A fortified peer sends no vote and no campaign while its store's promise lasts, unless its leader has given up the
+//! lease (P1, P4 to P6).
 
 use std::collections::BTreeMap;
 

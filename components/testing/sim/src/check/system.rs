@@ -1,6 +1,7 @@
 //! At most one system region ever serves (C2, C3).
 //!
-//! A first voter elects itself, or is elected with the others. So the checker looks at births, which come before any answer.
+//! A first voter elects itself, or is elected with the others. So the checker looks at births, which come before any
+//! answer.
 
 use types::limits::INITIAL_LOG_INDEX;
 use types::{RegionDescriptor, StoreId};

@@ -1,7 +1,7 @@
 //! The workload's clients as programs at the members.
 //!
-//! A client sees the cluster as one region, whose leader is any member. That member runs the client's request as an operation
-//! of its node, which finds the real region, forwards the request to its leader, and retries it.
+//! A client sees the cluster as one region, whose leader is any member. That member runs the client's request as an
+//! operation of its node, which finds the real region, forwards the request to its leader, and retries it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +126,8 @@ async fn operate(
     }
 }
 
-/// Only `Undetermined` leaves the outcome open. The checkers of the history hold each other error to "it had no effect".
+/// Only `Undetermined` leaves the outcome open. The checkers of the history hold each other error to
+/// "it had no effect".
 fn for_client(error: Error) -> RequestError {
     match error {
         Error::Refused(error) => error,

@@ -1,4 +1,5 @@
-//! The clients of a cluster: raw ones in [`workload`], and transactional ones in `txn`. `at_members` runs their calls at embedded members.
+//! The clients of a cluster: raw ones in [`workload`], and transactional ones in `txn`. `at_members` runs their calls
+//! at embedded members.
 
 pub(crate) mod at_members;
 pub mod intercepted;

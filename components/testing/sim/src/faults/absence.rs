@@ -11,8 +11,8 @@ use crate::world::{World, Wrong};
 /// How many times longer than it should be a log may be for a moment: sizes are measured now and then.
 const TOLERANCE: u64 = 2;
 
-/// How many looks one after the other may find a log too long that still grows: a compaction waits for its tick, and for a
-/// quorum, and the bound of a new leader for the first measurement.
+/// How many looks one after the other may find a log too long that still grows: a compaction waits for its tick, and
+/// for a quorum, and the bound of a new leader for the first measurement.
 const MOST_LOOKS: u32 = 35;
 
 /// A region's log at the last looks.

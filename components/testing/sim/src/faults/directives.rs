@@ -1,7 +1,7 @@
 //! What people tell the coordinator: pauses, evictions, rules, and stores that leave (B7, B8).
 //!
-//! One directive is under way at a time, and is repeated until its answer is certain. The checker `directives` requires that the
-//! coordinator has exactly the acknowledged pauses, evictions and rules, also after each of its restarts.
+//! One directive is under way at a time, and is repeated until its answer is certain. The checker `directives` requires
+//! that the coordinator has exactly the acknowledged pauses, evictions and rules, also after each of its restarts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -202,7 +202,8 @@ impl Directives {
         }
     }
 
-    /// Takes the answer to the oldest directive. For a store that was told to stay, returns the store and whether it has left.
+    /// Takes the answer to the oldest directive. For a store that was told to stay, returns the store and whether it
+    /// has left.
     pub(crate) fn hear_answer(&mut self, world: &mut World) -> Option<(StoreId, bool)> {
         let (directive, outcome) = self.take_answer()?;
         world.recorder.tell(0, "directive", format!("{directive:?}: {outcome:?}"));
@@ -229,7 +230,8 @@ impl Directives {
         world.tell_operator(|coordinator| coordinator.request(directive.change(process, outcome)))
     }
 
-    /// People resume the schedulers, and remove the rules that the remaining stores cannot keep. Timed pauses end by themselves.
+    /// People resume the schedulers, and remove the rules that the remaining stores cannot keep. Timed pauses end by
+    /// themselves.
     pub(crate) fn repair(&mut self, world: &World) {
         if self.open().is_some() {
             return;

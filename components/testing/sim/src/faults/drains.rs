@@ -1,7 +1,8 @@
-//! Stores that are told to leave, and to stay if they are not gone by then; and a race for the evidence of a burial (C11).
+//! Stores that are told to leave, and to stay if they are not gone by then; and a race for the evidence of a burial
+//! (C11).
 //!
-//! In the race a region gets a voter on the empty newcomer, and the region's reports are lost. The newcomer dies and is told to
-//! leave. Only its own last heartbeat and the age of the region's report keep the coordinator from a burial.
+//! In the race a region gets a voter on the empty newcomer, and the region's reports are lost. The newcomer dies and is
+//! told to leave. Only its own last heartbeat and the age of the region's report keep the coordinator from a burial.
 
 use std::time::Duration;
 
@@ -54,7 +55,8 @@ impl Drains {
         self.burial_race.is_some()
     }
 
-    /// Tells a store to leave, and to stay after a while. One at a time, and only where another store can take its place.
+    /// Tells a store to leave, and to stay after a while. One at a time, and only where another store can take its
+    /// place.
     pub(super) fn drain(&mut self, world: &mut World, directives: &mut Directives, choice: u64, lasts: Duration) {
         let homes = world.homes();
         let is_free = world.draining.is_none() && self.burial_race.is_none() && directives.open().is_none();
@@ -95,7 +97,8 @@ impl Drains {
     pub(crate) fn end_drain(&mut self, world: &mut World, directives: &mut Directives, store: StoreId, has_left: bool) {
         let at = store.0 as usize - 1;
         world.nodes[at].has_left |= has_left;
-        // Membership lists keep no address of a removed store, so the store cannot be told of anything. It is turned off.
+        // Membership lists keep no address of a removed store, so the store cannot be told of anything. It is turned
+        // off.
         if has_left && world.hosting.is_on() {
             world.kill(at, false);
             world.nodes[at].loss = Some(Loss::Scrapped);
@@ -188,8 +191,8 @@ impl Drains {
     }
 }
 
-/// Whether the coordinator knows of every peer that a store has or may get. A direct move makes a voter without a report in
-/// between, which no operator does.
+/// Whether the coordinator knows of every peer that a store has or may get. A direct move makes a voter without a
+/// report in between, which no operator does.
 fn are_peers_reported(world: &World, store: StoreId) -> bool {
     let ledger = world.stores_watch.ledger();
     let mut regions = losses::possible_configurations(world);

@@ -21,8 +21,8 @@ pub(crate) enum HostingFault {
     Transfer { choice: u64 },
     /// A person moves a voter of the system region to another store.
     MoveVoter { choice: u64 },
-    /// The stores whose bits are set start again at other addresses: new ones, or those of each other. Stores of another cluster
-    /// may get the old ones.
+    /// The stores whose bits are set start again at other addresses: new ones, or those of each other. Stores of
+    /// another cluster may get the old ones.
     NewAddresses { nodes: u64, swaps: bool, to_strangers: bool },
     /// The time of day of one store is a year off.
     WrongClock { is_ahead: bool, lasts: Duration },
@@ -83,7 +83,8 @@ pub(crate) fn rest_tasks(world: &mut World, at: usize, lasts: Duration) {
 }
 
 fn move_stores(world: &mut World, nodes: u64, swaps: bool, to_strangers: bool) {
-    // A decision names the addresses of its voters, and a new store's address is its own only when the store has joined.
+    // A decision names the addresses of its voters, and a new store's address is its own only when the store has
+    // joined.
     let has_membership_list = |at: &usize| {
         let node = &world.nodes[*at];
         node.loss.is_none()

@@ -5,7 +5,8 @@
 //!
 //! Every region must keep a majority, also during changes of its members. So the store is first down for a while, until
 //! every leader knows that it cannot count on this store. Then the simulator checks each region's members, the
-//! changes of members that no quorum has committed yet, and the earlier members by which the other stores may still count.
+//! changes of members that no quorum has committed yet, and the earlier members by which the other stores may still
+//! count.
 
 use std::time::Duration;
 
@@ -82,8 +83,8 @@ fn lost_with(world: &World, at: usize) -> impl Fn(StoreId) -> bool {
 
 /// Whether every region also keeps a majority by the configurations to which a crash may bring it back.
 ///
-/// A store may apply a change of members, and crash before the commit is on its disk. The earlier members then elect the next leader,
-/// unless a remaining voter has the commit on disk.
+/// A store may apply a change of members, and crash before the commit is on its disk. The earlier members then elect
+/// the next leader, unless a remaining voter has the commit on disk.
 fn keeps_earlier_majorities(ledger: &Ledger, lost: &impl Fn(StoreId) -> bool) -> bool {
     ledger.living_regions().all(|(region, truth)| {
         let peers = truth.replay().descriptor.peers.iter();

@@ -1,7 +1,8 @@
 //! A member that misses the merges of its region, and is left to a snapshot (D13).
 //!
-//! A merge needs all members of the source, so a store that is away misses at most one merge. Here a store loses only the
-//! messages of the target, like a store with a full disk. Its peers of the sources stay level, and any number of them can end.
+//! A merge needs all members of the source, so a store that is away misses at most one merge. Here a store loses only
+//! the messages of the target, like a store with a full disk. Its peers of the sources stay level, and any number of
+//! them can end.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ pub(crate) struct Laggard {
     /// The region's version at the last look.
     version: u64,
     merges_left: usize,
-    /// Whether the last source splits first, while the store applies nothing. The store then applies that split for the snapshot.
+    /// Whether the last source splits first, while the store applies nothing. The store then applies that split for the
+    /// snapshot.
     splits: bool,
     /// The neighbour that was told to split, with its version before.
     split: Option<(RegionId, u64)>,

@@ -1,8 +1,9 @@
 //! Faults: how they are drawn from the seed, injected and ended.
 //!
-//! This file has the single faults, and `hosted` those of a hosted coordinator. `losses` takes stores for good. `moves` changes regions
-//! through `orders`. `races` with `missed_merges` and `absence`, and `drains`, combine moves with faults. `directives` is what people
-//! tell the coordinator. `expiry` has the clocks and the late settings of runs whose keys expire.
+//! This file has the single faults, and `hosted` those of a hosted coordinator. `losses` takes stores for good. `moves`
+//! changes regions through `orders`. `races` with `missed_merges` and `absence`, and `drains`, combine moves with
+//! faults. `directives` is what people tell the coordinator. `expiry` has the clocks and the late settings of runs
+//! whose keys expire.
 
 mod absence;
 pub(crate) mod directives;
@@ -81,8 +82,8 @@ pub(crate) enum Fault {
         both: bool,
         lasts: Duration,
     },
-    /// Cuts a node off from all endpoints, in one direction or both; or only from the stores, so that clients still reach
-    /// it.
+    /// Cuts a node off from all endpoints, in one direction or both; or only from the stores, so that clients still
+    /// reach it.
     CutOff {
         node: usize,
         from_all: bool,
@@ -90,8 +91,8 @@ pub(crate) enum Fault {
         outgoing: bool,
         lasts: Duration,
     },
-    /// A store is asked to hand its leaders over, and hears nothing of other stores from then on: it goes on leading for a
-    /// while beside its successors, and clients reach both.
+    /// A store is asked to hand its leaders over, and hears nothing of other stores from then on: it goes on leading
+    /// for a while beside its successors, and clients reach both.
     StrandLeaders {
         node: usize,
         choice: u64,
@@ -146,8 +147,8 @@ pub(crate) enum Fault {
         node: usize,
         lasts: Duration,
     },
-    /// Both engines stall, and every peer of the store is rebuilt meanwhile. So completions arrive long after their writes
-    /// began.
+    /// Both engines stall, and every peer of the store is rebuilt meanwhile. So completions arrive long after their
+    /// writes began.
     RebuildStalled {
         node: usize,
         lasts: Duration,

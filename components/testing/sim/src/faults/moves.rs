@@ -1,8 +1,8 @@
 //! Moves: regions split and change their members, stores are emptied, and replicas are compared, under load and faults.
 //!
 //! The simulator sends some moves directly to leaders, with ids from the coordinator. Others are operators of the
-//! coordinator, whose steps the leaders' agents carry out. All ids come from the same source, so a store never creates a peer with
-//! a smaller id than an earlier one.
+//! coordinator, whose steps the leaders' agents carry out. All ids come from the same source, so a store never creates
+//! a peer with a smaller id than an earlier one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,10 +48,11 @@ pub(crate) enum Move {
     Fill { choice: u64 },
     /// A member is removed while its store is cut off; and comes back there under another id, if it may.
     RemoveStranded { choice: u64, lasts: Duration },
-    /// A learner is added, and its region is split while the learner's snapshot is on the way: what comes of the children
-    /// comes before it.
+    /// A learner is added, and its region is split while the learner's snapshot is on the way: what comes of the
+    /// children comes before it.
     SplitBehindSnapshot { choice: u64, cuts: u64, right_derive: bool },
-    /// A member is removed while its machine is off, and gets a successor there, which is greeted while the old one replays.
+    /// A member is removed while its machine is off, and gets a successor there, which is greeted while the old one
+    /// replays.
     RemoveFallen { choice: u64, lasts: Duration },
     /// A member's machine is off until its region has left it to a snapshot, which comes while it replays.
     LeaveBehind { choice: u64, lasts: Duration },
@@ -78,8 +79,8 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    /// How often what happens is drawn for each run: in some nothing moves at all, in some hardly anything else. A run may be
-    /// about one of them.
+    /// How often what happens is drawn for each run: in some nothing moves at all, in some hardly anything else. A run
+    /// may be about one of them.
     pub(crate) fn new(mut dice: Dice, about: Option<Topic>) -> Self {
         let interval = match dice.below(8) {
             0 if about.is_none() => None,

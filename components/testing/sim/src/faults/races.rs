@@ -193,7 +193,8 @@ impl Races {
         choice.pick(&others).filter(|_| may)
     }
 
-    /// A machine goes off, and is on again when something has become of its peer of a region. Then it replays for a while.
+    /// A machine goes off, and is on again when something has become of its peer of a region. Then it replays for a
+    /// while.
     pub(super) fn fall(
         &mut self,
         world: &mut World,

@@ -123,7 +123,8 @@ impl Ledger {
         self.regions.iter().map(|(id, region)| (*id, region))
     }
 
-    /// The regions that have keys, or the coordinator's records: they have not ended in a merge, and are not recovery-fenced.
+    /// The regions that have keys, or the coordinator's records: they have not ended in a merge, and are not
+    /// recovery-fenced.
     pub fn living_regions(&self) -> impl Iterator<Item = (RegionId, &RegionTruth)> {
         self.regions().filter(|(_, truth)| !truth.has_ended && !self.recovery_fences.cover(&truth.replay().descriptor))
     }
@@ -138,7 +139,8 @@ impl Ledger {
         &self.successors
     }
 
-    /// Whether a peer's committed log leads to keys that its store has fenced off. The peer may never get past that merge (U10).
+    /// Whether a peer's committed log leads to keys that its store has fenced off. The peer may never get past that
+    /// merge (U10).
     pub fn is_stranded(&self, store: StoreId, region: RegionId, applied: LogIndex) -> bool {
         let (Some(account), Some(truth)) = (self.store(store), self.region(region)) else { return false };
         let mut later = (applied.0 + 1..=truth.frontier().0).filter_map(|index| truth.committed(LogIndex(index)));
@@ -349,7 +351,8 @@ impl Ledger {
                 |store: &StoreLedger| store.state.durable().get(region).map(|state| state.apply_state.applied);
             let durable = truth.replay().descriptor.peers.iter().filter_map(|peer| {
                 let Some(account) = self.stores.get(&peer.store_id) else { return Some(None) };
-                // A disk that has replaced another is compared as far as possible, and does not keep old entries in the ledger.
+                // A disk that has replaced another is compared as far as possible, and does not keep old entries in the
+                // ledger.
                 let counts = truth.counts_on(peer.id, account.instance());
                 counts.then(|| applied(account))
             });

@@ -91,8 +91,8 @@ impl RegionTruth {
     /// A region as it was born with a cluster or in a recovery, before any entry of its log.
     ///
     /// # Errors
-    /// When it has users' data, because no log explains them. A system region is born with its records (C3), and the checker
-    /// `salvage` judges the data of a successor.
+    /// When it has users' data, because no log explains them. A system region is born with its records (C3), and the
+    /// checker `salvage` judges the data of a successor.
     pub fn new(account: &StateAccount, state: &StateLedger) -> Result<Self, String> {
         let ApplyState { applied, applied_term, truncated, truncated_term } = account.apply_state;
         let is_successor = account.descriptor.epoch.version >= RECOVERY_FENCE_STEP;
@@ -136,8 +136,8 @@ impl RegionTruth {
         self.origin.0
     }
 
-    /// Whether the region is a system region or a successor that no log engine has known yet. A founder that crashes at this point
-    /// decides anew, with other first records.
+    /// Whether the region is a system region or a successor that no log engine has known yet. A founder that crashes at
+    /// this point decides anew, with other first records.
     pub fn is_undecided(&self) -> bool {
         (self.replay.descriptor.is_system() || self.is_successor) && self.bits.is_empty()
     }

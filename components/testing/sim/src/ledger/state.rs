@@ -405,7 +405,8 @@ impl StateLedger {
     }
 }
 
-/// The region of a descriptor's or an apply state's key, and whether it is the descriptor's (`docs/internals/format.md`).
+/// The region of a descriptor's or an apply state's key, and whether it is the descriptor's
+/// (`docs/internals/format.md`).
 fn region_record(key: &[u8]) -> Option<(RegionId, bool)> {
     let [0x01, id @ .., suffix @ (0x01 | 0x02)] = key else { return None };
     let region = RegionId(u64::from_be_bytes(id.try_into().ok()?));

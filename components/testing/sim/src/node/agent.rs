@@ -15,11 +15,13 @@ pub(crate) struct AgentDriver {
     /// The planned step for a deadline, by the process's own clock.
     pub(crate) wakes_at: Option<Instant>,
     pub(crate) jobs: VecDeque<Job>,
-    /// The stream of heartbeats, by the single coordinator's life or by the hosted one's term; zero before the first one.
+    /// The stream of heartbeats, by the single coordinator's life or by the hosted one's term; zero before the first
+    /// one.
     pub(crate) stream: u64,
 }
 
-/// The open calls of a node, by the numbers of their present attempts. A number is never used again, also not by a later process.
+/// The open calls of a node, by the numbers of their present attempts. A number is never used again, also not by a
+/// later process.
 #[derive(Default)]
 pub(crate) struct Calls {
     pub(crate) last_number: u64,

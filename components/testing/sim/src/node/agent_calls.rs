@@ -9,7 +9,8 @@ use node::agent::{Answer, Call, CallError, CallErrorKind, Outcome};
 /// Takes the answer of a call. Dropped, it gives the outcome `Unreachable`.
 type Done = Reply<Answer>;
 
-/// Hands a call to the coordinator. `done` is called once, perhaps before this returns; it must be short and must not block.
+/// Hands a call to the coordinator. `done` is called once, perhaps before this returns; it must be short and must not
+/// block.
 pub(crate) fn serve(coordinator: &Coordinator, call: Call, done: impl FnOnce(Outcome) + Send + 'static) {
     dispatch(coordinator, call, Reply::new(move |result: Result<Answer, _>| done(result.map_err(call_error))));
 }

@@ -1,5 +1,5 @@
-//! A node as its processes see it: what they send, answer and write goes through here, and is taken up by the simulation
-//! when the event that they handle is over.
+//! A node as its processes see it: what they send, answer and write goes through here, and is taken up by the
+//! simulation when the event that they handle is over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -254,8 +254,8 @@ impl Inner {
     }
 }
 
-/// Lets a disk fall back as a crash of the process or of the machine may leave it. What a process wrote to its log without
-/// waiting is in the machine's memory, and survives the process; what its state engine had in memory does not.
+/// Lets a disk fall back as a crash of the process or of the machine may leave it. What a process wrote to its log
+/// without waiting is in the machine's memory, and survives the process; what its state engine had in memory does not.
 pub(crate) fn crash_disk(disk: &MemDisk, machine: bool, dice: &mut Dice) -> CrashPoint {
     if machine {
         return disk.crash(dice.rng());

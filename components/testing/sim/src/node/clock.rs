@@ -14,7 +14,8 @@ use crate::observation::true_unix_ms;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeClock {
     nanos: Arc<AtomicU64>,
-    /// The moment of the event alone. `nanos` runs ahead of it while one thread waits for the disk, and leases must not.
+    /// The moment of the event alone. `nanos` runs ahead of it while one thread waits for the disk, and leases must
+    /// not.
     uptime: Arc<AtomicU64>,
     pub(crate) wall: NodeWallClock,
 }
@@ -91,8 +92,8 @@ impl Timepiece {
         Instant(self.since.1.0 + passed as u64)
     }
 
-    /// How long something takes in the simulation's time that takes so long by the node's own. A wait never shrinks to nothing: a
-    /// timer would then fire again and again before its deadline.
+    /// How long something takes in the simulation's time that takes so long by the node's own. A wait never shrinks to
+    /// nothing: a timer would then fire again and again before its deadline.
     pub(crate) fn stretch(&self, local: Duration) -> Duration {
         let nanos = local.as_nanos() * u128::from(RIGHT_SPEED) / u128::from(self.speed);
         Duration::from_nanos((nanos as u64).max(u64::from(!local.is_zero())))

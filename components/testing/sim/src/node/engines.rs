@@ -1,4 +1,5 @@
-//! Both engines of a store, watched: what they wrote is taken down in the order in which it took effect, and takes time.
+//! Both engines of a store, watched: what they wrote is taken down in the order in which it took effect, and takes
+//! time.
 
 use std::path::Path;
 use std::sync::Arc;

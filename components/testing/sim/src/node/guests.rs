@@ -88,8 +88,8 @@ pub trait Guests {
     /// A store's process is gone, or about to go. The guests must drop all handles of the store.
     fn moved_out(&mut self, store: StoreId);
 
-    /// Lets a store's guests go on, if they can. Returns the next moment, by the process's own clock, at which they want
-    /// to be called again in any case.
+    /// Lets a store's guests go on, if they can. Returns the next moment, by the process's own clock, at which they
+    /// want to be called again in any case.
     fn run(&mut self, store: StoreId) -> Option<Instant>;
 }
 

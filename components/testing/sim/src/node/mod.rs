@@ -1,8 +1,10 @@
 //! A node: a disk, a clock, and the process that runs on them, if one does.
 //!
-//! Nothing here knows the schedule or another node. A process gives its packets and its timers to its `cell`, and the world takes them up.
+//! Nothing here knows the schedule or another node. A process gives its packets and its timers to its `cell`, and the
+//! world takes them up.
 //!
-//! Reading order: this file, `cell`, `due`, `clock`, `engines`. The other files hold the state of one side of a process.
+//! Reading order: this file, `cell`, `due`, `clock`, `engines`. The other files hold the state of one side of a
+//! process.
 
 pub(crate) mod agent;
 mod agent_calls;
@@ -217,7 +219,8 @@ impl Node {
         self.cell.wall_clock.show(self.time.unix_ms(now));
     }
 
-    /// A store without neighbours believes its own clock (X5). So the clock of such a store must be right, if its keys expire.
+    /// A store without neighbours believes its own clock (X5). So the clock of such a store must be right, if its keys
+    /// expire.
     pub(crate) fn correct_lone_clock(&mut self) {
         let is_alone = |running: &Running| {
             let views = running.stepper.handle().all_regions();

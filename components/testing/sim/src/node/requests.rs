@@ -1,7 +1,8 @@
 //! A client's call at the store that it has reached.
 //!
-//! Calls take production's entrance, [`serve`]. Half of the gets first try the fast read, as an embedded store does. The thread of
-//! a fast read may stand still between its steps, while the store splits, installs a snapshot, or loses its lease (V1).
+//! Calls take production's entrance, [`serve`]. Half of the gets first try the fast read, as an embedded store does.
+//! The thread of a fast read may stand still between its steps, while the store splits, installs a snapshot, or loses
+//! its lease (V1).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,7 +77,8 @@ pub(crate) fn begin(running: &mut Running, id: CallId, number: u64, call: Call, 
 }
 
 impl FastGet {
-    /// Most threads go on at once. Some lose their core for a moment, and a few for longer than an election or a split takes.
+    /// Most threads go on at once. Some lose their core for a moment, and a few for longer than an election or a split
+    /// takes.
     fn stall_or_step(self, running: &mut Running, number: u64, dice: &mut Dice) -> Option<Duration> {
         let lasts = match dice.below(32) {
             0 => dice.millis(1, 600),

@@ -1,4 +1,5 @@
-//! The tasks of a server's process. They begin before its store is open, stand still while the process does, and end with it.
+//! The tasks of a server's process. They begin before its store is open, stand still while the process does, and end
+//! with it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -35,7 +35,8 @@ pub enum LeaseEvent {
     },
     /// The monotonic clock of a store has jumped ahead.
     Jumped(Duration),
-    /// A disk is slow for this time. The simulated clock of its store runs ahead meanwhile, by the waits of its threads.
+    /// A disk is slow for this time. The simulated clock of its store runs ahead meanwhile, by the waits of its
+    /// threads.
     RunsAhead(Duration),
 }
 

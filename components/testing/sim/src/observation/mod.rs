@@ -109,8 +109,8 @@ pub enum Event {
         /// Whether the disk was damaged on purpose, so that refusing is right (D15).
         expected: bool,
     },
-    /// The process ended without warning, and the disk fell back. `None` for the disk: the process alone was killed, and
-    /// its writes are still there.
+    /// The process ended without warning, and the disk fell back. `None` for the disk: the process alone was killed,
+    /// and its writes are still there.
     Crashed {
         /// What the disk kept.
         disk: Option<CrashPoint>,

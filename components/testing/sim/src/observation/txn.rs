@@ -1,4 +1,5 @@
-//! What the checkers of transactions see: evaluations, calls at stores, questions to the oracle, and the steps of clients.
+//! What the checkers of transactions see: evaluations, calls at stores, questions to the oracle, and the steps of
+//! clients.
 //!
 //! Keys are plain, unless a field says otherwise. The order of the events is the order of real time.
 

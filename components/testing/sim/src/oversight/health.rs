@@ -1,8 +1,8 @@
 //! Whenever a region has not served for a minute, health does not say that the cluster is healthy.
 //!
-//! The ledger says which regions serve. The verdict is that of `raftyard ctl health`, from the answers that the stores and the
-//! coordinator would give. So unlike the checkers in `check`, this one looks into the processes. It plans no event and draws no
-//! number: a seed runs the same with and without it.
+//! The ledger says which regions serve. The verdict is that of `raftyard ctl health`, from the answers that the stores
+//! and the coordinator would give. So unlike the checkers in `check`, this one looks into the processes. It plans no
+//! event and draws no number: a seed runs the same with and without it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,7 +85,8 @@ impl HealthCheck {
         ))
     }
 
-    /// `None` while a region serves: it is not frozen, and a leader has applied its whole log, or more than at the last look.
+    /// `None` while a region serves: it is not frozen, and a leader has applied its whole log, or more than at the last
+    /// look.
     fn outage(&self, world: &World, region: RegionId, frozen: Option<LogIndex>) -> Option<Outage> {
         let ledger = world.stores_watch.ledger();
         let earlier = self.outages.get(&region);
@@ -107,7 +108,8 @@ impl HealthCheck {
         Some(Outage { since: earlier.filter(goes_on).map_or(world.now, |earlier| earlier.since), applied, frozen })
     }
 
-    /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages hardest to see.
+    /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages
+    /// hardest to see.
     fn poll(&self, world: &World) -> Poll {
         let coordinator = at_work(world, &world.nodes[world.coordinator_node()]);
         let Some(mut poll) = coordinator.and_then(|_| world.ask_coordinator(of_coordinator)) else {

@@ -82,7 +82,8 @@ pub(crate) fn choose_way(simulation: &mut Simulation, way: WayIn, seed: u64) {
     simulation.world.plan(TICK, Happening::Oversee);
 }
 
-/// Founds the cluster at one of its seeds. In some runs two people try at once, and in some the faults meet the first copies.
+/// Founds the cluster at one of its seeds. In some runs two people try at once, and in some the faults meet the first
+/// copies.
 fn found_by_init(simulation: &mut Simulation) -> Result<(), Wrong> {
     start_seeds(simulation)?;
     let seeds = simulation.world.hosting.seeds.len();

@@ -13,8 +13,8 @@ use crate::world::{Wrong, transactions};
 /// So many counters are increased at once without faults, so that their locks close cycles.
 const CALM_INCREMENTS: usize = 8;
 
-/// In so many life times all garbage must go. A late request may leave new garbage, and after the oracle's clock was set back its
-/// time runs at half speed (T17).
+/// In so many life times all garbage must go. A late request may leave new garbage, and after the oracle's clock was
+/// set back its time runs at half speed (T17).
 const COLLECTION_LIFE_TIMES: u32 = 16;
 
 /// The faults are healed. The race ends, and every client ends its job.

@@ -25,8 +25,8 @@ use crate::world::Wrong;
 /// In this time the coordinator hears of a change: of a disk, a new store, or a peer that is down.
 const NEWS: Duration = Duration::from_secs(5);
 
-/// For so long a move may pass a wide band while no operator begins. A new coordinator waits 15 s for the regions' loads, and a
-/// store that has returned waits for its leaders (B10).
+/// For so long a move may pass a wide band while no operator begins. A new coordinator waits 15 s for the regions'
+/// loads, and a store that has returned waits for its leaders (B10).
 const IDLE_BOUND: Duration = Duration::from_secs(25).saturating_add(placement::RETURN_DELAY);
 
 /// The time between two looks at the bands.

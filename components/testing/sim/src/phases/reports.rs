@@ -1,5 +1,5 @@
-//! The checker `reports`: in a cluster at peace, the coordinator soon knows each region as it is. Checkers and schedulers decide by
-//! these reports alone.
+//! The checker `reports`: in a cluster at peace, the coordinator soon knows each region as it is. Checkers and
+//! schedulers decide by these reports alone.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use store::RegionView;
 use crate::simulation::Simulation;
 use crate::world::{World, Wrong};
 
-/// How long the reports may take. Many regular heartbeats of each region, because the coordinator may still move regions.
+/// How long the reports may take. Many regular heartbeats of each region, because the coordinator may still move
+/// regions.
 const BOUND: Duration = Duration::from_secs(120);
 
 /// The time between two comparisons.

@@ -18,8 +18,8 @@ use crate::setup::rules::Wanted;
 use crate::simulation::Simulation;
 use crate::world::{World, Wrong};
 
-/// How long it may take until regions are as they should be. Generous: an operator may run into its timeout, and its region
-/// may have to wait until a new peer that no message reaches is given up.
+/// How long it may take until regions are as they should be. Generous: an operator may run into its timeout, and its
+/// region may have to wait until a new peer that no message reaches is given up.
 pub(crate) const SETTLE_BOUND: Duration = Duration::from_secs(600);
 
 /// How often it is looked.

@@ -1,5 +1,5 @@
-//! The checker `sleep`: a cluster without work becomes still, and a still cluster notices the loss of a store (Q1 to Q4, P8,
-//! P9).
+//! The checker `sleep`: a cluster without work becomes still, and a still cluster notices the loss of a store (Q1 to
+//! Q4, P8, P9).
 
 use std::time::Duration;
 
@@ -79,8 +79,8 @@ pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Resu
     settle::settle(simulation)
 }
 
-/// The checker `silence` for watches: under a watch of all keys the regions sleep on. No region is asked for its changes, and yet the
-/// mark rises about each second (W6, W13). The watch goes on afterwards.
+/// The checker `silence` for watches: under a watch of all keys the regions sleep on. No region is asked for its
+/// changes, and yet the mark rises about each second (W6, W13). The watch goes on afterwards.
 pub(crate) fn check_silence(simulation: &mut Simulation) -> Result<(), Wrong> {
     let counts = |simulation: &Simulation| {
         let counts = |state: &mut State| (state.watchers.quiet_marks, state.watchers.region_calls);
@@ -124,7 +124,8 @@ fn stay_still(simulation: &mut Simulation, lasts: Duration) -> Result<(), Wrong>
     let (mut since, mut stirs) = (simulation.world.now, simulation.world.stirs);
     while simulation.world.now < since + lasts {
         simulation.step()?;
-        // A store that stands still, or hangs in its disk, is not asleep. The coordinator writes for each resolve-locks pass (T19).
+        // A store that stands still, or hangs in its disk, is not asleep. The coordinator writes for each resolve-locks
+        // pass (T19).
         let hangs = |node: &Node| {
             // A voter of the system region may write for it at any time, so only a long write counts there.
             let is_long = |running: &Running| {

@@ -1,6 +1,7 @@
 //! Drives the agent of each store, as `server` does: time, jobs, and the stream and the calls to the coordinator.
 //!
-//! The network is harsher than gRPC: a heartbeat may get lost or overtaken on an open stream, and an operator step may come twice.
+//! The network is harsher than gRPC: a heartbeat may get lost or overtaken on an open stream, and an operator step may
+//! come twice.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

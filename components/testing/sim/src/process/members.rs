@@ -136,8 +136,9 @@ fn replicas(world: &World, network: &Arc<MemberNetwork>) -> Option<Replicas> {
     })
 }
 
-/// The first members keep their first configuration, so one with an emptied disk creates its store again. A spare machine joins
-/// the members that there shall be. With a coordinator it names one other member, and an emptied disk may try to join too.
+/// The first members keep their first configuration, so one with an emptied disk creates its store again. A spare
+/// machine joins the members that there shall be. With a coordinator it names one other member, and an emptied disk may
+/// try to join too.
 fn member_config(world: &mut World, at: usize) -> MemberConfig {
     let store = world.nodes[at].store;
     let is_wiped = world.nodes[at].loss == Some(Loss::Wiped);

@@ -1,8 +1,9 @@
-//! What the processes do at their events, as `server` and `embed` drive them in production. All of it is functions over the world.
+//! What the processes do at their events, as `server` and `embed` drive them in production. All of it is functions over
+//! the world.
 //!
-//! Reading order: `starting`, `joining`, `stores` (a store opens, works and stops), `agent`; `delivery` (packets arrive), `serving`
-//! (the calls of clients), `streams` (snapshots); `hosted_tasks` and `routing` for a hosted coordinator, `members` for embedded
-//! members, `txn_messages` for transactions.
+//! Reading order: `starting`, `joining`, `stores` (a store opens, works and stops), `agent`; `delivery` (packets
+//! arrive), `serving` (the calls of clients), `streams` (snapshots); `hosted_tasks` and `routing` for a hosted
+//! coordinator, `members` for embedded members, `txn_messages` for transactions.
 
 pub(crate) mod agent;
 pub(crate) mod delivery;

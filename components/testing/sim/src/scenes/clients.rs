@@ -49,7 +49,8 @@ pub(super) fn two_locks_close_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
     require(has_one_victim, "the wait that closes the cycle must fail, and no other", outcomes)
 }
 
-/// One transaction waits for a prewritten lock, and another prewrite of that lock's transaction meets the waiter's lock.
+/// One transaction waits for a prewritten lock, and another prewrite of that lock's transaction meets the waiter's
+/// lock.
 pub(super) fn a_prewrite_closes_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.tell(TxnEvent::Faults(false));

@@ -41,7 +41,8 @@ pub(super) fn the_safe_point_passes_a_prewrite(stage: &mut StagedCluster<'_>) ->
     stage.send(one_phase("a", start_ts)).map(drop)
 }
 
-/// A client dies after the commit of its primary key. That key is overwritten and collected, and then a reader wants the secondary key.
+/// A client dies after the commit of its primary key. That key is overwritten and collected, and then a reader wants
+/// the secondary key.
 pub(super) fn a_secondary_outlives_its_primary(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;

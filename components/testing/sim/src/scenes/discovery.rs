@@ -18,7 +18,8 @@ use crate::process::starting;
 /// Members meet their seeds within this time.
 const GOSSIP_ROUND: Duration = Duration::from_secs(13);
 
-/// All stores start again at new addresses, and do not reach each other at first. The old addresses belong to another cluster now.
+/// All stores start again at new addresses, and do not reach each other at first. The old addresses belong to another
+/// cluster now.
 pub(super) fn all_stores_move(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     hosted::carry_out_hosting(
@@ -74,7 +75,8 @@ pub(super) fn two_inits_meet(stage: &mut StagedCluster<'_>) -> Played {
     founding::await_inits(stage.simulation, &inits).map(drop)
 }
 
-/// The only seed loses its disk, and a second voter is off. The third one meets the empty seed, which then gets an init.
+/// The only seed loses its disk, and a second voter is off. The third one meets the empty seed, which then gets an
+/// init.
 pub(super) fn an_empty_seed_gets_an_init(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.world.hosting.seeds.truncate(1);
     stage.open_hosted()?;

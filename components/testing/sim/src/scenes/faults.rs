@@ -64,7 +64,8 @@ impl StagedCluster<'_> {
         faults::rest_apply(&mut self.simulation.world, 0, STALL);
     }
 
-    /// The first store's read workers get no turn for a while. In a scene each write is evaluated there, after its snapshot.
+    /// The first store's read workers get no turn for a while. In a scene each write is evaluated there, after its
+    /// snapshot.
     pub(super) fn stall_workers(&mut self, lasts: Duration) {
         let until = self.simulation.world.now + lasts;
         self.simulation.world.nodes[0].running_mut().into_iter().for_each(|running| running.reads.free_at = until);

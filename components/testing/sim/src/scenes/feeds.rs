@@ -1,4 +1,5 @@
-//! Scenes of a watch's reader: locks, cursors, windows and history (W4, W7, W13 to W15). A slow and a quick watch play most of them.
+//! Scenes of a watch's reader: locks, cursors, windows and history (W4, W7, W13 to W15). A slow and a quick watch play
+//! most of them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -80,7 +81,8 @@ fn min_commit_ts(stage: &mut StagedCluster<'_>, lock_ts: u64) -> Played<u64> {
     Ok(stage.send(status)?.lock_info.map_or(0, |lock| lock.min_commit_ts))
 }
 
-/// Watches push a running transaction. It commits at the least timestamp that is left, and its secondary key follows late.
+/// Watches push a running transaction. It commits at the least timestamp that is left, and its secondary key follows
+/// late.
 pub(super) fn a_pushed_transaction_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let followers = follow_both(stage, &second_region())?;
@@ -153,7 +155,8 @@ pub(super) fn a_watch_resumes_inside_a_commit(stage: &mut StagedCluster<'_>) -> 
     Ok(())
 }
 
-/// Watches rest between a put and a delete of one transaction. The safe point reaches that commit, and the delete is swept.
+/// Watches rest between a put and a delete of one transaction. The safe point reaches that commit, and the delete is
+/// swept.
 pub(super) fn a_delete_at_the_safe_point_is_swept(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("b")?;

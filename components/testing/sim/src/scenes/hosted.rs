@@ -119,7 +119,8 @@ pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut StagedCluster<'_>)
     })
 }
 
-/// A store with no peer but a voter of the system region dies, and is told to leave while the coordinator moves nothing.
+/// A store with no peer but a voter of the system region dies, and is told to leave while the coordinator moves
+/// nothing.
 pub(super) fn a_silent_voter_is_removed(stage: &mut StagedCluster<'_>) -> Played {
     let store = StoreId(4);
     stage.open_hosted()?;

@@ -1,4 +1,5 @@
-//! What a script does to a cluster with a hosted coordinator. The first three stores have the voters, and three more are spare.
+//! What a script does to a cluster with a hosted coordinator. The first three stores have the voters, and three more
+//! are spare.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Scenes of pessimistic locks in a leader's memory: each planned end of a tenure keeps them (T27), and each loss is harmless.
+//! Scenes of pessimistic locks in a leader's memory: each planned end of a tenure keeps them (T27), and each loss is
+//! harmless.
 
 use std::time::Duration;
 

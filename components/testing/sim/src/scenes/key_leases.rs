@@ -1,4 +1,5 @@
-//! Scenes of key leases: outages, elections and wrong clocks end no lease, and a renewal wins against a reaper (X10, X11).
+//! Scenes of key leases: outages, elections and wrong clocks end no lease, and a renewal wins against a reaper (X10,
+//! X11).
 
 use std::time::Duration;
 
@@ -48,8 +49,8 @@ pub(super) fn the_coordinator_is_away_for_a_lease(stage: &mut StagedCluster<'_>)
     stage.outlast(&lease)
 }
 
-/// The region of the records has no quorum for longer than the time to live, and then gets another leader. The reaper of the third
-/// store runs all the time.
+/// The region of the records has no quorum for longer than the time to live, and then gets another leader. The reaper
+/// of the third store runs all the time.
 pub(super) fn a_region_is_away_for_a_lease(stage: &mut StagedCluster<'_>) -> Played {
     let lease = stage.open_with_lease()?;
     stage.pass(SECOND / 2)?;
@@ -71,7 +72,8 @@ pub(super) fn clocks_jump_under_a_lease(stage: &mut StagedCluster<'_>) -> Played
     stage.outlast(&lease)
 }
 
-/// A renewal is written just before the end, and applied only after it. So the reapers have not seen the renewal when they act.
+/// A renewal is written just before the end, and applied only after it. So the reapers have not seen the renewal when
+/// they act.
 pub(super) fn a_renewal_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played {
     let lease = stage.open_with_lease()?;
     stage.pass(TTL - 2 * MOMENT)?;
@@ -79,7 +81,8 @@ pub(super) fn a_renewal_races_the_reaper(stage: &mut StagedCluster<'_>) -> Playe
     stage.outlast(&lease)
 }
 
-/// Only the clients of key leases run, for some times to live. Without other work and without faults they meet each other often.
+/// Only the clients of key leases run, for some times to live. Without other work and without faults they meet each
+/// other often.
 pub(super) fn leases_and_locks_are_contended(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_lease()?;
     stage.simulation.clients.let_transactions_run(&stage.simulation.world, true);

@@ -1,4 +1,5 @@
-//! What a script does to lose a quorum, and to steer the recovery. These scenes have five stores, and a single coordinator.
+//! What a script does to lose a quorum, and to steer the recovery. These scenes have five stores, and a single
+//! coordinator.
 
 use std::time::Duration;
 

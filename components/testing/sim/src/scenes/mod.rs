@@ -1,13 +1,15 @@
 //! Scenes: short scripts that drive a whole cluster into one interleaving.
 //!
-//! Random runs meet some interleavings only once in thousands of seeds. A scene meets its own in a few milliseconds, with the real
-//! stores, the real coordinator and all checkers. The seed decides only the delays of threads, disks and the network. Each scene
-//! passes as it is, which `tests/scenes.rs` requires. A few scenes also prove a checker with a [planted bug](crate::planted).
+//! Random runs meet some interleavings only once in thousands of seeds. A scene meets its own in a few milliseconds,
+//! with the real stores, the real coordinator and all checkers. The seed decides only the delays of threads, disks and
+//! the network. Each scene passes as it is, which `tests/scenes.rs` requires. A few scenes also prove a checker with a
+//! [planted bug](crate::planted).
 //!
-//! A scene has two regions, and three stores or five. In scenes of transactions, keys below `m` are led by the first store, and the
-//! others by the second.
+//! A scene has two regions, and three stores or five. In scenes of transactions, keys below `m` are led by the first
+//! store, and the others by the second.
 //!
-//! Reading order: `stage` with `faults`, `requests`, `actors`, `followers`, `hosts`, `lost`; then the scenes, in the order of [`SCENES`].
+//! Reading order: `stage` with `faults`, `requests`, `actors`, `followers`, `hosts`, `lost`; then the scenes, in the
+//! order of [`SCENES`].
 
 mod actors;
 mod clients;
@@ -243,7 +245,8 @@ impl Scene {
     }
 }
 
-/// Some stores and some spare ones, with a border at `m`, and without clients, faults, moves or schedulers. Nothing runs yet.
+/// Some stores and some spare ones, with a border at `m`, and without clients, faults, moves or schedulers. Nothing
+/// runs yet.
 pub(crate) fn prepare_scene(
     seed: u64,
     (stores, spares): (usize, usize),

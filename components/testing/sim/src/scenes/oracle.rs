@@ -12,7 +12,8 @@ use crate::faults::{self, Fault};
 
 const AN_HOUR_BACK: Fault = Fault::WallJump { by_ms: -3_600_000 };
 
-/// The answer to a client's question is late. Another client commits, and then the first one begins a second transaction.
+/// The answer to a client's question is late. Another client commits, and then the first one begins a second
+/// transaction.
 pub(super) fn a_question_is_in_flight(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (client, tap) = stage.tapped_client();

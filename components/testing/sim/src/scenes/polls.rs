@@ -114,7 +114,8 @@ pub(super) fn one_phase_follows_a_close(stage: &mut StagedCluster<'_>) -> Played
     reader.expect(stage, &["a", "a"])
 }
 
-/// A commit in one phase has computed its timestamp, and waits for apply. The store's first subscription comes only now.
+/// A commit in one phase has computed its timestamp, and waits for apply. The store's first subscription comes only
+/// now.
 pub(super) fn a_poll_meets_a_pending_commit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
@@ -203,7 +204,8 @@ pub(super) fn a_change_of_the_cover_is_lost(stage: &mut StagedCluster<'_>) -> Pl
     reader.commit_behind_poll(stage, "a")
 }
 
-/// Another store sweeps a version that the journal lists. The region returns before the next question for the safe points.
+/// Another store sweeps a version that the journal lists. The region returns before the next question for the safe
+/// points.
 pub(super) fn a_swept_region_joins_the_cover(stage: &mut StagedCluster<'_>) -> Played {
     let mut reader = open(stage)?;
     ["a", "a"].into_iter().try_for_each(|key| stage.put(key))?;

@@ -95,7 +95,8 @@ pub(super) fn a_parent_has_the_longer_log(stage: &mut StagedCluster<'_>) -> Play
     stage.recover(&["a", "h"])
 }
 
-/// The orders of the first plan arrive after the second recovery fence. They would clear the child's keys in the parent.
+/// The orders of the first plan arrive after the second recovery fence. They would clear the child's keys in the
+/// parent.
 pub(super) fn a_winner_fails_too(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(ALL)?;
     stage.put("h")?;
@@ -115,7 +116,8 @@ pub(super) fn a_winner_fails_too(stage: &mut StagedCluster<'_>) -> Played {
     stage.recover(&["h"])
 }
 
-/// The first region looks lost, and works again before the recovery fence arrives. Node 0, which would have won, hears nothing.
+/// The first region looks lost, and works again before the recovery fence arrives. Node 0, which would have won, hears
+/// nothing.
 fn serve_before_the_recovery_fence(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(&[1, 0, 2])?;
     stage.pass(MOMENT)?;
@@ -142,7 +144,8 @@ pub(super) fn a_recovery_fenced_parent_splits(stage: &mut StagedCluster<'_>) -> 
     stage.recover(&["h"])
 }
 
-/// The second region looks lost. Before the recovery fence arrives, the first one absorbs it, and each has a single voter.
+/// The second region looks lost. Before the recovery fence arrives, the first one absorbs it, and each has a single
+/// voter.
 pub(super) fn a_neighbour_absorbs_lost_keys(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(&[0, 1])?;
     stage.place("a", &[0])?;
@@ -170,8 +173,8 @@ pub(super) fn a_merge_names_a_recovery_fenced_target(stage: &mut StagedCluster<'
     require(now == source.descriptor.id, "a healthy region must go on", now)
 }
 
-/// Node 2 misses a merge, so it keeps the frozen source. The target gives the source's keys to a child that gets lost, and moves to
-/// healthy stores itself.
+/// Node 2 misses a merge, so it keeps the frozen source. The target gives the source's keys to a child that gets lost,
+/// and moves to healthy stores itself.
 fn keep_the_last_copy_in_a_source(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(ALL)?;
     stage.pass(MOMENT)?;

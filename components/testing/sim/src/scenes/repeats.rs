@@ -65,7 +65,8 @@ pub(super) fn a_prewrite_falls_back(stage: &mut StagedCluster<'_>) -> Played {
     stage.send(late).map(drop)
 }
 
-/// A pessimistic lock is asked for again: with a new condition, and after its rollback. Another one is committed without a prewrite.
+/// A pessimistic lock is asked for again: with a new condition, and after its rollback. Another one is committed
+/// without a prewrite.
 pub(super) fn a_lock_comes_again(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
@@ -84,7 +85,8 @@ pub(super) fn a_lock_comes_again(stage: &mut StagedCluster<'_>) -> Played {
     stage.send(commit("b", second, commit_ts)).map(drop)
 }
 
-/// A transaction loses its lock, and another one writes the key. A late copy of the forced request takes the lock again.
+/// A transaction loses its lock, and another one writes the key. A late copy of the forced request takes the lock
+/// again.
 pub(super) fn a_forced_lock_comes_late(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_version = stage.timestamp()?;

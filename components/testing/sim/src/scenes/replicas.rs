@@ -1,4 +1,5 @@
-//! Scenes of reads at followers (V9 to V12). The first store leads key `a`, and the second store is the follower that serves.
+//! Scenes of reads at followers (V9 to V12). The first store leads key `a`, and the second store is the follower that
+//! serves.
 
 use std::time::Duration;
 
@@ -116,7 +117,8 @@ pub(super) fn a_follower_has_an_old_lock(stage: &mut StagedCluster<'_>) -> Playe
     require(response.error.is_none(), "the follower must not show a lock that is gone", response)
 }
 
-/// Two gates pass an invented timestamp, because their clocks have jumped. Then a transaction commits below it in two phases.
+/// Two gates pass an invented timestamp, because their clocks have jumped. Then a transaction commits below it in two
+/// phases.
 pub(super) fn a_follower_is_read_in_the_future(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let now = stage.timestamp()?;

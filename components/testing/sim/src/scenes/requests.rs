@@ -1,4 +1,5 @@
-//! The requests of scripts. A put's value is its start timestamp, and the primary key is `a` unless a script says otherwise.
+//! The requests of scripts. A put's value is its start timestamp, and the primary key is `a` unless a script says
+//! otherwise.
 
 use bytes::Bytes;
 use mvcc::Request;

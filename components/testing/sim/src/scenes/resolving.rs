@@ -16,7 +16,8 @@ pub(super) fn a_cleanup_meets_an_async_commit(stage: &mut StagedCluster<'_>) -> 
     stage.send(CleanupRequest { key: "a".into(), start_version, current_ts, context: None }).map(drop)
 }
 
-/// A reader commits the secondary key of an async commit. The client has missed an answer, and rolls the primary key back.
+/// A reader commits the secondary key of an async commit. The client has missed an answer, and rolls the primary key
+/// back.
 pub(super) fn a_client_rolls_back_behind_a_resolver(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
@@ -52,7 +53,8 @@ pub(super) fn the_primary_has_changed(stage: &mut StagedCluster<'_>) -> Played {
     stage.write_now("x")
 }
 
-/// The secondary key of an async commit has fallen back to two phases. A reader meets the expired locks before the client commits.
+/// The secondary key of an async commit has fallen back to two phases. A reader meets the expired locks before the
+/// client commits.
 pub(super) fn half_a_commit_is_async(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;

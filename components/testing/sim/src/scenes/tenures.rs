@@ -94,7 +94,8 @@ pub(super) fn a_long_row_is_split(stage: &mut StagedCluster<'_>) -> Played {
     stage.until("the region splits", |simulation| simulation.world.led().len() > 2)
 }
 
-/// All disks fill up between a prewrite and its commit. Then they lose most of their reserve, and clients go on rolling back.
+/// All disks fill up between a prewrite and its commit. Then they lose most of their reserve, and clients go on rolling
+/// back.
 pub(super) fn disks_fill_up(stage: &mut StagedCluster<'_>) -> Played {
     const KEPT_BACK: u64 = 64 << 10;
     let is_refused = |result: &Result<_, _>| matches!(result, Err(RequestError::DiskFull { .. }));

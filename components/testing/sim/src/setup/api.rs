@@ -14,7 +14,8 @@ pub enum Api {
     Raw,
     /// Transactional ones.
     Txn,
-    /// The cluster begins open, and a client of each kind races for the decision. The profiles `static` and `disaster` are transactional instead.
+    /// The cluster begins open, and a client of each kind races for the decision. The profiles `static` and `disaster`
+    /// are transactional instead.
     Open,
 }
 

@@ -7,7 +7,8 @@ use super::api::Api;
 
 macro_rules! features {
     ($($(#[$doc:meta])* $feature:ident: $name:literal with $api:ident;)*) => {
-        /// A part of the product with clients and checkers of its own. A run has at most one, under any profile of faults.
+        /// A part of the product with clients and checkers of its own. A run has at most one, under any profile of
+        /// faults.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Feature {
             $($(#[$doc])* $feature,)*
@@ -45,7 +46,8 @@ features! {
     Backups: "backups" with Txn;
     /// Most reads of transactions go to any replica first, and some are stale.
     Replicas: "replicas" with Txn;
-    /// Embedded members keep copies of ranges of raw keys. The profiles `idle`, `balance` and `disaster` have no such members.
+    /// Embedded members keep copies of ranges of raw keys. The profiles `idle`, `balance` and `disaster` have no such
+    /// members.
     Notices: "notices" with Raw;
     /// Clients use etcd's API, each through a front in its own process.
     Etcd: "etcd" with Txn;

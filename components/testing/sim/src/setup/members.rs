@@ -22,7 +22,8 @@ impl Shape {
 }
 
 impl Shape {
-    /// The same cluster in static mode: every member has every region. Regions split at a small size, and merge after a short time.
+    /// The same cluster in static mode: every member has every region. Regions split at a small size, and merge after a
+    /// short time.
     pub(crate) fn with_static_members(mut self, dice: &mut Dice) -> Self {
         (self.replicas, self.machines) = (self.stores, self.stores + SPARES);
         let sized = SplitConfig::default().never().with_region_bytes(256 << dice.below(7));

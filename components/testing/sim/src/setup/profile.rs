@@ -143,7 +143,8 @@ const DISASTER: Mixture = &[
     (Pause, 2),
 ];
 
-/// The faults of a hosted coordinator. Each joins the mixtures that have the first fault of its line, and comes as often.
+/// The faults of a hosted coordinator. Each joins the mixtures that have the first fault of its line, and comes as
+/// often.
 pub(crate) const HOSTING: [(FaultKind, FaultKind); 5] = [
     (MoveLeader, TransferCoordinator),
     (Rebuild, MoveVoter),

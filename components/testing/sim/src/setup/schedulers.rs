@@ -5,7 +5,8 @@ use super::topic::Topic;
 use crate::chance::Dice;
 
 impl Shape {
-    /// The same cluster with schedulers that act within a run. In a third of the runs without a topic, one more store joins.
+    /// The same cluster with schedulers that act within a run. In a third of the runs without a topic, one more store
+    /// joins.
     pub(crate) fn with_schedulers(mut self, topic: Option<Topic>, dice: &mut Dice) -> Self {
         self.placement.leader_rest_time = dice.millis(200, 4000);
         self.placement.replica_rest_time = dice.millis(500, 10_000);

@@ -56,7 +56,8 @@ pub(crate) struct Shape {
     pub(crate) shuffles: bool,
     /// Whether the threads of apply often lose their core, also between a write and its report.
     pub(crate) preempts_apply: bool,
-    /// A store that takes no liveness heartbeats until the disturbance ends, like an earlier release before its upgrade.
+    /// A store that takes no liveness heartbeats until the disturbance ends, like an earlier release before its
+    /// upgrade.
     pub(crate) old_store: Option<StoreId>,
     /// How long a member must be silent until its leader reports it as down.
     pub(crate) max_peer_down: Duration,
@@ -249,8 +250,8 @@ fn draw_config(is_tight: bool, dice: &mut Dice) -> StoreConfig {
     config
 }
 
-/// In half of the runs the coordinator repairs nothing before peace comes: then regions stay as others made them. In a few it
-/// refuses splits as well.
+/// In half of the runs the coordinator repairs nothing before peace comes: then regions stay as others made them. In a
+/// few it refuses splits as well.
 fn draw_placement(dice: &mut Dice) -> PlacementConfig {
     let defaults = PlacementConfig::default();
     PlacementConfig {

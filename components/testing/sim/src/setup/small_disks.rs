@@ -16,7 +16,8 @@ impl Shape {
         // The data of thirty small disks would not fit on the three that stay.
         if is_topic || topic != Some(Topic::Growth) && dice.one_in(3) {
             self.disk_bytes = dice.within(128 << 10, if is_topic { 192 << 10 } else { 768 << 10 });
-            // On a disk of production the reserve lasts for many seconds of writes, while the state engine stands still, too.
+            // On a disk of production the reserve lasts for many seconds of writes, while the state engine stands
+            // still, too.
             self.store.reserve = Reserve { percent: dice.within(55, 80), ..Reserve::default() };
             // What waits in memory must fit beside the log into what is kept back.
             let most = self.store.reserve.of(self.disk_bytes) / 16;

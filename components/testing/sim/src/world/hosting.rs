@@ -1,8 +1,10 @@
-//! Servers with a hosted coordinator: each store's process runs a [`Hosted`](coordinator::discovery::Hosted), as `server` does.
+//! Servers with a hosted coordinator: each store's process runs a [`Hosted`](coordinator::discovery::Hosted), as
+//! `server` does.
 //!
 //! Invariants:
 //! - Hosting plans no event and draws no number in a run with the single coordinator.
-//! - Stores find each other only by addresses, which they know from their seeds and their membership lists (C7). Clients reach any store.
+//! - Stores find each other only by addresses, which they know from their seeds and their membership lists (C7).
+//!   Clients reach any store.
 //! - A store's id is the number of its machine. So a new disk at an old address is another machine.
 
 use std::collections::BTreeSet;
@@ -123,7 +125,8 @@ pub(crate) fn first_addresses(world: &World) -> Vec<String> {
     world.nodes[..world.shape.stores.min(MOST_SEEDS)].iter().map(|node| node.address.clone()).collect()
 }
 
-/// Whether a store's transport finds the present address of another store: in its membership list, or else at the coordinator.
+/// Whether a store's transport finds the present address of another store: in its membership list, or else at the
+/// coordinator.
 pub(crate) fn resolves(world: &World, at: usize, to: usize) -> bool {
     let Some(hosted) = world.nodes[at].hosted().filter(|hosted| hosted.membership_list().is_some()) else {
         return true;

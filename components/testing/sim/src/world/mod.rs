@@ -1,12 +1,13 @@
-//! The state that all parts of a simulation share: the time, the nodes, the wires between them, and the checkers that watch them.
+//! The state that all parts of a simulation share: the time, the nodes, the wires between them, and the checkers that
+//! watch them.
 //!
 //! Invariants:
 //! - The world knows no client, fault or profile. Those borrow the [`World`], and add no method to it.
 //! - A part gets its next turn by a [`Happening`] on the schedule. The only call upwards is [`CoordinatorTap`].
 //!
-//! Reading order: this file, `happening` and `schedule`, `turn` (a process does something), `sending` with `wire` and `agent_calls`
-//! (what leaves a process), `endings`, `watching`, `view`. Then the kinds of clusters: `hosting` with `outsiders`, `static_cluster`
-//! with `growth`, and `transactions`.
+//! Reading order: this file, `happening` and `schedule`, `turn` (a process does something), `sending` with `wire` and
+//! `agent_calls` (what leaves a process), `endings`, `watching`, `view`. Then the kinds of clusters: `hosting` with
+//! `outsiders`, `static_cluster` with `growth`, and `transactions`.
 
 pub(crate) mod agent_calls;
 pub(crate) mod endings;

@@ -50,7 +50,8 @@ impl Outsiders {
         Self { dice: Dice::fork(seed, "outsiders", 0), servers: BTreeMap::new() }
     }
 
-    /// Half of the left addresses get a server. Its seeds are other left addresses too, which membership lists may still name.
+    /// Half of the left addresses get a server. Its seeds are other left addresses too, which membership lists may
+    /// still name.
     fn at(&mut self, address: &str) -> Option<&Outsider> {
         if !self.servers.contains_key(address) {
             let seeds = self.servers.keys().map(String::as_str).chain([address, NEW_ADDRESS]).map(str::to_owned);

@@ -133,7 +133,8 @@ pub(crate) fn send_exchange(world: &mut World, at: usize, after: Duration, excha
     world.send(after, Packet { from, to, cargo: Cargo::Exchange(Box::new(exchange)) });
 }
 
-/// No process of the simulation listens at an address. A server of another cluster answers, or the machine refuses, or it is gone.
+/// No process of the simulation listens at an address. A server of another cluster answers, or the machine refuses, or
+/// it is gone.
 fn answer_outside(world: &mut World, to: Endpoint, after: Duration, address: &str, question: Question, caller: Caller) {
     let result = if world.hosting.strangers.contains(address) {
         let gossip = Gossip { cluster_id: CLUSTER.0 + 1, store_id: 1, ..Gossip::default() };

@@ -50,7 +50,8 @@ impl StaticCluster {
         self.growth.as_ref().is_some_and(Growth::is_hosted)
     }
 
-    /// Whether the member `at` takes raft messages and snapshots from a disk. Unlike a server, it has met the disk before.
+    /// Whether the member `at` takes raft messages and snapshots from a disk. Unlike a server, it has met the disk
+    /// before.
     pub(crate) fn admits(&self, at: StoreId, store: StoreId, instance: InstanceId) -> bool {
         let member = self.processes.get(at).and_then(|process| process.network.member());
         member.is_some_and(|member| member.takes_part() && member.store().instance_of(store) == Some(instance))
@@ -63,7 +64,8 @@ impl World {
     }
 }
 
-/// Whether a static cluster can replace the member `at`: all members have begun, and no other member is being lost or replaced.
+/// Whether a static cluster can replace the member `at`: all members have begun, and no other member is being lost or
+/// replaced.
 pub(crate) fn can_replace(world: &World, at: usize) -> bool {
     let Some(cluster) = &world.static_cluster else { return true };
     // While only some members ask for `replicas`, a new member could join in neither way.

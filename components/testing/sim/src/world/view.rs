@@ -70,7 +70,8 @@ impl World {
         regions
     }
 
-    /// The node of the newest coordinator, which need not serve: the last leader of the system region, or else the single one.
+    /// The node of the newest coordinator, which need not serve: the last leader of the system region, or else the
+    /// single one.
     pub(crate) fn coordinator_node(&self) -> usize {
         self.hosting.leader.map_or(self.home(), |(_, store)| store.0 as usize - 1)
     }

@@ -1,7 +1,7 @@
 //! Builds the tests, and runs each of them in a process of its own.
 //!
-//! Cargo runs one test program after the other. But the tests with real processes mostly wait, and the simulator only computes. So
-//! here the tests run in lanes, side by side.
+//! Cargo runs one test program after the other. But the tests with real processes mostly wait, and the simulator only
+//! computes. So here the tests run in lanes, side by side.
 //!
 //! Reading order: this file, `programs`, `job`, `report`.
 

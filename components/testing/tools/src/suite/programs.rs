@@ -31,8 +31,8 @@ pub(super) fn build(cargo_flags: &[String]) -> io::Result<Vec<Job>> {
     eprintln!("{} test programs are built", programs.len());
     // Cargo reports in the order in which it finishes.
     programs.sort_by_key(|program| (program.target.name.clone(), program.target.src_path.clone()));
-    // Only Cargo can run the examples in the documentation. They are chosen by their names: `--doc` would build all that the crate
-    // `features` names, RocksDB too.
+    // Only Cargo can run the examples in the documentation. They are chosen by their names: `--doc` would build all
+    // that the crate `features` names, RocksDB too.
     let flags = cargo_flags.iter().map(String::as_str);
     let examples = [&script, "test"].into_iter().chain(flags).chain(["--", "(line"]).map(str::to_owned).collect();
     let name = "documentation".to_owned();

@@ -1,8 +1,8 @@
 //! The first region of a cluster whose coordinator leaves that region to the stores, as pd-server does.
 //!
-//! Each new store offers a region of all keys, with itself as the only member. The first offer wins; the other stores join empty, and
-//! the coordinator fills them. A store records its region before the coordinator hears of it. So a store that dies in between
-//! finds out at its next start whether it was the first.
+//! Each new store offers a region of all keys, with itself as the only member. The first offer wins; the other stores
+//! join empty, and the coordinator fills them. A store records its region before the coordinator hears of it. So a
+//! store that dies in between finds out at its next start whether it was the first.
 
 use std::ops::ControlFlow;
 use std::time::Duration;

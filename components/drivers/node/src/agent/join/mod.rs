@@ -1,14 +1,14 @@
 //! How a store becomes a member of its cluster, and tells the coordinator of each later start.
 //!
-//! A crash is harmless at each step (D14). The store writes its *intent*, the id and instance that it will have, before the
-//! coordinator hears of them. The next start repeats all calls with the same intent. The intent goes when the store is bootstrapped
-//! and the coordinator has confirmed that.
+//! A crash is harmless at each step (D14). The store writes its *intent*, the id and instance that it will have, before
+//! the coordinator hears of them. The next start repeats all calls with the same intent. The intent goes when the store
+//! is bootstrapped and the coordinator has confirmed that.
 //!
-//! A new store learns the kind of the cluster when it registers, and is bootstrapped with that kind (T21). pd-server knows no
-//! kinds, so there the store's own setting counts.
+//! A new store learns the kind of the cluster when it registers, and is bootstrapped with that kind (T21). pd-server
+//! knows no kinds, so there the store's own setting counts.
 //!
-//! Under a hosted coordinator, the calls commit the store's id and instance before the store opens (C8). A store with a membership list
-//! opens without any call, because the coordinator may need this store's vote (C7).
+//! Under a hosted coordinator, the calls commit the store's id and instance before the store opens (C8). A store with a
+//! membership list opens without any call, because the coordinator may need this store's vote (C7).
 //!
 //! `founding` gives a cluster under pd-server its first region. `registration` is for stores that are members already.
 
@@ -110,7 +110,8 @@ pub enum JoinError {
         /// The coordinator's cluster.
         coordinator: ClusterId,
     },
-    /// The store's setting asks for another kind than the store has, or than a coordinator of an earlier release serves.
+    /// The store's setting asks for another kind than the store has, or than a coordinator of an earlier release
+    /// serves.
     #[error("the setting asks for kind {api}, the cluster is of kind {kind}")]
     OtherKind {
         /// The setting.
@@ -197,8 +198,8 @@ impl Join {
         Self { api, ..self }
     }
 
-    /// A new store repeats its calls while the coordinator has no leader, or while the store's address belongs to a connected
-    /// store (C8). For a cluster with a hosted coordinator.
+    /// A new store repeats its calls while the coordinator has no leader, or while the store's address belongs to a
+    /// connected store (C8). For a cluster with a hosted coordinator.
     #[must_use]
     pub fn patiently(self) -> Self {
         Self { is_patient: true, ..self }

@@ -1,5 +1,5 @@
-//! Tells the coordinator of the start of a store that is a member already. Reads and writes need no coordinator, so a store that
-//! finds none serves, and registers later.
+//! Tells the coordinator of the start of a store that is a member already. Reads and writes need no coordinator, so a
+//! store that finds none serves, and registers later.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ pub(super) fn call(store: metapb::Store) -> Call {
     Call::PutStore { store: Box::new(store), timeout: Some(TIMEOUT) }
 }
 
-/// Tries to register a running store until the coordinator takes it. The store serves meanwhile, also when it is refused: the
-/// refusal may come from another cluster.
+/// Tries to register a running store until the coordinator takes it. The store serves meanwhile, also when it is
+/// refused: the refusal may come from another cluster.
 pub(in crate::agent) struct Registration {
     /// Has the id 0 while the description is not known.
     store: metapb::Store,

@@ -49,8 +49,8 @@ impl Purpose {
         }
     }
 
-    /// What becomes of the request in a cluster of this kind. Open must be the answer of [`Kinds::ask`](super::Kinds::ask)
-    /// for this request: an earlier answer may be out of date.
+    /// What becomes of the request in a cluster of this kind. Open must be the answer of
+    /// [`Kinds::ask`](super::Kinds::ask) for this request: an earlier answer may be out of date.
     pub fn verdict(self, kind: ClusterKind) -> Verdict {
         match (self, kind) {
             (Self::Transaction, _) if kind == ClusterKind::TXN => Verdict::Serve,

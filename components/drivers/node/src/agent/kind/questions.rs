@@ -1,8 +1,8 @@
 //! The questions of a store that believes its cluster open.
 //!
-//! One question is under way at a time. A request waits for the next question, never for one that has left: the answer "open"
-//! must have been true after the request arrived. The store also asks by itself. So it soon knows of a decision at another
-//! store, and needs no coordinator for reads and writes from then on.
+//! One question is under way at a time. A request waits for the next question, never for one that has left: the answer
+//! "open" must have been true after the request arrived. The store also asks by itself. So it soon knows of a decision
+//! at another store, and needs no coordinator for reads and writes from then on.
 
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ impl Kinds {
         Self { store: env.store.clone(), inbox: env.inbox.clone() }
     }
 
-    /// Gives the kind for the [verdict](Purpose::verdict) on a request; at once, unless the store believes its cluster open.
-    /// The store has the kind on disk by then. The answer is `None` if the coordinator cannot be asked now.
+    /// Gives the kind for the [verdict](Purpose::verdict) on a request; at once, unless the store believes its cluster
+    /// open. The store has the kind on disk by then. The answer is `None` if the coordinator cannot be asked now.
     pub fn ask(&self, purpose: Purpose, responder: Responder<Option<ClusterKind>>) {
         match self.store.kind() {
             ClusterKind::Open => self.inbox.post(Event::KindWanted(purpose.wish(), responder)),
@@ -90,7 +90,8 @@ impl KindQuestions {
         if self.next.len() < MAX_WAITING { self.next.requests.push((wish, responder)) } else { responder.respond(None) }
     }
 
-    /// Keeps a split back in an open store, and returns any other step. The coordinator may have decided for this very split.
+    /// Keeps a split back in an open store, and returns any other step. The coordinator may have decided for this very
+    /// split.
     pub(in crate::agent) fn hold(
         &mut self,
         store: &StoreHandle,

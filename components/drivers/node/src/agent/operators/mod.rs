@@ -1,7 +1,8 @@
 //! Carries out the coordinator's operator steps: transfers of leadership, changes of members, splits and merges.
 //!
-//! The agent does not judge whether a step is a good idea. The region decides, under its epoch. The coordinator repeats a step until
-//! a heartbeat shows its effect, so a region runs one step at a time, and a failed step is not tried again here.
+//! The agent does not judge whether a step is a good idea. The region decides, under its epoch. The coordinator repeats
+//! a step until a heartbeat shows its effect, so a region runs one step at a time, and a failed step is not tried again
+//! here.
 
 mod decode;
 
@@ -150,8 +151,8 @@ impl Operators {
             StepAnswer::Inspected(_, None) => self.end(env, region, Err("the region is gone".to_owned())),
             StepAnswer::Inspected(to, Some(status)) => match next_leader(&to, &status.members) {
                 None => self.end(env, region, Err("the step names no peer".to_owned())),
-                // A peer that began with a snapshot takes part in elections one timeout later. Before that it would not answer,
-                // and writes would wait for the transfer.
+                // A peer that began with a snapshot takes part in elections one timeout later. Before that it would not
+                // answer, and writes would wait for the transfer.
                 Some(to) if is_incoming(to, &status.members) => {
                     self.waits.insert(region, (now + self.election_timeout, Wait::Candidate(to)));
                 }
@@ -163,7 +164,8 @@ impl Operators {
                 Some(_) => self.end(env, region, Ok(())),
                 None => propose_split(env, split),
             },
-            // The step lasts until the region is gone, because the coordinator repeats it as long as the region reports.
+            // The step lasts until the region is gone, because the coordinator repeats it as long as the region
+            // reports.
             StepAnswer::Frozen(into, Ok(())) => {
                 self.waits.insert(region, (now + MERGE_TIMEOUT, Wait::Merge(into)));
                 self.check_wait(now, env, region);
@@ -171,8 +173,8 @@ impl Operators {
             // The refusal will not change soon, and pdpb has no message for it: pd-server would wait for half an hour.
             StepAnswer::Frozen(_, Err(refusal @ RequestError::Invalid { .. })) => {
                 self.cancellations.insert(region, Cancellation { refusal, is_held_off: false });
-                // First a request for no ids: the coordinator then plans no merge of the region for `split-merge-interval`.
-                // Otherwise the next operator would follow the cancelled one at once.
+                // First a request for no ids: the coordinator then plans no merge of the region for
+                // `split-merge-interval`. Otherwise the next operator would follow the cancelled one at once.
                 let descriptor = (*self.running[&region]).clone();
                 let call = Call::AskSplit { region: descriptor, count: 0, reason: SplitReason::Admin };
                 out.push(Output::call(Caller::Operators(region), call));
@@ -290,8 +292,8 @@ fn responder<T: Unanswered>(
     env.inbox.responder(move |answer| Event::Operator(region, progress(answer)))
 }
 
-/// The first of the named stores that has an active voter. A new leader has heard no member yet, so a silent voter comes next. If
-/// no named store has a voter, the region says why the first one cannot lead.
+/// The first of the named stores that has an active voter. A new leader has heard no member yet, so a silent voter
+/// comes next. If no named store has a voter, the region says why the first one cannot lead.
 fn next_leader(named: &[StoreId], members: &[MemberStatus]) -> Option<StoreId> {
     let first_voter = |must_be_active: bool| {
         let is_fit = |member: &&MemberStatus| member.peer.role.votes_afterwards() && (member.active || !must_be_active);
@@ -309,7 +311,8 @@ fn propose_split(env: &AgentEnv, mut split: Box<RequestedSplit>) {
     env.store.split_at(region, epoch, keys, responder(env, region, |result| StepAnswer::Split(split, result)));
 }
 
-/// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan would.
+/// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan
+/// would.
 fn find_middle(env: &AgentEnv, region: Arc<RegionDescriptor>) -> Output {
     let state = Arc::clone(&env.store.engines().state);
     let store = env.store.downgrade();

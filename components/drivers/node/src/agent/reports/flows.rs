@@ -49,8 +49,8 @@ pub(super) fn queries(served: &Served) -> QueryStats {
 pub(super) struct RegionFlows(BTreeMap<RegionId, (u64, Traffic)>);
 
 impl RegionFlows {
-    /// The traffic since the last report, for a new report. It is empty if the interval is too short, and for a region's first
-    /// report.
+    /// The traffic since the last report, for a new report. It is empty if the interval is too short, and for a
+    /// region's first report.
     pub(super) fn take(&mut self, region: RegionId, traffic: Traffic, now: u64) -> (Traffic, TimeInterval) {
         let (since, reported) = self.0.entry(region).or_insert((now, traffic));
         let interval = interval(*since, now);
@@ -62,8 +62,8 @@ impl RegionFlows {
         (passed, interval)
     }
 
-    /// Whether the clock was put back to before the region's last report. The next interval would be shorter than the time
-    /// in which its traffic has passed.
+    /// Whether the clock was put back to before the region's last report. The next interval would be shorter than the
+    /// time in which its traffic has passed.
     pub(super) fn is_ahead_of(&self, region: RegionId, now: u64) -> bool {
         self.0.get(&region).is_some_and(|(since, _)| now < *since)
     }

@@ -1,8 +1,9 @@
-//! What a store tells the coordinator: a heartbeat of each region that it leads (`regions`), and a heartbeat of its own (`store`).
+//! What a store tells the coordinator: a heartbeat of each region that it leads (`regions`), and a heartbeat of its own
+//! (`store`).
 //!
-//! `health`, `sizes` and `flows` have the figures of a region. For our coordinator, `warm` finds the regions under load, and
-//! `slowness` decides whether the store is slow. For pd-server, `slow` has the slow score, and `recovery` the answer to an unsafe
-//! recovery.
+//! `health`, `sizes` and `flows` have the figures of a region. For our coordinator, `warm` finds the regions under
+//! load, and `slowness` decides whether the store is slow. For pd-server, `slow` has the slow score, and `recovery` the
+//! answer to an unsafe recovery.
 
 mod flows;
 mod health;

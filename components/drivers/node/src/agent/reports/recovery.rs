@@ -1,12 +1,13 @@
-//! The refusal of pd-server's unsafe recovery. pdpb has no message for a refusal, so pd-server would wait for the store without end.
+//! The refusal of pd-server's unsafe recovery. pdpb has no message for a refusal, so pd-server would wait for the store
+//! without end.
 
 use proto::metapb;
 use proto::pdpb::{PeerReport, StoreReport};
 use proto::raft_serverpb::RegionLocalState;
 use types::{KeyRange, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
-/// A report of a store's peers that no plan of recovery can be built on: an old region holds all keys, and a newer one all
-/// but the first. pd-server would have to make an empty region where data lie, which it refuses to do.
+/// A report of a store's peers that no plan of recovery can be built on: an old region holds all keys, and a newer one
+/// all but the first. pd-server would have to make an empty region where data lie, which it refuses to do.
 pub(super) fn refusal(store: StoreId, step: u64) -> StoreReport {
     let peer = |id, version, start: &'static [u8]| {
         let id = RegionId(id);

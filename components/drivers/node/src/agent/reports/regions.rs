@@ -1,12 +1,12 @@
 //! Heartbeats of regions.
 //!
-//! The coordinator expects a heartbeat of each region in each interval, and sends operator steps as answers. So sleeping regions
-//! are reported too, which does not wake them. They take turns, a small part at a time. A region is also reported at once when
-//! its leader, members or range change, and soon after a member has caught up. Our coordinator also hears often of the
-//! regions under load (C10).
+//! The coordinator expects a heartbeat of each region in each interval, and sends operator steps as answers. So
+//! sleeping regions are reported too, which does not wake them. They take turns, a small part at a time. A region is
+//! also reported at once when its leader, members or range change, and soon after a member has caught up. Our
+//! coordinator also hears often of the regions under load (C10).
 //!
-//! Heartbeats are made in rounds: ask the regions for their status, measure the missing sizes, send. Only one round runs at a time,
-//! so an older status never overtakes a newer one.
+//! Heartbeats are made in rounds: ask the regions for their status, measure the missing sizes, send. Only one round
+//! runs at a time, so an older status never overtakes a newer one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,8 @@ use crate::agent::contract::{AgentEnv, CoordinatorKind, Output};
 use crate::agent::inbox::{Event, Inbox};
 use crate::agent::timer::Timer;
 
-/// How often regions with down or pending members are checked again: an operator waits for the news that a member has caught up.
+/// How often regions with down or pending members are checked again: an operator waits for the news that a member has
+/// caught up.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Most of these regions that are checked in one interval. After the death of a store, all regions have such a member.
@@ -151,7 +152,8 @@ impl RegionReports {
         out: &mut Vec<Output>,
     ) {
         statuses.retain(|status| status.role == Role::Leader);
-        // The lately changed first: after a lost connection, the coordinator's routes to these regions may be wrong (C10).
+        // The lately changed first: after a lost connection, the coordinator's routes to these regions may be wrong
+        // (C10).
         let changed_at = |region: RegionId| self.changed_at.get(&region).copied();
         statuses.sort_by_cached_key(|status| (Reverse(changed_at(status.descriptor.id)), status.descriptor.id));
         let missing = self.sizes.missing(&statuses);
@@ -211,8 +213,8 @@ impl RegionReports {
         }
     }
 
-    /// The traffic that a heartbeat tells. Our coordinator moves regions by it, so it must have passed under one leadership and
-    /// through the present range.
+    /// The traffic that a heartbeat tells. Our coordinator moves regions by it, so it must have passed under one
+    /// leadership and through the present range.
     fn take_traffic(&mut self, env: &AgentEnv, status: &RegionStatus) -> (Traffic, TimeInterval) {
         let region = status.descriptor.id;
         let present = (status.term, status.descriptor.epoch.version);

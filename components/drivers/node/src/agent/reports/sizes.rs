@@ -7,8 +7,8 @@ use region::RegionStatus;
 use store::RegionSize;
 use types::{RegionDescriptor, RegionId};
 
-/// The sizes that were measured since each region's last regular heartbeat. So a region that changes its members a few times is
-/// measured once.
+/// The sizes that were measured since each region's last regular heartbeat. So a region that changes its members a few
+/// times is measured once.
 #[derive(Debug, Default)]
 pub(in crate::agent) struct Measurements(BTreeMap<RegionId, Measurement>);
 

@@ -1,7 +1,7 @@
 //! How slow the store is, from 1 for healthy to 100. At 100, pd-server moves the store's leaders away.
 //!
-//! The score follows the writes to the log engine with their fsync, because every write waits for them. A store whose disk is
-//! idle is not known to be slow. A disk that hangs completes no write, so an unfinished round counts too.
+//! The score follows the writes to the log engine with their fsync, because every write waits for them. A store whose
+//! disk is idle is not known to be slow. A disk that hangs completes no write, so an unfinished round counts too.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Whether the store is slow (B7). Our coordinator then moves the store's leaders away.
 //!
-//! Each second counts by its longest wait for the log or for apply. So a store with few writes is found as soon as a busy one, and
-//! a single stall makes no store slow. A second without a write is a good second.
+//! Each second counts by its longest wait for the log or for apply. So a store with few writes is found as soon as a
+//! busy one, and a single stall makes no store slow. A second without a write is a good second.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const WINDOW: u32 = 10;
 /// So many bad seconds make the store slow.
 const SLOW_FROM: u32 = 5;
 
-/// A slow store stays slow with so many bad seconds. The coordinator doubles its distrust at each relapse, so a disk near the
-/// limit must not relapse every few seconds.
+/// A slow store stays slow with so many bad seconds. The coordinator doubles its distrust at each relapse, so a disk
+/// near the limit must not relapse every few seconds.
 const STAYS_SLOW_FROM: u32 = 3;
 
 /// The last seconds of the store.

@@ -1,8 +1,9 @@
 //! The store's own heartbeat.
 //!
-//! A regular heartbeat reads the engines, makes the call, and writes the answer. The next one waits for all three, so the
-//! coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow or ceases to be (B7), or loses or
-//! regains a neighbour (B10), a heartbeat with the last figures of the engines leaves at once. Only one call is open at a time, so heartbeats keep their order.
+//! A regular heartbeat reads the engines, makes the call, and writes the answer. The next one waits for all three, so
+//! the coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow or ceases to
+//! be (B7), or loses or regains a neighbour (B10), a heartbeat with the last figures of the engines leaves at once.
+//! Only one call is open at a time, so heartbeats keep their order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -55,9 +56,11 @@ pub(in crate::agent) struct StoreReports {
     /// The silent stores in that heartbeat.
     has_said_silent: Vec<u64>,
     started: Instant,
-    /// Whether an earlier process of this store has had an answer of the coordinator; `None` before the first read of the engines.
+    /// Whether an earlier process of this store has had an answer of the coordinator; `None` before the first read of
+    /// the engines.
     is_restart: Option<bool>,
-    /// Whether a second was sampled since the last heartbeat. So news that does not arrive is repeated once in a second.
+    /// Whether a second was sampled since the last heartbeat. So news that does not arrive is repeated once in a
+    /// second.
     may_send_news: bool,
     /// The store's state in the last answer.
     state: Option<NodeState>,
@@ -86,7 +89,8 @@ enum DiskWork {
     Remembering,
 }
 
-/// The part of a heartbeat that may wait for the disk. Operator steps go on meanwhile: they take the leaders from a slow store.
+/// The part of a heartbeat that may wait for the disk. Operator steps go on meanwhile: they take the leaders from a
+/// slow store.
 #[derive(Default)]
 pub(in crate::agent) struct EngineFigures {
     used_bytes: u64,
@@ -259,7 +263,8 @@ impl StoreReports {
         }
     }
 
-    /// Writes an answer, unless the disk has other work of a heartbeat. The next answer says the same, or something newer.
+    /// Writes an answer, unless the disk has other work of a heartbeat. The next answer says the same, or something
+    /// newer.
     fn remember(&mut self, env: &AgentEnv, told: Option<HeartbeatAnswer>, out: &mut Vec<Output>) {
         let Some(told) = told.filter(|_| self.disk_work.is_none()) else { return };
         let store = env.store.clone();

@@ -1,7 +1,8 @@
 //! The regions under load, which our coordinator hears of more often than of the others (C10).
 //!
-//! A region is reported after each interval with a load of [`Rates::WARM`] or more. It is also reported as long as its last
-//! reported rates were so high, so the coordinator hears of the load's end. Only regions that had traffic are looked at.
+//! A region is reported after each interval with a load of [`Rates::WARM`] or more. It is also reported as long as its
+//! last reported rates were so high, so the coordinator hears of the load's end. Only regions that had traffic are
+//! looked at.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

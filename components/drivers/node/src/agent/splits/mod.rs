@@ -1,4 +1,5 @@
-//! Splits with ids from the coordinator: `ids` gets the ids for all splits, and `requested` cuts a region at given keys.
+//! Splits with ids from the coordinator: `ids` gets the ids for all splits, and `requested` cuts a region at given
+//! keys.
 
 mod ids;
 mod requested;

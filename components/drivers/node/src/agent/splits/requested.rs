@@ -28,8 +28,8 @@ pub struct RequestedSplit {
 }
 
 impl RequestedSplit {
-    /// A split of `region`, with the range and epoch that the caller knows, at keys in any order. It stands in `requests` until it
-    /// is dropped.
+    /// A split of `region`, with the range and epoch that the caller knows, at keys in any order. It stands in
+    /// `requests` until it is dropped.
     ///
     /// # Errors
     /// When there is no key or too many keys, or a key is too long or outside the region.
@@ -44,8 +44,8 @@ impl RequestedSplit {
         (self.rest.id, self.rest.epoch, self.keys.drain(..count).collect())
     }
 
-    /// Takes the regions that a command has left. After the last command, returns all regions in the order of their keys: the
-    /// region alone, if it begins at the only key.
+    /// Takes the regions that a command has left. After the last command, returns all regions in the order of their
+    /// keys: the region alone, if it begins at the only key.
     pub fn applied(&mut self, regions: Vec<RegionDescriptor>, logger: &Logger) -> Option<Vec<RegionDescriptor>> {
         for region in regions {
             // The region keeps the rightmost part, where the next keys are.
@@ -89,7 +89,8 @@ fn ordered(region: &RegionDescriptor, mut keys: Vec<Bytes>) -> Result<Vec<Bytes>
     Ok(keys)
 }
 
-/// The regions with a [`RequestedSplit`], once for each; clones are the same. The coordinator learns from it why a region splits.
+/// The regions with a [`RequestedSplit`], once for each; clones are the same. The coordinator learns from it why a
+/// region splits.
 #[derive(Clone, Debug, Default)]
 pub struct SplitRequests(Arc<Mutex<Vec<RegionId>>>);
 

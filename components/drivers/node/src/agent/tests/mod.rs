@@ -177,7 +177,8 @@ impl Bench {
         None
     }
 
-    /// Lets seconds pass, with so many writes to the first region in each tick. The agent has a step only when it asks for one.
+    /// Lets seconds pass, with so many writes to the first region in each tick. The agent has a step only when it asks
+    /// for one.
     fn pass(&mut self, seconds: u32, writes: u32) {
         for _ in 0..seconds * 20 {
             (0..writes).for_each(|_| self.write());

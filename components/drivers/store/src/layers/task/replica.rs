@@ -1,5 +1,5 @@
-//! A request at a follower (V9). The store promises the layer only that the data are complete for the range that the request names.
-//! The layer decides whether they are new enough.
+//! A request at a follower (V9). The store promises the layer only that the data are complete for the range that the
+//! request names. The layer decides whether they are new enough.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -20,12 +20,14 @@ pub(in crate::layers) struct Replicas(RwLock<Table>);
 #[derive(Default)]
 struct Table {
     states: BTreeMap<RegionId, State>,
-    /// With more states, those that have ended are dropped. So the table has at most twice the most regions that the store has had.
+    /// With more states, those that have ended are dropped. So the table has at most twice the most regions that the
+    /// store has had.
     clean_above: usize,
 }
 
 impl Replicas {
-    /// The state for a request, if the region's machine would accept the header. The machine names the error in all other cases.
+    /// The state for a request, if the region's machine would accept the header. The machine names the error in all
+    /// other cases.
     fn find(&self, header: &RequestHeader, store: StoreId) -> Option<State> {
         let state = self.0.read().states.get(&header.region_id).cloned()?;
         let region = state.region();

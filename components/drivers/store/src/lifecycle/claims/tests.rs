@@ -29,7 +29,8 @@ fn every_request_has_an_answer_in_every_state() {
     let making = |how| PeerState::Splitting(Making { parent: PARENT, how });
     let merging = PeerState::Merging { is_drained: false };
     let table = [
-        // state, a message makes a peer, a split makes a child, a snapshot takes its place or it goes or its region ends in another
+        // state, a message makes a peer, a split makes a child, a snapshot takes its place or it goes or its region
+        // ends in another
         (PeerState::Absent, Some(PeerState::Uninitialized), Some(making(How::Anew)), false),
         (PeerState::Uninitialized, None, Some(making(How::TakingOver)), true),
         (PeerState::Dormant, None, Some(making(How::Awaking)), false),

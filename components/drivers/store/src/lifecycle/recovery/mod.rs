@@ -1,6 +1,8 @@
-//! A store's part in a recovery after a lost quorum: bans and recovery fences (U3, U4), [`survey`]s (U2, U5), and [`succession`]s (U8, U9).
+//! A store's part in a recovery after a lost quorum: bans and recovery fences (U3, U4), [`survey`]s (U2, U5), and
+//! [`succession`]s (U8, U9).
 //!
-//! The lifecycle's worker takes all these requests. So no snapshot reserves keys, and no removal begins, between a check and its step.
+//! The lifecycle's worker takes all these requests. So no snapshot reserves keys, and no removal begins, between a
+//! check and its step.
 
 pub(super) mod succession;
 pub(super) mod survey;
@@ -43,7 +45,8 @@ impl Lifecycle {
         self.claims.is_gone(region, peer)
     }
 
-    /// Whether a merge's source may hold the last copy of lost keys. No snapshot or removal of its target may end it then (U4).
+    /// Whether a merge's source may hold the last copy of lost keys. No snapshot or removal of its target may end it
+    /// then (U4).
     pub(super) fn is_recovery_fenced_source(&self, region: RegionId) -> Result<bool, StoreError> {
         let recovery_fences = self.recovery_fences();
         if recovery_fences.newest() == 0 {
@@ -106,7 +109,8 @@ impl RecoveryFencing {
         context.writer.flush_fence()?;
         warn!(lifecycle.env.logger, "a recovery has fenced off keys"; "version" => version, "ranges" => keys.ranges().count());
         *lifecycle.recovery_fences.write() = Arc::new(recovery_fences);
-        // After the change, and before the answer: a peer finds the recovery fence before any message that is sent after the answer.
+        // After the change, and before the answer: a peer finds the recovery fence before any message that is sent
+        // after the answer.
         for region in lifecycle.claims.holdings().into_keys() {
             lifecycle.router.force_send(region, Input::Inspect(Responder::new(drop)));
         }

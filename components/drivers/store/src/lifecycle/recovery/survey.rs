@@ -93,7 +93,8 @@ impl Survey {
         Ok(Step::Ended)
     }
 
-    /// Whether a peer is settled. Asks the peer if that is not known. All peers count, because any log may absorb the keys.
+    /// Whether a peer is settled. Asks the peer if that is not known. All peers count, because any log may absorb the
+    /// keys.
     fn settle(&mut self, lifecycle: &Lifecycle, region: RegionId, holding: &Holding) -> bool {
         let has_keys = holding.overlaps(&self.keys);
         match holding.state {

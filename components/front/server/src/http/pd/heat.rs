@@ -1,4 +1,5 @@
-//! The load of the key space at this moment. Each process asks for it regularly, and keeps the history for its status page.
+//! The load of the key space at this moment. Each process asks for it regularly, and keeps the history for its status
+//! page.
 
 use std::sync::Arc;
 use std::time::Duration;

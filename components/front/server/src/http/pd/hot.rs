@@ -1,7 +1,7 @@
 //! Hot regions and the stores' flows in PD's shapes, for `pd-ctl hot`. All figures are for one second.
 //!
-//! Queries are the smoothed rates by which the load is balanced: a request counts 1, and 1 more for each 4 KiB. Bytes and keys are
-//! those of the last report.
+//! Queries are the smoothed rates by which the load is balanced: a request counts 1, and 1 more for each 4 KiB. Bytes
+//! and keys are those of the last report.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

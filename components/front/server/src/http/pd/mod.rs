@@ -30,9 +30,11 @@
 //!
 //! PD's other schedulers, its own rules and its store weights answer 501.
 //!
-//! Outside of that prefix are `/health`, `/ping`, `/version`, `/raftyard/coordinator`, the process's `/status` and Prometheus' `/metrics`.
+//! Outside of that prefix are `/health`, `/ping`, `/version`, `/raftyard/coordinator`, the process's `/status` and
+//! Prometheus' `/metrics`.
 //!
-//! A cluster for transactions takes plain keys too, and answers with [encoded borders](metadata::contract::kind::border).
+//! A cluster for transactions takes plain keys too, and answers with [encoded
+//! borders](metadata::contract::kind::border).
 //!
 //! Keys are upper-case hex in answers. Errors are a JSON string that says what is wrong.
 
@@ -74,8 +76,8 @@ use crate::pd::{PdServices, forward};
 /// Largest body that is read.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// All routes of the coordinator: its gRPC services, and its paths if the server accepts HTTP/1. With a `source` there are `/metrics`
-/// and `/status` too. The `guard` keeps foreign web pages out.
+/// All routes of the coordinator: its gRPC services, and its paths if the server accepts HTTP/1. With a `source` there
+/// are `/metrics` and `/status` too. The `guard` keeps foreign web pages out.
 pub fn routes(services: &PdServices, source: Option<Arc<dyn StatusSource>>, guard: Guard) -> Routes {
     services.grpc_routes().merge(router(services.bridge.clone(), source, guard)).fallback(unknown).into()
 }

@@ -1,7 +1,7 @@
 //! Schedulers under PD's names and paths, for `pd-ctl`.
 //!
-//! In PD a scheduler is added and removed. Here four schedulers always exist. The fifth, `evict-leader-scheduler`, is listed
-//! while a store is evicted: `pd-ctl` chooses its requests by that list.
+//! In PD a scheduler is added and removed. Here four schedulers always exist. The fifth, `evict-leader-scheduler`, is
+//! listed while a store is evicted: `pd-ctl` chooses its requests by that list.
 
 use std::time::Duration;
 

@@ -50,8 +50,8 @@ pub(super) async fn one(State(bridge): State<Bridge>, id: Result<Path<u64>, Path
     Ok(Json(json!(bridge.query(move |view| Ok(shown(&view, &view.store(id)?))).await?)))
 }
 
-/// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server. A recovery adds `banned`, which skips
-/// the checks for a quorum (U7).
+/// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server. A recovery adds `banned`,
+/// which skips the checks for a quorum (U7).
 pub(super) async fn leave(
     State(bridge): State<Bridge>,
     id: Result<Path<u64>, PathRejection>,

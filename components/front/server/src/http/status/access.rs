@@ -1,12 +1,13 @@
-//! Who may use which path of a status port with TLS. A path that is not listed here needs a certificate, so a new path is private.
+//! Who may use which path of a status port with TLS. A path that is not listed here needs a certificate, so a new path
+//! is private.
 
 use axum::http::{Method, StatusCode};
 use net::{Connection, ReadOnly};
 
 use crate::http::error::{HttpError, refuse};
 
-/// The paths for probes and Prometheus, and the page without its data. No answer of these paths may hold a key, also not in the
-/// text of an error: the borders of regions are keys of users.
+/// The paths for probes and Prometheus, and the page without its data. No answer of these paths may hold a key, also
+/// not in the text of an error: the borders of regions are keys of users.
 const OPEN: [&str; 6] = ["/", "/livez", "/readyz", "/health", "/metrics", "/targets"];
 
 /// The other side of a connection, by its certificate.

@@ -52,7 +52,8 @@ impl CollectionStatus {
         Self { front, ..self }
     }
 
-    /// Searches for locks below the GC safe point, again and again. Reads the engine and the memory directly, and so wakes no region.
+    /// Searches for locks below the GC safe point, again and again. Reads the engine and the memory directly, and so
+    /// wakes no region.
     pub async fn watch(self, logger: Logger) {
         while self.store.kind() != ClusterKind::Raw {
             let Some((config, tasks)) = self.transactions.tasks() else {

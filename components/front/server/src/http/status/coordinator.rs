@@ -21,7 +21,8 @@ pub(crate) fn refresh_gauges(coordinator: &Coordinator, store: &StoreHandle, met
     }
 }
 
-/// What a store shows of the hosted coordinator. Alerts sum the coordinator's metrics over the cluster, so only the leader shows them.
+/// What a store shows of the hosted coordinator. Alerts sum the coordinator's metrics over the cluster, so only the
+/// leader shows them.
 pub(crate) struct HostedMetrics {
     hosted: Hosted,
     metrics: Arc<CoordinatorMetrics>,

@@ -7,7 +7,8 @@ use types::StoreId;
 
 type Figure = fn(&LogStatistics, &StateStatistics) -> u64;
 
-/// Names, figures and help texts. A name that ends in `_total` is a counter. The figure of `_seconds_total` is in microseconds.
+/// Names, figures and help texts. A name that ends in `_total` is a counter. The figure of `_seconds_total` is in
+/// microseconds.
 #[rustfmt::skip]
 const METRICS: &[(&str, Figure, &str)] = &[
     ("engine_log_written_bytes_total", |log, _| log.bytes_written, "Bytes that the log engine appended to its log."),

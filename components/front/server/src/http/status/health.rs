@@ -32,7 +32,8 @@ impl HealthMetrics {
         Arc::new(Self { watch, registry, with_leader, gauges: OnceLock::new(), turn: Arc::default() })
     }
 
-    /// Sets the gauges. A refresh that has begun goes on when the caller stops waiting, for the sake of the next scrape.
+    /// Sets the gauges. A refresh that has begun goes on when the caller stops waiting, for the sake of the next
+    /// scrape.
     pub(crate) async fn refresh(self: Arc<Self>) {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         let refresh = tokio::spawn(async move {

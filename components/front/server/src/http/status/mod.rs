@@ -13,8 +13,8 @@
 //! | `/regions/{id}`, `/region/{id}` | one of them, asked at this moment |
 //! | `/snapshots` | a store's snapshots in flight, as a JSON array |
 //!
-//! These are for GET, and so are `/`, a page for people, and the paths of its data (see `page`). A store takes commands too, for
-//! POST; users send them with `raftyard ctl`:
+//! These are for GET, and so are `/`, a page for people, and the paths of its data (see `page`). A store takes commands
+//! too, for POST; users send them with `raftyard ctl`:
 //!
 //! | path | effect | answer |
 //! |---|---|---|
@@ -25,9 +25,9 @@
 //!
 //! With TLS, only the paths of `access` are open to a caller without a certificate.
 //!
-//! Keys are hex. Everything else is 404. Errors are `{"error": "…"}`: 400 for what is wrong, 404 for a region that is not
-//! here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it was
-//! thought to be, 503 for what may be tried again later.
+//! Keys are hex. Everything else is 404. Errors are `{"error": "…"}`: 400 for what is wrong, 404 for a region that is
+//! not here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it
+//! was thought to be, 503 for what may be tried again later.
 
 mod access;
 mod collection;
@@ -118,8 +118,8 @@ impl StatusPort {
         self.log_level.attach(control);
     }
 
-    /// Answers at `listener` for as long as that stands. Where connections are encrypted, only probes and Prometheus need no
-    /// certificate.
+    /// Answers at `listener` for as long as that stands. Where connections are encrypted, only probes and Prometheus
+    /// need no certificate.
     ///
     /// # Errors
     /// When the listener fails for good.
@@ -222,7 +222,8 @@ async fn settings(State(source): Source, Extension(log): Extension<LogLevel>) ->
     Json(config)
 }
 
-/// Waits for fresh values for half of the time that Prometheus gives. A scrape that fails would make the process look dead.
+/// Waits for fresh values for half of the time that Prometheus gives. A scrape that fails would make the process look
+/// dead.
 pub(crate) async fn metrics(State(source): Source, headers: HeaderMap) -> Response {
     let given =
         headers.get("x-prometheus-scrape-timeout-seconds").and_then(|seconds| seconds.to_str().ok()?.parse().ok());

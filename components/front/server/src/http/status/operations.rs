@@ -70,7 +70,8 @@ impl StoreOperations {
         Ok(view)
     }
 
-    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failed GC pass: each may take a timeout.
+    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failed GC pass: each may take
+    /// a timeout.
     async fn gc(&self, range: &KeyRange) -> Result<(), String> {
         let Some((_, tasks)) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
         tasks.renew_safe_points().await;

@@ -58,8 +58,8 @@ pub(crate) fn traffic_route(metrics: Arc<ServerMetrics>) -> Router {
     Router::new().route("/traffic", get(traffic::own)).with_state(history)
 }
 
-/// The page. The browser runs the file's own script and takes the file's own styles, and nothing else: a foreign script in the page
-/// would not know the nonce of this answer.
+/// The page. The browser runs the file's own script and takes the file's own styles, and nothing else: a foreign script
+/// in the page would not know the nonce of this answer.
 async fn page() -> Response {
     let nonce = format!("{:016x}{:016x}", entropy_seed(), entropy_seed());
     let policy = format!(

@@ -23,8 +23,8 @@ pub fn register(registry: &Registry) {
     registry.adopt("process", inner);
 }
 
-/// Asks the system each time when metrics are collected. The collector of the `prometheus` crate counts processor time in whole seconds,
-/// which is too coarse for the rate of a few seconds.
+/// Asks the system each time when metrics are collected. The collector of the `prometheus` crate counts processor time
+/// in whole seconds, which is too coarse for the rate of a few seconds.
 struct ProcessCollector;
 
 impl Collector for ProcessCollector {

@@ -47,8 +47,8 @@ pub(crate) struct Watchers {
 }
 
 impl StoreStatus {
-    /// A store that runs `version` with `config` since `start_timestamp` (Unix seconds), and counts in `registry`. Replicas
-    /// that are found to differ are noted in `differing`.
+    /// A store that runs `version` with `config` since `start_timestamp` (Unix seconds), and counts in `registry`.
+    /// Replicas that are found to differ are noted in `differing`.
     pub fn new(
         store: StoreHandle,
         registry: Registry,

@@ -1,7 +1,8 @@
 //! Keeps a store from being ready while regions still count on its predecessor.
 //!
-//! A machine that returns with an empty disk is a new store (C8). The machine looks well, but each region of the old store lacks a
-//! replica, and would lose its quorum with the next store that stops. Any other silent store is no predecessor: its own probe fails.
+//! A machine that returns with an empty disk is a new store (C8). The machine looks well, but each region of the old
+//! store lacks a replica, and would lose its quorum with the next store that stops. Any other silent store is no
+//! predecessor: its own probe fails.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -28,8 +29,8 @@ const PAGE_REGIONS: u32 = 1024;
 pub(crate) struct Succession(Arc<Mutex<Option<String>>>);
 
 impl Succession {
-    /// Watches on the current runtime, until no predecessor has a replica. `own` describes the store, and `is_empty` says that it
-    /// has started without a region. `seeds` are the addresses of `--join`.
+    /// Watches on the current runtime, until no predecessor has a replica. `own` describes the store, and `is_empty`
+    /// says that it has started without a region. `seeds` are the addresses of `--join`.
     pub(crate) fn watch(own: Store, is_empty: bool, seeds: Vec<String>, pd: PdClient, hosted: Hosted) -> Self {
         let reason =
             "the store asks the coordinator whether it replaces another store: see `raftyard ctl health` if this lasts";
@@ -86,7 +87,8 @@ impl Successor {
         stores
     }
 
-    /// The predecessor for which a region waits. `members` are the stores of its peers, and `voters` those of its voters.
+    /// The predecessor for which a region waits. `members` are the stores of its peers, and `voters` those of its
+    /// voters.
     fn awaited(&self, predecessors: &[Store], members: &[StoreId], voters: &[StoreId]) -> Option<Store> {
         // With a voter here, the region needs yet another store. That store may start only when this one is ready.
         let is_voter = voters.contains(&StoreId(self.own.id));
@@ -94,7 +96,8 @@ impl Successor {
         predecessors.iter().find(is_awaited).cloned()
     }
 
-    /// The same address is a sure sign. The other signs also fit a neighbour, so they count only for a store without data.
+    /// The same address is a sure sign. The other signs also fit a neighbour, so they count only for a store without
+    /// data.
     fn has_place_of(&self, other: &Store) -> bool {
         let own = &self.own;
         let is_on_machine = machines(own).any(|machine| machines(other).any(|others| others == machine));
@@ -107,7 +110,8 @@ fn is_given_up(store: &Store) -> bool {
     store.state() == StoreState::Tombstone
 }
 
-/// The names of a store's machine: its label `host`, and the host of its address. All stores of a trial share the loopback address.
+/// The names of a store's machine: its label `host`, and the host of its address. All stores of a trial share the
+/// loopback address.
 fn machines(store: &Store) -> impl Iterator<Item = &str> {
     let is_loopback = |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let host = host_and_port(&store.address).map(|(host, _)| host).filter(|host| !is_loopback(host));

@@ -1,4 +1,5 @@
-//! The service `raftyard.feed.Feed`: a server runs the readers of its clients' watches, for all keys of the cluster (W18 to W20).
+//! The service `raftyard.feed.Feed`: a server runs the readers of its clients' watches, for all keys of the cluster
+//! (W18 to W20).
 //!
 //! Invariants:
 //! - A reader runs only while its stream has room, and a stream whose client takes nothing has no reader.
@@ -71,7 +72,8 @@ impl FeedService {
         Self { spare: Spare::new(evaluator.config.max_answer_bytes), evaluator }
     }
 
-    /// A watch is a request of transactions, and so decides an open cluster, unless its certificate may only read (T21).
+    /// A watch is a request of transactions, and so decides an open cluster, unless its certificate may only read
+    /// (T21).
     async fn transactions(&self, is_read_only: bool) -> Result<&Transactions, Status> {
         let evaluator = &self.evaluator;
         let checked = match evaluator.store().kind() {

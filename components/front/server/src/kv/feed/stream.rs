@@ -1,4 +1,5 @@
-//! One stream of a watch. gRPC polls it only while the client's window has room, and only then does its reader run (W18).
+//! One stream of a watch. gRPC polls it only while the client's window has room, and only then does its reader run
+//! (W18).
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -25,7 +26,8 @@ use crate::kv::streams::Place;
 const OPENING: Duration = Duration::from_secs(4);
 /// A stream that gRPC has not polled for so long gives its reader up, with the reader's memory and its subscriptions.
 const UNREAD: Duration = Duration::from_secs(5);
-/// A stream ends when its server has reached no leader of a region, or no coordinator, for so long. Another server may reach them.
+/// A stream ends when its server has reached no leader of a region, or no coordinator, for so long. Another server may
+/// reach them.
 const CUT_OFF: Duration = Duration::from_secs(5);
 
 /// Opens the readers of a stream.

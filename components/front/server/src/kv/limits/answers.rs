@@ -1,7 +1,8 @@
-//! Large answers in memory: one bound for those of all clients, from the first bytes that are read until the last ones have left.
+//! Large answers in memory: one bound for those of all clients, from the first bytes that are read until the last ones
+//! have left.
 //!
-//! A client that reads slowly keeps its answer here. When the budget is spent, the answers of clients that have stopped reading are
-//! dropped.
+//! A client that reads slowly keeps its answer here. When the budget is spent, the answers of clients that have stopped
+//! reading are dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -69,8 +70,9 @@ impl Reservation {
 }
 
 impl MemoryBudget for Reservation {
-    /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those that have begun can
-    /// be read to their end. The one that has more than half goes on like one that is alone, or large answers would stop each other.
+    /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those
+    /// that have begun can be read to their end. The one that has more than half goes on like one that is alone, or
+    /// large answers would stop each other.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {
         let answers = &self.answers;
         let own = self.bytes.load(Ordering::Relaxed);

@@ -17,9 +17,9 @@ pub(crate) fn note<B>(request: &mut http::Request<B>) {
     }
 }
 
-/// How long the client still waits; `None` when it does not say. Drops a request whose client waits no more, before it is
-/// proposed: its client may have asked again by now, and a compare-and-swap that takes effect late would look like another
-/// client's.
+/// How long the client still waits; `None` when it does not say. Drops a request whose client waits no more, before it
+/// is proposed: its client may have asked again by now, and a compare-and-swap that takes effect late would look like
+/// another client's.
 ///
 /// # Errors
 /// `DEADLINE_EXCEEDED`.

@@ -1,6 +1,6 @@
-//! Messages on their way into the service. Clients pack many requests into one message and look at no size, so single messages may be
-//! very large; what is bounded is the memory of all messages that are not complete. Packed messages are unpacked here, within the
-//! same bound: a kilobyte can stand for a megabyte.
+//! Messages on their way into the service. Clients pack many requests into one message and look at no size, so single
+//! messages may be very large; what is bounded is the memory of all messages that are not complete. Packed messages are
+//! unpacked here, within the same bound: a kilobyte can stand for a megabyte.
 
 use std::io::{self, Read};
 use std::pin::Pin;

@@ -1,4 +1,5 @@
-//! The bounds of the service, in the order in which a request meets them: `intake`, `deadline`, `admission`, `answers`, `outgoing`.
+//! The bounds of the service, in the order in which a request meets them: `intake`, `deadline`, `admission`, `answers`,
+//! `outgoing`.
 
 pub(super) mod admission;
 pub(super) mod answers;

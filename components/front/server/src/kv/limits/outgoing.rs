@@ -14,7 +14,8 @@ use tonic::{Response, Status};
 
 use super::answers::{Answers, GivenUp, Reservation, Sending};
 
-/// The reservations of the answers that were encoded since the last message left. The service puts them in, the body takes them.
+/// The reservations of the answers that were encoded since the last message left. The service puts them in, the body
+/// takes them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
 

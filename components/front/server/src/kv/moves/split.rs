@@ -19,8 +19,8 @@ pub struct Splits {
 }
 
 impl Splits {
-    /// Splits regions of `store`, which has a source of ids. `requests` holds the regions while their splits are under way.
-    /// In a cluster that may be open, the store asks the coordinator by `kinds`.
+    /// Splits regions of `store`, which has a source of ids. `requests` holds the regions while their splits are under
+    /// way. In a cluster that may be open, the store asks the coordinator by `kinds`.
     pub fn new(store: StoreHandle, requests: SplitRequests, kinds: Option<Kinds>, logger: Logger) -> Self {
         Self { kind: KindCheck::new(store.clone(), kinds), store, requests, logger }
     }
@@ -31,11 +31,12 @@ impl Splits {
     }
 
     /// Splits a region that this store leads at keys, in any order. `region` has the range and the epoch that
-    /// the caller knows. Returns the regions that there are then, in the order of their keys; the region itself alone, when it
-    /// begins at the only key.
+    /// the caller knows. Returns the regions that there are then, in the order of their keys; the region itself alone,
+    /// when it begins at the only key.
     ///
     /// # Errors
-    /// The store's, or that the keys do not fit the cluster's kind. With very many keys, a part of them may have been split at before it.
+    /// The store's, or that the keys do not fit the cluster's kind. With very many keys, a part of them may have been
+    /// split at before it.
     pub async fn split(
         &self,
         region: &RegionDescriptor,

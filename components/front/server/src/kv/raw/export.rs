@@ -1,4 +1,5 @@
-//! The service `raftyard.backup.Exports`: the pages of a backup of raw keys (K1), and the writes of keys with their ends (X8).
+//! The service `raftyard.backup.Exports`: the pages of a backup of raw keys (K1), and the writes of keys with their
+//! ends (X8).
 
 use std::sync::Arc;
 

@@ -40,9 +40,9 @@ macro_rules! in_field {
     };
 }
 
-/// For answers without one, all of them of reads. The text goes into a region error of the one kind that ends the retries of TiKV's
-/// clients and is shown to their users: with a message alone, clients take the region for moved and ask again for minutes. The
-/// pairs' own error field will not do: client-go takes such a pair for data.
+/// For answers without one, all of them of reads. The text goes into a region error of the one kind that ends the
+/// retries of TiKV's clients and is shown to their users: with a message alone, clients take the region for moved and
+/// ask again for minutes. The pairs' own error field will not do: client-go takes such a pair for data.
 macro_rules! in_region_error {
     ($text:ident) => {{
         let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());

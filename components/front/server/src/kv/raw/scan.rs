@@ -1,5 +1,5 @@
-//! Raw requests that look at ranges. A page has as many pairs as were asked for unless the region ends before: clients take a
-//! shorter one for the region's end and go on behind it.
+//! Raw requests that look at ranges. A page has as many pairs as were asked for unless the region ends before: clients
+//! take a shorter one for the region's end and go on behind it.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{

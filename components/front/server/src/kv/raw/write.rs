@@ -49,7 +49,8 @@ impl RawRequest for RawBatchPutRequest {
         let family = column_family(&self.cf)?;
         let puts = self.pairs.into_iter().map(|pair| apply::build::put(family, pair.key, pair.value));
         let write = apply::build::batch(puts.collect());
-        // client-go fills in both fields, and client-java sends one of `ttls` for all pairs. Old clients send only `ttl`.
+        // client-go fills in both fields, and client-java sends one of `ttls` for all pairs. Old clients send only
+        // `ttl`.
         let command = match self.ttls[..] {
             [] => with_ttls(write, repeat_n(self.ttl, count)),
             _ if self.ttls.iter().all(|ttl| *ttl == 0) => with_ttls(write, repeat_n(0, count)),

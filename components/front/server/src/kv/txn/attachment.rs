@@ -75,7 +75,8 @@ impl Transactions {
         }))
     }
 
-    /// Starts the store's tasks: the layer's queue, safe points, resolve-locks and GC passes. Call it when the cluster's kind is txn. A second call does nothing.
+    /// Starts the store's tasks: the layer's queue, safe points, resolve-locks and GC passes. Call it when the
+    /// cluster's kind is txn. A second call does nothing.
     pub fn start(&self, config: GcConfig, logger: &Logger) {
         let Parts { store, client, unstarted, tasks, .. } = &*self.0;
         let Some((mvcc, queue)) = unstarted.lock().take() else { return };

@@ -22,7 +22,8 @@ use crate::kv::header::{WrongCluster, request_header};
 use crate::kv::limits::answers::Reservation;
 use crate::read_only::allows_request;
 
-/// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request for ever.
+/// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request
+/// for ever.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a caller says beside its request.
@@ -36,8 +37,8 @@ pub(super) struct Conditions {
 }
 
 impl Evaluator {
-    /// Starts a request of one of TiKV's clients, which waits for the time `left`. `deliver` gets the answer once, as in
-    /// [`evaluate`](Self::evaluate). It gets an error if the client must not get an answer (T13).
+    /// Starts a request of one of TiKV's clients, which waits for the time `left`. `deliver` gets the answer once, as
+    /// in [`evaluate`](Self::evaluate). It gets an error if the client must not get an answer (T13).
     ///
     /// # Errors
     /// When the request is for another cluster; `deliver` is not called then.
@@ -88,7 +89,8 @@ impl Evaluator {
         }
     }
 
-    /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be large.
+    /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be
+    /// large.
     pub(super) fn call_layer(
         self: &Arc<Self>,
         request: Request,
@@ -144,7 +146,8 @@ impl Evaluator {
         self.transactions.as_ref().ok_or_else(|| RequestError::Invalid { reason: reason.to_owned() })
     }
 
-    /// A region's range changes only with its version. So the range of now is that of the read, or the read must be repeated.
+    /// A region's range changes only with its version. So the range of now is that of the read, or the read must be
+    /// repeated.
     fn check_entry(&self, header: &RequestHeader, key: EntryKey) -> Result<(), RequestError> {
         let region = self.store().addressed_region(header);
         key.check(region.as_deref().ok_or(RequestError::StaleCommand { region: header.region_id })?)

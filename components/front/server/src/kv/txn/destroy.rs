@@ -1,7 +1,7 @@
 //! `UnsafeDestroyRange`: a client asks every store to delete all versions and locks of a range.
 //!
-//! A store calls the leader of each region that it has a peer of. If a store took only the regions that it leads, a change of leader
-//! between two stores' turns would skip a region (T15).
+//! A store calls the leader of each region that it has a peer of. If a store took only the regions that it leads, a
+//! change of leader between two stores' turns would skip a region (T15).
 
 use std::sync::Arc;
 

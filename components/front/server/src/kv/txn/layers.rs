@@ -1,5 +1,5 @@
-//! The service `raftyard.txn.Layers`: calls of other stores and of our tools, whose errors arrive as the store gave them.
-//! A call for the layer `raw` is the poll of a watch of raw keys (W17).
+//! The service `raftyard.txn.Layers`: calls of other stores and of our tools, whose errors arrive as the store gave
+//! them. A call for the layer `raw` is the poll of a watch of raw keys (W17).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The transactional messages of TiKV's protocol, in one table: their forms on a stream, their labels, and their fields for errors.
+//! The transactional messages of TiKV's protocol, in one table: their forms on a stream, their labels, and their fields
+//! for errors.
 
 use bytes::Bytes;
 use mvcc::{Answer, Request};

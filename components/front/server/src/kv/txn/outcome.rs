@@ -12,7 +12,8 @@ use super::messages;
 /// The answer for a client.
 ///
 /// # Errors
-/// The unknown outcome of a prewrite or a commit. After any answer to it, an older client-go may roll back what is committed (T13).
+/// The unknown outcome of a prewrite or a commit. After any answer to it, an older client-go may roll back what is
+/// committed (T13).
 pub(super) fn for_client(
     label: RequestType,
     region: RegionId,

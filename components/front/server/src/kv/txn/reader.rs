@@ -1,7 +1,7 @@
 //! Reads of a client with a read-only certificate.
 //!
-//! Such a client may not resolve locks, so no lock must reach it. The store resolves or passes the locks with its own client, and reads
-//! again. Nor may the client decide the kind of an open cluster (T21).
+//! Such a client may not resolve locks, so no lock must reach it. The store resolves or passes the locks with its own
+//! client, and reads again. Nor may the client decide the kind of an open cluster (T21).
 
 use std::sync::Arc;
 

@@ -9,7 +9,8 @@ use crate::kv::evaluate::Evaluator;
 /// The age of that timestamp, and the longest wait for a new one. client-go asks every two seconds.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
-/// The answer to `GetStoreSafeTS`. It is zero without transactions or without the oracle, and client-go then keeps its last one.
+/// The answer to `GetStoreSafeTS`. It is zero without transactions or without the oracle, and client-go then keeps its
+/// last one.
 pub(in crate::kv) async fn safe_ts(evaluator: &Evaluator) -> Timestamp {
     let transactions = evaluator.transactions.as_ref().filter(|_| evaluator.store().kind() == ClusterKind::TXN);
     let Some(transactions) = transactions else { return Timestamp::ZERO };

@@ -15,8 +15,8 @@
 //! And releases without marks synced each write, except clean-ups, before the next one began; in their logs the order
 //! of the writes replaces the marks.
 //!
-//! The log must also continue the tables, and each of its files the file before. If sequence numbers are missing there, the same
-//! marks tell whether they were on disk. Then the manifest has lost a flush, or a file of the log is gone.
+//! The log must also continue the tables, and each of its files the file before. If sequence numbers are missing there,
+//! the same marks tell whether they were on disk. Then the manifest has lost a flush, or a file of the log is gone.
 //!
 //! Reading order: [`records`](crate::records), [`mark`], [`scan`], [`reach`], then this file.
 
@@ -70,8 +70,9 @@ pub(super) fn repair(directory: &Path, in_tables: u64, logger: &Logger) -> Resul
         let bytes = log.cut(&begins, place).map_err(io_error)?;
         slog::warn!(logger, "an unfinished write was cut off the log engine's log"; "bytes" => bytes);
     }
-    // A process that was killed leaves writes that are in the machine's memory alone. RocksDB replays them and never syncs these
-    // files again, so that another power cut could bring the files back with gaps in front of synced writes.
+    // A process that was killed leaves writes that are in the machine's memory alone. RocksDB replays them and never
+    // syncs these files again, so that another power cut could bring the files back with gaps in front of synced
+    // writes.
     log.files.iter().try_for_each(|(_, path)| File::open(path)?.sync_all()).map_err(io_error)
 }
 
@@ -106,8 +107,8 @@ impl Log {
         Ok((scan.end(), begins))
     }
 
-    /// Cuts the log at a place, and returns how many bytes were cut off. The newest file comes first: when the cut is interrupted,
-    /// the gap is still there, and the next start makes the same cut again.
+    /// Cuts the log at a place, and returns how many bytes were cut off. The newest file comes first: when the cut is
+    /// interrupted, the gap is still there, and the next start makes the same cut again.
     fn cut(&self, begins: &[u64], place: u64) -> io::Result<u64> {
         let mut bytes = 0;
         for ((_, path), begin) in self.files.iter().zip(begins).rev() {

@@ -42,8 +42,8 @@ struct History {
 }
 
 impl History {
-    /// The last write waits for the disk when the power goes, and some before it did not wait. An older build did not wait for
-    /// clean-ups alone.
+    /// The last write waits for the disk when the power goes, and some before it did not wait. An older build did not
+    /// wait for clean-ups alone.
     fn new(rng: &mut Rng, is_old: bool) -> Self {
         let empty = TempDir::new().unwrap();
         let directory = TempDir::new().unwrap();
@@ -173,7 +173,8 @@ fn log_file(directory: &Path) -> std::path::PathBuf {
     files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max().unwrap()
 }
 
-/// Each page of the unsynced part is there, or is not, or is as it was between two writes. The file may be shorter, or longer.
+/// Each page of the unsynced part is there, or is not, or is as it was between two writes. The file may be shorter, or
+/// longer.
 fn tear(log: &mut Vec<u8>, synced: usize, rng: &mut Rng) {
     let length = log.len();
     for page in (synced / PAGE_BYTES * PAGE_BYTES..length).step_by(PAGE_BYTES) {

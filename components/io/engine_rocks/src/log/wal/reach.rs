@@ -69,7 +69,8 @@ fn log_file(directory: &Path, number: u64) -> String {
     directory.join(format!("{number:06}.log")).display().to_string()
 }
 
-/// Gives the note of an earlier release its present name. A crash leaves the note under one of the two names, and both are read.
+/// Gives the note of an earlier release its present name. A crash leaves the note under one of the two names, and both
+/// are read.
 pub(super) fn migrate(directory: &Path) -> io::Result<()> {
     match fs::rename(directory.join(EARLIER_FILE), directory.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

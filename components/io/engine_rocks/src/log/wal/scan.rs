@@ -3,8 +3,8 @@
 use super::mark::Mark;
 use crate::records::{BLOCK_BYTES, HEADER_BYTES, Part, has_flipped_bit, next_beginning, sound_record};
 
-/// What a write begins with: `sequence: u64 | count: u32`, little-endian, then its operations, each of which takes the next
-/// sequence number.
+/// What a write begins with: `sequence: u64 | count: u32`, little-endian, then its operations, each of which takes the
+/// next sequence number.
 pub(super) const BATCH_HEADER_BYTES: usize = 12;
 /// The bytes of a write that are looked at.
 const HEAD_BYTES: usize = BATCH_HEADER_BYTES + Mark::BYTES;
@@ -114,8 +114,8 @@ impl Scan {
         }
     }
 
-    /// Checks that no synced write is missing in front of a sound write. A power cut may take the unsynced end of one file, and
-    /// leave writes in the next file.
+    /// Checks that no synced write is missing in front of a sound write. A power cut may take the unsynced end of one
+    /// file, and leave writes in the next file.
     fn follow(&mut self, write: Write) {
         if self.jump.is_none() && write.sequence <= self.complete_to.saturating_add(1) {
             self.complete_to = self.complete_to.max(write.end.saturating_sub(1));
@@ -420,7 +420,8 @@ mod tests {
     #[test]
     fn a_log_that_is_a_value_is_not_taken_for_the_log_itself() {
         let own = Log::begun(true).written(100).written(100);
-        // One of another database, and one of any program that uses RocksDB, with the numbers that come next in this log.
+        // One of another database, and one of any program that uses RocksDB, with the numbers that come next in this
+        // log.
         let others = [Some(8), None].map(|database| Log { bytes: Vec::new(), database, ..own.clone() });
         let others = others.map(|log| (0..50).fold(log, |log, _| log.written(100)));
         for value in [&own, &others[0], &others[1]] {

@@ -1,8 +1,8 @@
 //! Decides when RocksDB collects the garbage in blob files, and in how many files (D20).
 //!
-//! While it collects, RocksDB moves the live blobs of the oldest files into new files, also when the oldest files have no garbage. So
-//! the collection runs only while there is much garbage, and inserts alone never start it. Scattered keys free no old file before all
-//! tables are rewritten. Until then the moved blobs take their space twice.
+//! While it collects, RocksDB moves the live blobs of the oldest files into new files, also when the oldest files have
+//! no garbage. So the collection runs only while there is much garbage, and inserts alone never start it. Scattered
+//! keys free no old file before all tables are rewritten. Until then the moved blobs take their space twice.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -53,7 +53,8 @@ impl Situation {
         if !self.is_much(self.blobs.garbage_bytes) {
             return 0;
         }
-        // An iterator keeps all files of its moment, so a collection beside it only takes space. A write that finds none fails the store.
+        // An iterator keeps all files of its moment, so a collection beside it only takes space. A write that finds
+        // none fails the store.
         let fitting = (self.free_files / FREE_SHARE).max(1).min(self.free_files).saturating_sub(self.pinned_files);
         (self.blobs.count / FILE_SHARE).max(1).min(fitting)
     }

@@ -1,7 +1,7 @@
 //! Large values of the family `default` lie in blob files, and its tables hold pointers to them (D20).
 //!
-//! A flush writes a blob once, and compactions move only its pointer. A blob becomes *garbage* when a compaction drops its pointer.
-//! RocksDB deletes a file that holds only garbage. The [`collector`] frees the other files.
+//! A flush writes a blob once, and compactions move only its pointer. A blob becomes *garbage* when a compaction drops
+//! its pointer. RocksDB deletes a file that holds only garbage. The [`collector`] frees the other files.
 //!
 //! Reading order: this file, [`collector`], [`pointers`], [`sizes`].
 

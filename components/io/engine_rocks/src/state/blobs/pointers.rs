@@ -14,7 +14,8 @@ use crate::error::Engine;
 
 /// The keys of [`FAMILY`] in a range. Blocks stay out of the cache.
 pub(super) struct Pointers<'a> {
-    /// Made by `new`, and destroyed by `drop` alone. It borrows from `options`, which borrow the range's keys, and from the database.
+    /// Made by `new`, and destroyed by `drop` alone. It borrows from `options`, which borrow the range's keys, and from
+    /// the database.
     iter: *mut ffi::rocksdb_iterator_t,
     options: *mut ffi::rocksdb_readoptions_t,
     borrowed: PhantomData<(&'a DB, &'a KeyRange)>,
@@ -22,7 +23,8 @@ pub(super) struct Pointers<'a> {
 
 impl<'a> Pointers<'a> {
     pub(super) fn new(db: &'a DB, range: &'a KeyRange) -> Self {
-        // SAFETY: the options are new. The database, its family and the range's keys live for `'a`, and so longer than the iterator.
+        // SAFETY: the options are new. The database, its family and the range's keys live for `'a`, and so longer than
+        // the iterator.
         unsafe {
             let options = ffi::rocksdb_readoptions_create();
             ffi::rocksdb_readoptions_set_allow_unprepared_value(options, 1);

@@ -1,9 +1,9 @@
 //! About how many bytes the live blobs of a range take.
 //!
-//! RocksDB's own estimate spreads all blobs evenly over the bytes of all tables. It would hide a region of large values among regions of
-//! small ones, and one block of a table may point to more bytes than a region may have. So the pointers are counted. The range is cut
-//! into pieces with about equal bytes of tables. A small piece is counted completely, and a large one by its beginning. A few blobs of
-//! each piece give their size.
+//! RocksDB's own estimate spreads all blobs evenly over the bytes of all tables. It would hide a region of large values
+//! among regions of small ones, and one block of a table may point to more bytes than a region may have. So the
+//! pointers are counted. The range is cut into pieces with about equal bytes of tables. A small piece is counted
+//! completely, and a large one by its beginning. A few blobs of each piece give their size.
 
 use bytes::Bytes;
 use engine::Result;
@@ -40,8 +40,8 @@ struct Count {
     keys: Vec<Bytes>,
 }
 
-/// A blob counts with the size that it would have in the last level. A replica from a snapshot has its values there, and so about the
-/// same size.
+/// A blob counts with the size that it would have in the last level. A replica from a snapshot has its values there,
+/// and so about the same size.
 pub(in crate::state) fn approximate_bytes(db: &DB, range: &KeyRange, config: &StateEngineConfig) -> Result<u64> {
     if range.is_empty() || BlobFiles::of(db).count == 0 {
         return Ok(0);

@@ -1,4 +1,5 @@
-//! Requests whose stages interleave at random. Each read has a twin without gaps on the same snapshot, and must answer as the twin does.
+//! Requests whose stages interleave at random. Each read has a twin without gaps on the same snapshot, and must answer
+//! as the twin does.
 
 use layer::latches::{Granted, Latches, Ticket};
 use proto::kvrpcpb::{BatchRollbackRequest, DeleteRangeRequest, IsolationLevel};

@@ -7,9 +7,9 @@
 //! everything else. In any legal order of all operations a cluster stands together: its write, then its reads, before
 //! the next write.
 //!
-//! **Chains.** A swap of `p` for `n` is the last that saw `p` and the write of `n`: the two clusters stand side by side.
-//! So clusters form chains, of one cluster where nothing was swapped, and a legal order is an order of the chains. Two
-//! swaps of the same `p` can never both have taken effect.
+//! **Chains.** A swap of `p` for `n` is the last that saw `p` and the write of `n`: the two clusters stand side by
+//! side. So clusters form chains, of one cluster where nothing was swapped, and a legal order is an order of the
+//! chains. Two swaps of the same `p` can never both have taken effect.
 //!
 //! **What binds them.** Let `f` be the first end of an operation in a chain and `s` the last begin of one. Chain A must
 //! stand before B as soon as some operation of A ended before some operation of B began, which is `f(A) < s(B)`. Call
@@ -17,13 +17,14 @@
 //! `f(d) < s(c)`. If that holds, and no read ended before its own write began, then any order of the chains that obeys
 //! all arrows is legal: within a cluster take the write first, then the reads by their begins, the swap last.
 //!
-//! **Cycles are pairs.** Suppose the arrows have a cycle of at least three, and let `I` be its chain with the smallest `f`,
-//! `P` the one before it and `Q` the one before `P`. Then `f(I) ≤ f(Q) < s(P)`, so `I → P`, and `P → I` already. Hence an
-//! order exists unless two chains bind each other: `f(A) < s(B)` and `f(B) < s(A)`.
+//! **Cycles are pairs.** Suppose the arrows have a cycle of at least three, and let `I` be its chain with the smallest
+//! `f`, `P` the one before it and `Q` the one before `P`. Then `f(I) ≤ f(Q) < s(P)`, so `I → P`, and `P → I` already.
+//! Hence an order exists unless two chains bind each other: `f(A) < s(B)` and `f(B) < s(A)`.
 //!
 //! **Which pairs.** If `s ≤ f` in both chains, `f(A) < s(B) ≤ f(B) < s(A) ≤ f(A)` cannot be. So one of the two, say A,
-//! spans a time from `f` to a later `s`. If B does too, the two spans overlap; if not, B lies wholly inside of A's. Both are
-//! seen in one pass over the chains in the order of their first moments, by the span that reaches furthest so far.
+//! spans a time from `f` to a later `s`. If B does too, the two spans overlap; if not, B lies wholly inside of A's.
+//! Both are seen in one pass over the chains in the order of their first moments, by the span that reaches furthest so
+//! far.
 
 use std::collections::BTreeMap;
 

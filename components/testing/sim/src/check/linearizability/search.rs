@@ -5,16 +5,16 @@
 //! effect, so each configuration that lacks it is carried on by others that are under way, in every order, until it has
 //! it; those that never get there are dropped. If none is left, no order explains what was seen. This is the search of
 //! Wing and Gong ("Testing and verifying concurrent objects", 1993) with Lowe's memory of what was tried ("Testing for
-//! linearizability", 2017), along the time line instead of depth first. Its cost grows with how many operations are under way at
-//! once, not with how many there are.
+//! linearizability", 2017), along the time line instead of depth first. Its cost grows with how many operations are
+//! under way at once, not with how many there are.
 //!
 //! What keeps configurations few, and why nothing is lost by it:
 //! - A read that is under way takes effect as soon as the register has what it saw: it changes nothing, so sooner is
 //!   never worse.
-//! - A write of unknown outcome whose value was seen must have taken effect by the first end of an operation that saw it,
-//!   so it is under way no longer than that. If no operation saw it, it is left out.
-//! - Deletes of unknown outcome are all alike once they have begun: a configuration counts how many it has used, and of two
-//!   that differ in nothing else the one that used fewer can do whatever the other can.
+//! - A write of unknown outcome whose value was seen must have taken effect by the first end of an operation that saw
+//!   it, so it is under way no longer than that. If no operation saw it, it is left out.
+//! - Deletes of unknown outcome are all alike once they have begun: a configuration counts how many it has used, and of
+//!   two that differ in nothing else the one that used fewer can do whatever the other can.
 //! - A swap of unknown outcome that deletes needs no account: what it expects is there once at most. If what it expects
 //!   is itself of unknown outcome and no operation saw it, the two together are a delete of unknown outcome.
 

@@ -224,7 +224,8 @@ fn scanned(scan: &ScanRequest, pairs: &[KvPair], region: &KeyRange) -> Option<Ke
     Some(if scan.reverse { KeyRange::new(last, range.end) } else { KeyRange::new(range.start, successor(&last)) })
 }
 
-/// A scan of locks is a read too: a resolve-locks pass relies on it that no lock or commit appears behind the scan (T19).
+/// A scan of locks is a read too: a resolve-locks pass relies on it that no lock or commit appears behind the scan
+/// (T19).
 fn check_locks(
     history: &mut History,
     scan: &ScanLockRequest,

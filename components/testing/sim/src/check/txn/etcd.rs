@@ -1,7 +1,8 @@
 //! The checker `etcd`: the answers of etcd fronts fit a model whose revisions rise, and are otherwise free (E1 to E7).
 //!
-//! The model takes from the history only which key was written when, and with which value. It counts versions and create revisions
-//! itself. A call must show the model at its header's revision, and a watch must show the model's events.
+//! The model takes from the history only which key was written when, and with which value. It counts versions and
+//! create revisions itself. A call must show the model at its header's revision, and a watch must show the model's
+//! events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -187,7 +188,8 @@ impl Model {
         self.states.range(..=revision).next_back().map(|(_, keys)| keys.clone()).unwrap_or_default()
     }
 
-    /// Runs a Txn on the keys just before its revision. No other write has that revision, so the keys after it must be the result.
+    /// Runs a Txn on the keys just before its revision. No other write has that revision, so the keys after it must be
+    /// the result.
     fn judge(&self, request: &TxnRequest, response: &TxnResponse) -> Result<(), Violation> {
         let revision = response.header.unwrap_or_default().revision;
         let mut keys = self.at(revision - 1);

@@ -1,8 +1,10 @@
-//! The checker `feed`: between two marks a watch gives exactly the puts and deletes of the history, in its order (W13 to W15).
+//! The checker `feed`: between two marks a watch gives exactly the puts and deletes of the history, in its order (W13
+//! to W15).
 //!
 //! - A watch that resumes goes on behind the batch of its cursor. A snapshot has exactly the pairs at its timestamp.
 //! - Marks never go back, and no change comes before a mark that lies below the change.
-//! - On sound disks the only error is `HistoryGone`, and only for a watch that needs versions below the txn safe point (W14).
+//! - On sound disks the only error is `HistoryGone`, and only for a watch that needs versions below the txn safe point
+//!   (W14).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! The checker `garbage`: when resolve-locks and GC passes have had their time, no lock is left, and each row has one put at most
-//! (T19, T20).
+//! The checker `garbage`: when resolve-locks and GC passes have had their time, no lock is left, and each row has one
+//! put at most (T19, T20).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,8 @@
-//! Every lock, version and rollback that the committed log has made, and how each transaction has ended. Keys are plain.
+//! Every lock, version and rollback that the committed log has made, and how each transaction has ended. Keys are
+//! plain.
 //!
-//! GC passes remove nothing from the history. A range delete is no transaction, so the history says nothing about its range.
+//! GC passes remove nothing from the history. A range delete is no transaction, so the history says nothing about its
+//! range.
 
 use std::collections::{BTreeMap, BTreeSet};
 

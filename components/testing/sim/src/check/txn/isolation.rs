@@ -1,13 +1,14 @@
 //! The checker `isolation`: what clients read and are told.
 //!
-//! The timestamps claim an order of all transactions, and this checker verifies the claim. That needs no search for cycles.
+//! The timestamps claim an order of all transactions, and this checker verifies the claim. That needs no search for
+//! cycles.
 //!
-//! - **Snapshot isolation.** Each read equals the history at S, and no other transaction writes a written key between S and C.
-//!   A locked key has its newest value until C, also if its lock was lost, and in a transaction without writes.
-//! - **Serializable.** A transaction that writes would have read the same just before C, ranges included (T24). Also without a
-//!   commit, all its reads and locked values show one moment.
-//! - **Real time.** A transaction that begins after a commit was acknowledged has S ≥ C (T10, T11, T17). A commit that is called
-//!   after a snapshot has begun has C > S (T22). With the rule above, this is strict serializability.
+//! - **Snapshot isolation.** Each read equals the history at S, and no other transaction writes a written key between S
+//!   and C. A locked key has its newest value until C, also if its lock was lost, and in a transaction without writes.
+//! - **Serializable.** A transaction that writes would have read the same just before C, ranges included (T24). Also
+//!   without a commit, all its reads and locked values show one moment.
+//! - **Real time.** A transaction that begins after a commit was acknowledged has S ≥ C (T10, T11, T17). A commit that
+//!   is called after a snapshot has begun has C > S (T22). With the rule above, this is strict serializability.
 //! - **Ends.** An acknowledged transaction has all its writes at C, and a failed one has none (T13, T14, T23).
 //!
 //! A transaction is judged at its end, and again at the end of the run, when the history is complete.

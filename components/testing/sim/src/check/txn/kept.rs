@@ -1,5 +1,5 @@
-//! The checker `versions`, for the pessimistic locks that are only in a leader's memory. Such a lock may end with its tenure at any
-//! time, and `isolation` judges the consequences. Within its tenure it counts like a lock in the log:
+//! The checker `versions`, for the pessimistic locks that are only in a leader's memory. Such a lock may end with its
+//! tenure at any time, and `isolation` judges the consequences. Within its tenure it counts like a lock in the log:
 //!
 //! - No lock replaces the lock of another transaction.
 //! - A scan of locks lists each old lock that was there during the whole call, and a resolve leaves none.

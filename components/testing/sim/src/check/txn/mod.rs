@@ -1,7 +1,7 @@
 //! The checkers of transactions.
 //!
-//! They share a `History` of the committed log that also keeps the versions that GC passes remove. The history shares only the
-//! codecs of keys and records with `mvcc`.
+//! They share a `History` of the committed log that also keeps the versions that GC passes remove. The history shares
+//! only the codecs of keys and records with `mvcc`.
 //!
 //! | checker | what must hold |
 //! |---|---|
@@ -17,7 +17,8 @@
 //! | `key-leases` | no key lease ends early, no key outlives its lease, and a lock has one owner (X9 to X11, F1 to F3) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
-//! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers` and `kept`, `isolation` with `purposes`.
+//! Reading order: `observation::txn`, `history`, then the checkers: `tenures`, `versions` with `answers` and `kept`,
+//! `isolation` with `purposes`.
 
 mod answers;
 mod etcd;

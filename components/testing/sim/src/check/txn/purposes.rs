@@ -1,8 +1,8 @@
-//! The checker `isolation`, for the meaning of values. These checks use neither timestamps nor the history, so they also hold
-//! the rest of the checker to account.
+//! The checker `isolation`, for the meaning of values. These checks use neither timestamps nor the history, so they
+//! also hold the rest of the checker to account.
 //!
-//! A bank keeps its total. A key is inserted once. No two increments of a counter write the same number. All lists of a key
-//! that were read or committed are prefixes of one list.
+//! A bank keeps its total. A key is inserted once. No two increments of a counter write the same number. All lists of a
+//! key that were read or committed are prefixes of one list.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The checker `resolved`: when a range is resolved at R, no put and no delete appears there at or below R (W1 to W6).
 //!
-//! The marks of watches count, and so does each answer to a `Poll`: a reader takes the least R of several answers, which would hide
-//! most wrong ones. Such an answer must also have all versions of its keys up to its R.
+//! The marks of watches count, and so does each answer to a `Poll`: a reader takes the least R of several answers,
+//! which would hide most wrong ones. Such an answer must also have all versions of its keys up to its R.
 
 use std::collections::BTreeMap;
 

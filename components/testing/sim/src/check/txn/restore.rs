@@ -1,4 +1,5 @@
-//! `restore`: a log backup has the history at each of its times, and the cluster keeps the changes that the backup lacks (K13 to K15).
+//! `restore`: a log backup has the history at each of its times, and the cluster keeps the changes that the backup
+//! lacks (K13 to K15).
 
 use super::history::{History, shown, told};
 use crate::check::Violation;

@@ -1,5 +1,5 @@
-//! The checker `tenures`: the latched rows of each committed batch were, just before its entry, as in the snapshot of its
-//! evaluation (T1 to T3). Every border is a row (T7).
+//! The checker `tenures`: the latched rows of each committed batch were, just before its entry, as in the snapshot of
+//! its evaluation (T1 to T3). Every border is a row (T7).
 //!
 //! Repeats of a request evaluate equal batches. One of these evaluations must fit, and each one counts for one entry.
 

@@ -2,8 +2,10 @@
 //!
 //! - All keys of a transaction end in the same way, at one commit timestamp above its start timestamp.
 //! - A key gets a record only from its transaction's prewritten lock, or by a commit in one phase.
-//! - A commit is above all versions of its key, and above every timestamp at which the key was read without it (T9, T10).
-//! - A transaction that has ended on a key does not lock the key again, and no lock replaces the lock of another transaction.
+//! - A commit is above all versions of its key, and above every timestamp at which the key was read without it (T9,
+//!   T10).
+//! - A transaction that has ended on a key does not lock the key again, and no lock replaces the lock of another
+//!   transaction.
 //! - A put has its long value. A GC pass removes only what no read at or after the GC safe point can see (T20).
 
 use std::collections::BTreeMap;

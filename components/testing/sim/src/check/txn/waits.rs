@@ -1,8 +1,8 @@
-//! The checker `waits`: without faults a cycle of waits ends within two seconds, and each wait that is reported has existed
-//! (T16, T22).
+//! The checker `waits`: without faults a cycle of waits ends within two seconds, and each wait that is reported has
+//! existed (T16, T22).
 //!
-//! A transaction waits while its pessimistic request waits at a store, or while its prewrite meets a lock again and again.
-//! Prewrites of TiKV's clients do not count: they may wait until a lock expires.
+//! A transaction waits while its pessimistic request waits at a store, or while its prewrite meets a lock again and
+//! again. Prewrites of TiKV's clients do not count: they may wait until a lock expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

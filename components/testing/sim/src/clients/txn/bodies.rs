@@ -152,7 +152,8 @@ impl Attempt {
         Ok(())
     }
 
-    /// Adds a key while a scan finds few, and else deletes one. Two such transactions conflict only by their scans (T24).
+    /// Adds a key while a scan finds few, and else deletes one. Two such transactions conflict only by their scans
+    /// (T24).
     pub(super) async fn skew(&mut self) -> Result<(), Error> {
         let limit = self.user.pick(&[2, NO_LIMIT]);
         let pairs = self.scan(span(Job::Skew), limit).await?;

@@ -1,4 +1,5 @@
-//! Processes with an etcd front and its clients: writers, readers of pages, callers of etcd's mutex, and a slow watcher.
+//! Processes with an etcd front and its clients: writers, readers of pages, callers of etcd's mutex, and a slow
+//! watcher.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -160,7 +161,8 @@ impl Client {
         self.txn(TxnRequest { compare: vec![unchanged], success, failure }).await.map(drop)
     }
 
-    /// Puts some keys at once, while reads follow each other. A read that overtakes two commits would give both one timestamp (E1).
+    /// Puts some keys at once, while reads follow each other. A read that overtakes two commits would give both one
+    /// timestamp (E1).
     async fn burst(&self) -> Result<(), Error> {
         let put = |number: u64| {
             let success = operations([self.put(format!("burst/{}/{number}", self.place).into(), 0)]);

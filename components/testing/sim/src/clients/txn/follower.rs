@@ -21,7 +21,8 @@ use crate::check::txn::TxnEvent;
 use crate::clients::intercepted::{Intercepted, Interceptor};
 use crate::observation::backup::BackupEvent;
 
-/// The barrier of a base outlives its dead follower by less than this, also while the timestamps run at half speed (T17).
+/// The barrier of a base outlives its dead follower by less than this, also while the timestamps run at half speed
+/// (T17).
 pub(crate) const BARRIER_TIME: Duration = Duration::from_secs(130);
 /// The times that one look at the folder restores.
 const RESTORES: usize = 3;

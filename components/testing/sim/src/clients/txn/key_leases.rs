@@ -1,4 +1,5 @@
-//! Clients of key leases: they renew at the last moment, put keys into dying leases, and compete for locks that they hold too long.
+//! Clients of key leases: they renew at the last moment, put keys into dying leases, and compete for locks that they
+//! hold too long.
 
 use std::sync::Arc;
 use std::time::Duration;

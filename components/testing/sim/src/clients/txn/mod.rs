@@ -6,7 +6,8 @@
 //! - Every call and every question to the oracle crosses the simulated network, also one for the caller's own store.
 //! - This module makes things happen, and `check::txn` judges them.
 //!
-//! Reading order: this file, `clients`, `jobs`, `bodies`, `attempt` and `foreign` (the programs of clients), `race` (open clusters), and `watcher` with `observed`.
+//! Reading order: this file, `clients`, `jobs`, `bodies`, `attempt` and `foreign` (the programs of clients), `race`
+//! (open clusters), and `watcher` with `observed`.
 
 mod attempt;
 mod bodies;

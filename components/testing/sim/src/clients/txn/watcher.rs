@@ -1,9 +1,11 @@
-//! A client that follows a range with one watch after the other. It is slow, gives watches up, dies, and resumes from older cursors.
+//! A client that follows a range with one watch after the other. It is slow, gives watches up, dies, and resumes from
+//! older cursors.
 //!
-//! Each watch draws its options anew. So the slow feed and the quick feed run side by side, and resume at each other's cursors.
+//! Each watch draws its options anew. So the slow feed and the quick feed run side by side, and resume at each other's
+//! cursors.
 //!
-//! A watcher that has begun with a snapshot keeps a *copy* of its range. When the work is over, the watcher must reach the present, and
-//! its copy must equal a scan. That needs no history, so it holds after a recovery too (W14).
+//! A watcher that has begun with a snapshot keeps a *copy* of its range. When the work is over, the watcher must reach
+//! the present, and its copy must equal a scan. That needs no history, so it holds after a recovery too (W14).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

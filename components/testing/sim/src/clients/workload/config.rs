@@ -21,8 +21,8 @@ pub struct WorkloadConfig {
     pub route_timeout: Duration,
     /// The shortest and the longest window of the pauses between attempts.
     pub backoff: (Duration, Duration),
-    /// Before one operation in so many a client forgets where regions are led, as one that has just started: then it finds
-    /// a new leader while others still believe in the old one.
+    /// Before one operation in so many a client forgets where regions are led, as one that has just started: then it
+    /// finds a new leader while others still believe in the old one.
     pub forgets_one_in: u64,
     /// How long a client goes on with attempts that had no effect.
     pub give_up_after: Duration,
@@ -30,11 +30,11 @@ pub struct WorkloadConfig {
     pub large_values_one_in: u64,
     /// One in so many reads goes to a follower.
     pub replica_reads_one_in: u64,
-    /// How many operations a register may see before it is checked and another takes its place: what bounds a long run's
-    /// memory.
+    /// How many operations a register may see before it is checked and another takes its place: what bounds a long
+    /// run's memory.
     pub operations_per_register: usize,
-    /// How many clients may be busy at once with a register whose values are deleted, which bounds the search for an order
-    /// of its operations.
+    /// How many clients may be busy at once with a register whose values are deleted, which bounds the search for an
+    /// order of its operations.
     pub users_per_deletable: usize,
     /// Whether most single keys of `default` get values with a time to live.
     pub has_ttls: bool,

@@ -91,8 +91,8 @@ impl Layout {
         slot.id
     }
 
-    /// A column family, and a range of keys that begins with a register and goes on through some of those behind it, perhaps
-    /// into other regions.
+    /// A column family, and a range of keys that begins with a register and goes on through some of those behind it,
+    /// perhaps into other regions.
     pub fn pick_range(&self, rng: &mut Rng) -> (ColumnFamily, KeyRange) {
         let first = rng.below(self.slots.len() as u64) as usize;
         let last = first + 1 + rng.below(24) as usize;

@@ -4,9 +4,9 @@
 //! requested wake-up, and transports messages through [`Wires`]. A workload reads no clock, and takes random numbers
 //! only from the seed.
 //!
-//! Clients behave like real ones. Each has the gRPC client's cache of regions, and asks the coordinator if the cache does not help.
-//! It repeats a request only if the request certainly had no effect. A write without an answer in time, or with an
-//! unknown outcome, stays unknown. If the answer comes later, the client still records it.
+//! Clients behave like real ones. Each has the gRPC client's cache of regions, and asks the coordinator if the cache
+//! does not help. It repeats a request only if the request certainly had no effect. A write without an answer in time,
+//! or with an unknown outcome, stays unknown. If the answer comes later, the client still records it.
 //!
 //! A run has these phases: [`start`](Workload::start) lets the clients work, [`stop`](Workload::stop) lets them finish,
 //! [`probe`](Workload::probe) asks whether every region serves, and [`read_back`](Workload::read_back) reads every
@@ -112,8 +112,8 @@ impl Workload {
         self.shared.required.is_empty() && self.clients.iter().all(Client::is_idle)
     }
 
-    /// Writes a key in each of these ranges, and reads it, again and again until it succeeds or the clients are stopped.
-    /// [`probe_report`](Self::probe_report) tells how it goes.
+    /// Writes a key in each of these ranges, and reads it, again and again until it succeeds or the clients are
+    /// stopped. [`probe_report`](Self::probe_report) tells how it goes.
     pub fn probe(&mut self, now: Instant, regions: &[KeyRange], wires: &mut dyn Wires) {
         self.shared.begin_probe(regions);
         self.start_idle(now, wires);

@@ -158,7 +158,8 @@ impl WorkloadState {
         }
     }
 
-    /// What a scan saw of each key that belongs to a register, in the order of the keys; `None` when it cannot be right.
+    /// What a scan saw of each key that belongs to a register, in the order of the keys; `None` when it cannot be
+    /// right.
     fn scan(
         &mut self,
         family: ColumnFamily,

@@ -26,8 +26,8 @@ impl WorkloadState {
         }
     }
 
-    /// What a task asks of a region, and what that does to its register if it is a write; `None` when the region does not
-    /// hold all that it would change.
+    /// What a task asks of a region, and what that does to its register if it is a write; `None` when the region does
+    /// not hold all that it would change.
     pub fn request(&self, task: &Task, region: &KeyRange) -> Option<(Request, Option<Action<u64>>)> {
         let (request, action) = match task {
             Task::Put { register, value } => {

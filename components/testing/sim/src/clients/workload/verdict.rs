@@ -9,8 +9,8 @@ use crate::check::scans::{self, Seen, Windows};
 use crate::check::{Violation, counters};
 use crate::history::{Action, History, Operation, Outcome, Register, RegisterId, RegisterKind};
 
-/// How much too early a key may expire (X5): by the tolerance of two stores, and by what a drift or a hidden pause takes from the
-/// measured flight of a heartbeat.
+/// How much too early a key may expire (X5): by the tolerance of two stores, and by what a drift or a hidden pause
+/// takes from the measured flight of a heartbeat.
 const EARLY_MS: u64 = 400;
 
 /// Checks one register by what kind it is.

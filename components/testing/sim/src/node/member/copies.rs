@@ -1,4 +1,5 @@
-//! Each embedded member keeps a copy of a range of raw keys, by the notices of a watch. The checker `notices` judges the copies.
+//! Each embedded member keeps a copy of a range of raw keys, by the notices of a watch. The checker `notices` judges
+//! the copies.
 
 use std::sync::Arc;
 use std::time::Duration;

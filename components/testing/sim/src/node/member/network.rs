@@ -1,4 +1,5 @@
-//! The [`Network`] of a simulated member. It does what the network between real processes does, over the simulated wires.
+//! The [`Network`] of a simulated member. It does what the network between real processes does, over the simulated
+//! wires.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! The pessimistic locks that are only in a leader's memory: what the checkers see of them, and the counts of their ends.
+//! The pessimistic locks that are only in a leader's memory: what the checkers see of them, and the counts of their
+//! ends.
 
 use std::fmt;
 use std::sync::{Arc, Weak};

@@ -1,7 +1,7 @@
 //! The store as its simulated layer sees it: the real one, with the orders that several read workers allow.
 //!
-//! A store has one simulated read worker, which takes its jobs in turn. Real workers overtake each other, and they also run between a
-//! write of apply and its tap (W5, W9).
+//! A store has one simulated read worker, which takes its jobs in turn. Real workers overtake each other, and they also
+//! run between a write of apply and its tap (W5, W9).
 
 use std::sync::{Arc, Weak};
 

@@ -93,14 +93,17 @@ pub(crate) struct Mix {
     pub(super) late_writes_one_in: u64,
     /// One transaction in so many stays open for up to three life times.
     pub(crate) long_transactions_one_in: u64,
-    /// How far an invented timestamp lies ahead. The gate lets it pass if a store's estimate of the oracle's time is so wrong (T11).
+    /// How far an invented timestamp lies ahead. The gate lets it pass if a store's estimate of the oracle's time is so
+    /// wrong (T11).
     pub(crate) invented_lead: Duration,
-    /// In thousandths of the requests: those that are lost, late or repeated, and those after which a client dies or stalls.
+    /// In thousandths of the requests: those that are lost, late or repeated, and those after which a client dies or
+    /// stalls.
     pub(super) mishaps: u64,
     pub(super) deaths: u64,
     pub(super) stalls: u64,
     pub(super) lock_bounds: LockBounds,
-    /// Whether counters are frequent, and stay locked for long. Most other locks are too short to meet the end of a tenure.
+    /// Whether counters are frequent, and stay locked for long. Most other locks are too short to meet the end of a
+    /// tenure.
     pub(crate) has_slow_holders: bool,
     /// Whether most transactions try any replica before the leader.
     pub(crate) reads_at_replicas: bool,

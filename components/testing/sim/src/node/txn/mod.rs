@@ -1,7 +1,7 @@
 //! The parts of a process in a transactional cluster.
 //!
-//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server` with `spy`, `local` and `kept` (stores),
-//! `oracle`, `watchers`.
+//! Reading order: `mix` (the choices for a run), `shared`, `message` and `port` (calls and their mishaps), `server`
+//! with `spy`, `local` and `kept` (stores), `oracle`, `watchers`.
 
 pub(crate) mod kept;
 mod local;

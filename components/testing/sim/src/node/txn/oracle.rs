@@ -1,4 +1,5 @@
-//! The answers to questions for routes, timestamps and safe points: the coordinator's, and the simulator's own in a static cluster.
+//! The answers to questions for routes, timestamps and safe points: the coordinator's, and the simulator's own in a
+//! static cluster.
 
 use std::collections::BTreeMap;
 

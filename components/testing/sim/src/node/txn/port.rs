@@ -1,6 +1,7 @@
 //! A process's way to the stores and to the oracle, and the mishaps on that way.
 //!
-//! A connection repeats no request by itself. So a request comes late, or twice, only while its caller is told `Undetermined`.
+//! A connection repeats no request by itself. So a request comes late, or twice, only while its caller is told
+//! `Undetermined`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

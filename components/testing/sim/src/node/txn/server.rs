@@ -1,4 +1,5 @@
-//! The transactional part of a store's process: its layer, its tasks, and the entrance that stands for the gRPC service.
+//! The transactional part of a store's process: its layer, its tasks, and the entrance that stands for the gRPC
+//! service.
 
 use std::sync::{Arc, OnceLock};
 

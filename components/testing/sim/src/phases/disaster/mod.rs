@@ -1,5 +1,5 @@
-//! The course of the profile `disaster`: `newcomers` may join, most stores fail, the person recovers the cluster, and the failed stores
-//! may come back (`returns`).
+//! The course of the profile `disaster`: `newcomers` may join, most stores fail, the person recovers the cluster, and
+//! the failed stores may come back (`returns`).
 
 mod newcomers;
 mod returns;
@@ -20,7 +20,8 @@ use crate::simulation::Simulation;
 use crate::world::{World, Wrong, static_cluster, transactions};
 
 impl Shape {
-    /// The same cluster with a spare machine for each store that may fail. Servers get their newcomers just before the loss.
+    /// The same cluster with a spare machine for each store that may fail. Servers get their newcomers just before the
+    /// loss.
     pub(crate) fn with_disaster(mut self, is_embedded: bool) -> Self {
         self.machines = 2 * self.stores - 1 + if is_embedded { 0 } else { newcomers::MOST };
         self.has_newcomer = false;
@@ -29,7 +30,8 @@ impl Shape {
     }
 }
 
-/// Lets stores fail, and the person recover the cluster: under the faults for at most so many events, and then without faults.
+/// Lets stores fail, and the person recover the cluster: under the faults for at most so many events, and then without
+/// faults.
 pub(super) fn play(simulation: &mut Simulation, steps: u64) -> Result<(), Wrong> {
     simulation.until(SETTLE_BOUND, "the cluster is founded", |simulation| {
         // A store that a disk error kept from opening would stay down until the faults end.
@@ -57,7 +59,8 @@ pub(super) fn play(simulation: &mut Simulation, steps: u64) -> Result<(), Wrong>
     if simulation.disaster.dice.one_in(4) { Ok(()) } else { returns::return_together(simulation) }
 }
 
-/// Whether all first stores run, and know each other. A server without a membership list on its disk knows of no hosted coordinator.
+/// Whether all first stores run, and know each other. A server without a membership list on its disk knows of no hosted
+/// coordinator.
 fn is_founded(world: &World) -> bool {
     let is_complete = |membership: Arc<MembershipList>| membership.stores.len() == world.shape.stores;
     let has_membership_list =

@@ -1,4 +1,5 @@
-//! Servers join, and are lost with the others. The survivors may be off meanwhile, so their membership lists lack these stores (U11).
+//! Servers join, and are lost with the others. The survivors may be off meanwhile, so their membership lists lack these
+//! stores (U11).
 
 use std::time::Duration;
 
@@ -60,7 +61,8 @@ pub(super) fn strike_with_newcomers(
     Ok(())
 }
 
-/// `ctl store remove --lost`, until one of the `others` has the removal in its membership list. Clients rest, because the wait is long.
+/// `ctl store remove --lost`, until one of the `others` has the removal in its membership list. Clients rest, because
+/// the wait is long.
 fn remove_survivor(simulation: &mut Simulation, store: StoreId, others: &[usize]) -> Result<(), Wrong> {
     simulation.disaster.has_removed_survivor = true;
     hosting::excuse_burial(&mut simulation.world, store);
@@ -80,7 +82,8 @@ fn remove_survivor(simulation: &mut Simulation, store: StoreId, others: &[usize]
     Ok(())
 }
 
-/// Lets time pass without new faults, until a try succeeds. It may never do so: the system region may have lost its quorum.
+/// Lets time pass without new faults, until a try succeeds. It may never do so: the system region may have lost its
+/// quorum.
 fn pass_calmly(
     simulation: &mut Simulation,
     bound: Duration,

@@ -77,7 +77,8 @@ fn await_stops(simulation: &mut Simulation, lost: &[usize]) -> Result<(), Wrong>
     }
 }
 
-/// No membership list of a member has another member as removed. Clients would find no coordinator while that member leads.
+/// No membership list of a member has another member as removed. Clients would find no coordinator while that member
+/// leads.
 fn check_membership_lists(world: &World) -> Result<(), Wrong> {
     let members = world.homes();
     for at in disaster::survivors(world) {

@@ -1,13 +1,14 @@
 //! The checkers `swings` and `rest`, and the profile `balance` (B1 to B5, B7).
 //!
 //! Invariants:
-//! - The checkers compute scores and bands with their own code. They read the coordinator's reports, operators and settings,
-//!   and never its scores or its reasons.
-//! - Outside of the profile `balance` nothing here plans an event or changes a message, so a seed runs the same without it.
+//! - The checkers compute scores and bands with their own code. They read the coordinator's reports, operators and
+//!   settings, and never its scores or its reasons.
+//! - Outside of the profile `balance` nothing here plans an event or changes a message, so a seed runs the same without
+//!   it.
 //!
-//! Reading order: `model` gives regions and disks their sizes, and `scores` has the rule for one move. `swings` judges each
-//! move of a balancer. `steady` is a cluster without processes, `forecast` runs a copy of placement against it, and `rest`
-//! judges the outcome. `scene` has the changes that the profile `balance` makes.
+//! Reading order: `model` gives regions and disks their sizes, and `scores` has the rule for one move. `swings` judges
+//! each move of a balancer. `steady` is a cluster without processes, `forecast` runs a copy of placement against it,
+//! and `rest` judges the outcome. `scene` has the changes that the profile `balance` makes.
 
 mod forecast;
 pub(crate) mod model;

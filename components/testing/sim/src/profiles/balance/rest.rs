@@ -1,5 +1,5 @@
-//! The checker `rest`: in a steady cluster the rules hold, no allowed move passes a wide band, and two hours bring no operator
-//! (B1 to B3).
+//! The checker `rest`: in a steady cluster the rules hold, no allowed move passes a wide band, and two hours bring no
+//! operator (B1 to B3).
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use super::forecast::Forecast;
 use crate::faults::directives::Directives;
 use crate::world::{World, Wrong};
 
-/// For so long operators may still come. Regions rest and cool down for minutes, a slow store is distrusted for up to an hour,
-/// and merges begin after an hour.
+/// For so long operators may still come. Regions rest and cool down for minutes, a slow store is distrusted for up to
+/// an hour, and merges begin after an hour.
 const CATCH_UP: Duration = Duration::from_secs(90 * 60);
 
 /// For so long no operator may come afterwards.

@@ -212,7 +212,8 @@ impl<'a> Scores<'a> {
         terms.map(|(rounding, trusts)| self.check(step, band, rounding, trusts).err()).reduce(Option::and)?
     }
 
-    /// Whether a move is allowed with each rounding. All suspect stores count as trusted, but a slow store is no target.
+    /// Whether a move is allowed with each rounding. All suspect stores count as trusted, but a slow store is no
+    /// target.
     pub(super) fn allows(&self, step: Move<'_>, band: Band) -> bool {
         ROUNDINGS.into_iter().all(|rounding| self.check(step, band, rounding, true).is_ok())
             && !self.stores[&step.to].load.is_slow

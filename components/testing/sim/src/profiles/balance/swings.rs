@@ -17,8 +17,8 @@ use crate::world::Wrong;
 /// What the checker remembers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Swings {
-    /// The last look at each store's coordinator, or at the single one: its term, and the newest operator that was judged.
-    /// Operators are numbered anew in each term. A deposed coordinator may tick after its successor.
+    /// The last look at each store's coordinator, or at the single one: its term, and the newest operator that was
+    /// judged. Operators are numbered anew in each term. A deposed coordinator may tick after its successor.
     looks: BTreeMap<Option<StoreId>, (Term, OperatorId)>,
     /// The newest operator that was judged.
     pub(crate) judged: OperatorId,
@@ -104,7 +104,8 @@ impl Swings {
         }
     }
 
-    /// A store sheds only above halfway from `low-space-ratio` to a full disk. So no store both sheds and takes replicas.
+    /// A store sheds only above halfway from `low-space-ratio` to a full disk. So no store both sheds and takes
+    /// replicas.
     fn check_shedding(&self, operator: &Operator, low_space_percent: u64) -> Result<(), Wrong> {
         let Some(store) = removed(operator).next().filter(|_| operator.name() == "shed-replica") else { return Ok(()) };
         let used_percent = 100.0 * self.most_used.get(&store).copied().unwrap_or_default();

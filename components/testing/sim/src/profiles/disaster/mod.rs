@@ -1,12 +1,15 @@
-//! The profile `disaster`: most stores are lost for good, and a person recovers the cluster while the faults go on (U1 to U11).
+//! The profile `disaster`: most stores are lost for good, and a person recovers the cluster while the faults go on (U1
+//! to U11).
 //!
 //! Invariants:
 //! - Nothing here plans an event or draws a number in a run of another profile.
-//! - During the recovery a failed store may come back. It then reaches the survivors, but no client and no other failed store: no
-//!   recovery can stop stores that keep their own quorum. After the recovery they return together, and reach all others.
+//! - During the recovery a failed store may come back. It then reaches the survivors, but no client and no other failed
+//!   store: no recovery can stop stores that keep their own quorum. After the recovery they return together, and reach
+//!   all others.
 //! - This module makes things happen. `check::salvage` and `check::owners` judge them.
 //!
-//! Reading order: this file, `person` (the runs of the driver), `wire` (the driver's requests). `phases::disaster` has the script.
+//! Reading order: this file, `person` (the runs of the driver), `wire` (the driver's requests). `phases::disaster` has
+//! the script.
 
 mod person;
 mod wire;
@@ -31,7 +34,8 @@ const RETURNS_ONE_IN: u64 = 15;
 
 const FAILS_ONE_IN: u64 = 25;
 
-/// Clients reach the failed stores only after this time. Until its first gossip, a store may serve a client with an old route.
+/// Clients reach the failed stores only after this time. Until its first gossip, a store may serve a client with an old
+/// route.
 pub(crate) const FIRST_GOSSIP: Duration = Duration::from_secs(2);
 
 /// The stores that fail in a run, and the person who recovers the cluster.
@@ -41,7 +45,8 @@ pub(crate) struct Disaster {
     pub(crate) failed: BTreeSet<StoreId>,
     /// The lost newcomers that the person has forgotten.
     pub(crate) unnamed: BTreeSet<StoreId>,
-    /// Whether the failed stores have removed a survivor. They stay off until the recovery has ended, or the survivor would hear of that.
+    /// Whether the failed stores have removed a survivor. They stay off until the recovery has ended, or the survivor
+    /// would hear of that.
     pub(crate) has_removed_survivor: bool,
     /// Whether the faults pause.
     pub(crate) is_calm: bool,

@@ -1,4 +1,5 @@
-//! The person who runs the driver of a recovery: first a dry run, and then the command, again and again until it succeeds.
+//! The person who runs the driver of a recovery: first a dry run, and then the command, again and again until it
+//! succeeds.
 //!
 //! During the faults a driver may die at any request, and a second one may run beside it.
 
@@ -108,7 +109,8 @@ impl Disaster {
             .then(|| format!("the recovery has not ended: its last step is {step:?}, its last error {last_error:?}"))
     }
 
-    /// The person reads what the drivers have printed, looks at the cluster's health, and starts a driver if one is needed.
+    /// The person reads what the drivers have printed, looks at the cluster's health, and starts a driver if one is
+    /// needed.
     pub(super) fn attend_recovery(&mut self, world: &mut World) -> Result<(), Wrong> {
         for mut run in std::mem::take(&mut self.person.runs) {
             match run.outcome.try_recv() {

@@ -1,4 +1,5 @@
-//! The requests of a recovery's driver: how they reach the stores and a single coordinator, and what the checkers learn of them.
+//! The requests of a recovery's driver: how they reach the stores and a single coordinator, and what the checkers learn
+//! of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +27,8 @@ use crate::process::hosted_tasks;
 use crate::world::happening::Happening;
 use crate::world::{World, Wrong};
 
-/// During the faults, one request of so many is late or lost. Of the requests that change a store, one of so many meets a crash of
-/// the store, and one the end of the drivers.
+/// During the faults, one request of so many is late or lost. Of the requests that change a store, one of so many meets
+/// a crash of the store, and one the end of the drivers.
 const LATE_ONE_IN: u64 = 25;
 
 const CRASHES_ONE_IN: u64 = 6;

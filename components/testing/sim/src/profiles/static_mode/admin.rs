@@ -1,5 +1,5 @@
-//! The administrator of a static cluster: replaces members as `docs/embedded-clusters.md` says, splits regions by hand, and pauses
-//! the clients.
+//! The administrator of a static cluster: replaces members as `docs/embedded-clusters.md` says, splits regions by hand,
+//! and pauses the clients.
 //!
 //! One member is replaced at a time, because all other members must run while a new one joins.
 

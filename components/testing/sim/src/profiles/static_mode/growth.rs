@@ -1,5 +1,6 @@
-//! The administrator of members with `replicas`. He restarts one member after the other with that setting. When the cluster has its
-//! coordinator, he turns new machines on, and later removes members until the cluster has its first size.
+//! The administrator of members with `replicas`. He restarts one member after the other with that setting. When the
+//! cluster has its coordinator, he turns new machines on, and later removes members until the cluster has its first
+//! size.
 //!
 //! A member whose disk is lost is removed too, and a spare machine joins in its place.
 

@@ -1,10 +1,11 @@
 //! The profile `static`: embedded members. They begin without a coordinator, and in some runs ask for `replicas`.
 //!
-//! Each process opens a [`node::StaticNode`], as `raftyard::Store::open` does. So production's code decides about first starts
-//! and introductions (D14), takes ids from the counter in the first region, and retries and forwards the clients' requests.
+//! Each process opens a [`node::StaticNode`], as `raftyard::Store::open` does. So production's code decides about first
+//! starts and introductions (D14), takes ids from the counter in the first region, and retries and forwards the
+//! clients' requests.
 //!
-//! Reading order: `admin` (the person who splits regions and replaces members), `growth` (his work with `replicas`). The members
-//! themselves are in `node::member`, `world::static_cluster` and `process::members`.
+//! Reading order: `admin` (the person who splits regions and replaces members), `growth` (his work with `replicas`).
+//! The members themselves are in `node::member`, `world::static_cluster` and `process::members`.
 
 pub(crate) mod admin;
 pub(crate) mod growth;

@@ -129,7 +129,8 @@ impl Foreign {
         }
     }
 
-    /// Ends an async commit, with the primary key last. `None` if a part of the transaction has fallen back to two phases.
+    /// Ends an async commit, with the primary key last. `None` if a part of the transaction has fallen back to two
+    /// phases.
     async fn decide(&self, primary: &LockInfo) -> Result<Option<u64>, Error> {
         let (start_version, mut commit_ts) = (primary.lock_version, primary.min_commit_ts);
         for keys in self.batches(primary.secondaries.iter().cloned()).await? {
