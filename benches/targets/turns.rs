@@ -6,11 +6,23 @@ use tempfile::TempDir;
 
 use crate::harness::load::{self, Load};
 use crate::harness::options::Options;
+use crate::harness::report::Report;
 use crate::harness::rounds::Contender;
 use crate::harness::sample::Sample;
 use crate::sides::Side;
 use crate::sides::cluster::Cluster;
 use crate::sides::raw::Raw;
+
+/// Measures one part of a target.
+pub type Part = fn(&Options, &mut Report) -> Result<(), String>;
+
+/// Measures the parts whose ids are wanted, in their order.
+///
+/// # Errors
+/// When a part fails. The later parts are then left out.
+pub fn measure_parts(parts: &[(&str, Part)], options: &Options, report: &mut Report) -> Result<(), String> {
+    parts.iter().filter(|(id, _)| options.wants_part(id)).try_for_each(|(_, part)| part(options, report))
+}
 
 /// A fresh directory for one turn; it is gone with all that is in it when it is dropped.
 ///

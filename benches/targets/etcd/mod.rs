@@ -12,7 +12,7 @@ mod writes;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::turns::{directory, figures};
+use super::turns::{Part, directory, figures, measure_parts};
 use crate::harness::clients;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
@@ -25,8 +25,6 @@ use crate::sides::service::Service;
 
 /// Connections to each process.
 const CONNECTIONS: usize = 2;
-
-type Part = fn(&Options, &mut Report) -> Result<(), String>;
 
 /// Measures the wanted parts.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
@@ -44,7 +42,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         ("ETCD-event", events::delays),
         ("ETCD-capacity", capacity::measure),
     ];
-    parts.into_iter().filter(|(id, _)| options.wants_part(id)).try_for_each(|(_, part)| part(options, report))
+    measure_parts(&parts, options, report)
 }
 
 enum Servers {

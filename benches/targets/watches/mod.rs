@@ -10,6 +10,7 @@ use proto::feed::feed_client::FeedClient;
 use tokio::runtime::Runtime;
 use types::KeyRange;
 
+use super::turns::{Part, measure_parts};
 use crate::harness::load::{Load, TIMEOUT};
 use crate::harness::options::Options;
 use crate::harness::report::Report;
@@ -18,8 +19,6 @@ const LOAD: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None
 
 /// The changed keys of a watch, batch by batch. It ends when the watch fails.
 type Events = BoxStream<'static, Vec<bytes::Bytes>>;
-
-type Part = fn(&Options, &mut Report) -> Result<(), String>;
 
 /// Measures the wanted parts.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
@@ -31,7 +30,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         ("WATCH-sleep", costs::sleep),
         ("WATCH-stopped", costs::stopped),
     ];
-    parts.into_iter().filter(|(id, _)| options.wants_part(id)).try_for_each(|(_, part)| part(options, report))
+    measure_parts(&parts, options, report)
 }
 
 fn words(error: impl ToString) -> String {
