@@ -4,12 +4,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::runtime::Runtime;
 
 use super::children::{Process, free_addresses};
 use super::etcd_client::EtcdClient;
-use crate::harness::clients::Client;
 use crate::harness::sample::REPLICAS;
 use crate::harness::wait;
 
@@ -70,9 +68,7 @@ impl Etcd {
         let mut ended = Ok(());
         wait::until("etcd to serve", START, || {
             ended = self.members.iter_mut().try_for_each(Process::check);
-            let put =
-                |client: &EtcdClient| runtime.block_on(client.request(Bytes::from("first"), Bytes::from("write")));
-            ended.is_err() || clients.iter().all(put)
+            ended.is_err() || clients.iter().all(|client| client.is_served(runtime))
         })?;
         ended
     }

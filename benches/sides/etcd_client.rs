@@ -40,6 +40,11 @@ impl EtcdClient {
         std::iter::repeat_n(addresses, connections).flatten().map(connect).collect()
     }
 
+    /// Whether the member takes a put. Blocks, and leaves the key `first` behind.
+    pub fn is_served(&self, runtime: &Runtime) -> bool {
+        runtime.block_on(self.request(Bytes::from("first"), Bytes::from("write")))
+    }
+
     async fn ready(&self) -> Result<Grpc<Channel>, Status> {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;

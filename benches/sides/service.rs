@@ -129,8 +129,7 @@ impl Service {
     pub fn as_etcd(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
         let mut service = Self::host(true, directory, runtime)?;
         let clients = service.etcd_clients(1, runtime)?;
-        let put = |client: &EtcdClient| runtime.block_on(client.request(Bytes::from("first"), Bytes::from("write")));
-        service.await_service(|_| clients.iter().all(put))?;
+        service.await_service(|_| clients.iter().all(|client| client.is_served(runtime)))?;
         Ok(service)
     }
 
