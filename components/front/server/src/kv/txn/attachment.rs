@@ -11,7 +11,7 @@ use store::{LayerHandle, MemoryBudget, StoreHandle};
 use txn::{Gate, GcConfig, Oracle, Refusal, Tasks};
 use types::{Instant, RequestError, Responder, StoreId};
 
-use super::links::StoreLinks;
+use super::links::store_host;
 use crate::config::{RangeDeletes, TxnConfig};
 use crate::kv::streams::Streams;
 
@@ -61,8 +61,8 @@ impl Transactions {
         let (mvcc, queue) = Mvcc::with_bounds(dependencies.metrics, dependencies.lock_bounds);
         mvcc.set_keeps_range_deletes(dependencies.config.range_deletes == RangeDeletes::Versions);
         let layer = store.attach_layer(mvcc.clone());
-        let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: dependencies.links };
-        let client = txn::Client::new(Host::new(dependencies.executor, Arc::new(links)), dependencies.oracle);
+        let host = store_host(store, &layer, dependencies.links, dependencies.executor);
+        let client = txn::Client::new(host, dependencies.oracle);
         Self(Arc::new(Parts {
             store: store.ident().store,
             layer,
@@ -110,8 +110,7 @@ impl Transactions {
 
     /// A view of the cluster like that of the store's own client, with another way to the other stores.
     pub(crate) fn host_with(&self, store: &StoreHandle, others: Arc<dyn Links<Mvcc>>) -> Host<Mvcc> {
-        let links = StoreLinks { store: store.clone(), layer: self.0.layer.clone(), others };
-        Host::new(Arc::clone(self.0.client.host().executor()), Arc::new(links))
+        store_host(store, &self.0.layer, others, Arc::clone(self.0.client.host().executor()))
     }
 
     /// Hands a call to the layer, when the oracle has passed its timestamps (T11, T12).

@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use layer::{Call, Led, Links, Reply, Space};
+use layer::{Call, Executor, Host, Led, Links, Reply, Space};
 use mvcc::{Answer, Mvcc, Request};
 use region::Role;
 use routes::Seek;
@@ -12,10 +12,20 @@ use types::{Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::kv::moves::ask;
 
-pub(super) struct StoreLinks {
-    pub(super) store: StoreHandle,
-    pub(super) layer: LayerHandle<Mvcc>,
-    pub(super) others: Arc<dyn Links<Mvcc>>,
+/// A store's view of the cluster: its own regions by `layer`, and all other regions by `others`.
+pub(super) fn store_host(
+    store: &StoreHandle,
+    layer: &LayerHandle<Mvcc>,
+    others: Arc<dyn Links<Mvcc>>,
+    executor: Arc<dyn Executor>,
+) -> Host<Mvcc> {
+    Host::new(executor, Arc::new(StoreLinks { store: store.clone(), layer: layer.clone(), others }))
+}
+
+struct StoreLinks {
+    store: StoreHandle,
+    layer: LayerHandle<Mvcc>,
+    others: Arc<dyn Links<Mvcc>>,
 }
 
 impl Links<Mvcc> for StoreLinks {
