@@ -17,7 +17,7 @@ pub fn print(line: &str) {
 /// For a server that has found no cluster.
 pub fn without_cluster(config: &Config) -> String {
     let ctl = ctl(&config.server.endpoints().join(","), &config.security);
-    let api = Some(config.kind_as_founder()).filter(|kind| *kind != ClusterKind::Open).unwrap_or(ClusterKind::TXN);
+    let api = proposed_kind(config);
     format!(
         "this server waits for its cluster. To found a new one, start all seeds and run once: {ctl} init --api {api}"
     )
@@ -46,12 +46,21 @@ pub fn of_store(node: &StoreNode, config: &Config) -> String {
 
 /// The next step in a cluster that has no kind.
 fn without_kind(config: &Config, ctl: &str) -> String {
-    let advice = if config.kind_as_founder() == ClusterKind::Raw {
-        format!("This server's settings are for raw keys: {ctl} init --api raw")
+    let api = proposed_kind(config);
+    let advice = if api == ClusterKind::Raw {
+        "This server's settings are for raw keys"
     } else {
-        format!("For transactions (recommended): {ctl} init --api txn")
+        "For transactions (recommended)"
     };
-    format!("The cluster has no kind yet, and a raw write makes it raw. {advice}")
+    format!("The cluster has no kind yet, and a raw write makes it raw. {advice}: {ctl} init --api {api}")
+}
+
+/// The kind for `ctl init`: transactions, unless the settings ask for another one.
+fn proposed_kind(config: &Config) -> ClusterKind {
+    match config.kind_as_founder() {
+        ClusterKind::Open => ClusterKind::TXN,
+        kind => kind,
+    }
 }
 
 /// For a coordinator in a process of its own.
