@@ -12,7 +12,7 @@ use proto::kvrpcpb::{self, ResolveLockRequest};
 use proto::txn::{ChangesRequest, PollRequest, PollResponse, Pushed};
 use types::Instant;
 
-use super::gaps::Slice;
+use super::steps::Slice;
 use super::*;
 use crate::{CommandProgress, JournalBounds, Poll, Polled, Request, Subscribed, Upkeep, Visit, key};
 
@@ -224,7 +224,7 @@ impl Watched {
         self.mvcc.declare(sandbox.memory(), &request, &mut progress);
         self.mvcc.prepare(sandbox.memory(), &request, &mut progress);
         let data = sandbox.state().snapshot();
-        let turn = Turn::new(sandbox.region(), &*data, &Slice { is_long: false });
+        let turn = Turn::new(sandbox.region(), &*data, &Slice::FIRST);
         let Ok(Step::Write(batch, _)) = self.mvcc.evaluate(sandbox.memory(), &request, &mut progress, &turn) else {
             panic!()
         };

@@ -12,7 +12,7 @@ use proto::kvrpcpb::{
 use types::Growth;
 
 use super::locking::{holding, lock};
-use super::steps::{FirstSlice, spent};
+use super::steps::{Slice, spent};
 use super::*;
 use crate::lock_table::REQUESTS_BETWEEN_LOADS;
 use crate::record::Lock;
@@ -50,7 +50,7 @@ impl Paused {
     /// The next step, and the gets and moves of cursors that it took.
     fn evaluate(&mut self, region: &Region) -> (Step<Answer>, usize) {
         let sandbox = &region.sandbox;
-        let turn = Turn::new(sandbox.region(), &*self.data, &FirstSlice);
+        let turn = Turn::new(sandbox.region(), &*self.data, &Slice::FIRST);
         let step = sandbox.layer().evaluate(sandbox.memory(), &self.request, &mut self.progress, &turn).unwrap();
         (step, spent(&turn, &*self.data))
     }

@@ -8,10 +8,16 @@ use types::Instant;
 use super::*;
 use crate::{CommandProgress, Request, key};
 
-/// The first slice of a request.
-pub(super) struct FirstSlice;
+/// The caller of one slice of a request.
+pub(super) struct Slice {
+    pub(super) is_long: bool,
+}
 
-impl Caller for FirstSlice {
+impl Slice {
+    pub(super) const FIRST: Self = Self { is_long: false };
+}
+
+impl Caller for Slice {
     fn now(&self) -> Instant {
         Instant::ORIGIN
     }
@@ -21,7 +27,7 @@ impl Caller for FirstSlice {
     }
 
     fn is_long(&self) -> bool {
-        false
+        self.is_long
     }
 
     fn waker(&self) -> Waker {
@@ -43,9 +49,9 @@ fn steps(region: &mut Region, request: Request) -> usize {
     let descriptor = RegionDescriptor::default();
     let memory = crate::Memory::default();
     let data = region.sandbox.state().snapshot();
-    memory.sync(&mvcc, FirstSlice.waker());
+    memory.sync(&mvcc, Slice::FIRST.waker());
     region.pass(0);
-    let turn = Turn::new(&descriptor, &*data, &FirstSlice);
+    let turn = Turn::new(&descriptor, &*data, &Slice::FIRST);
     let mut progress = CommandProgress::default();
     mvcc.declare(&memory, &request, &mut progress);
     let step = mvcc.evaluate(&memory, &request, &mut progress, &turn).unwrap();
@@ -59,7 +65,7 @@ pub(super) fn spent(turn: &Turn<'_>, data: &dyn engine::StateRead) -> usize {
     let left = |turn: &Turn<'_>| {
         std::iter::from_fn(|| (!turn.is_slice_over()).then(|| turn.get(ColumnFamily::Lock, b"").unwrap())).count()
     };
-    left(&Turn::new(turn.region(), data, &FirstSlice)) - left(turn)
+    left(&Turn::new(turn.region(), data, &Slice::FIRST)) - left(turn)
 }
 
 fn roll_back(region: &mut Region, start_version: u64) {

@@ -4,47 +4,17 @@ mod costs;
 mod interleavings;
 
 use engine::{StateBatch, StateRead};
-use layer::{Access, Caller, Layer, Step, Turn, Waker, WriteBatch};
+use layer::{Access, Caller, Layer, Step, Turn, WriteBatch};
 use observe::metrics::txn::GapEvent;
 use proto::kvrpcpb::{self, ScanRequest};
 use proto::txn::ValidateRequest;
-use types::Instant;
 
+use super::steps::Slice;
 use super::*;
 use crate::{CommandProgress, GapBounds, Memory, Request};
 
 /// So many bytes of an answer count as one step of a slice.
 const STEP_BYTES: usize = 1024;
-
-pub(super) struct Slice {
-    pub(super) is_long: bool,
-}
-
-impl Caller for Slice {
-    fn now(&self) -> Instant {
-        Instant::ORIGIN
-    }
-
-    fn is_background(&self) -> bool {
-        false
-    }
-
-    fn is_long(&self) -> bool {
-        self.is_long
-    }
-
-    fn waker(&self) -> Waker {
-        struct Unheard;
-        impl layer::Alarm for Unheard {
-            fn set(self: Arc<Self>, _: Instant) {}
-        }
-        Waker::new(Arc::new(Unheard))
-    }
-
-    fn take_room(&self, _: usize) -> Result<(), RequestError> {
-        Ok(())
-    }
-}
 
 /// Spends the steps of a turn, and counts them.
 fn steps_left(turn: &Turn<'_>) -> usize {
@@ -79,7 +49,7 @@ impl Tenure {
         let mut region = Region::new();
         let mvcc = region.sandbox.layer();
         let memory = mvcc.begin(region.sandbox.region(), types::Term(1)).with_gap_bounds(bounds);
-        memory.sync(mvcc, Slice { is_long: false }.waker());
+        memory.sync(mvcc, Slice::FIRST.waker());
         region.pass(0);
         let data = region.sandbox.state().snapshot();
         let slice_steps =
