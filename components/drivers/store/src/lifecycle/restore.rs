@@ -164,3 +164,41 @@ fn check_applied_term(
     let cause = format!("entry {applied} was applied with term {}, its log says {term:?}", apply_state.applied_term);
     Err(refuse(region, cause))
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use engine::RegionLogState;
+    use engine::memory::MemDisk;
+    use types::{ClusterId, ClusterKind, InstanceId, StoreId, Term};
+
+    use super::*;
+
+    /// Restores the child of a split that has no entry yet.
+    fn child(hard_state: HardState) -> Restored {
+        let disk = MemDisk::default();
+        let engines = Engines::in_memory(&disk).unwrap();
+        let store = StoreId(1);
+        let ident = StoreIdent { cluster: ClusterId(7), store, instance: InstanceId(1), kind: ClusterKind::Raw };
+        let peer = Peer::voter(PeerId(20), store);
+        let descriptor = RegionDescriptor { id: RegionId(2), peers: vec![peer], ..RegionDescriptor::default() };
+        let birth = Birth::Split { parent: RegionId(1), parent_peer: PeerId(10), index: LogIndex(9) };
+        let log = RegionLog {
+            region: descriptor.id,
+            lifecycle: Some(Lifecycle { peer: Some(peer.id), next_peer: PeerId(21), birth }),
+            state: Some(RegionLogState { peer: peer.id, hard_state }),
+            commit_floor: LogIndex(0),
+            bounds: None,
+        };
+        initialized(&engines, ident, &log, meta::RegionState { descriptor, apply_state: ApplyState::BORN }).unwrap()
+    }
+
+    /// The leader of that term may hold a lease that counts on the child, although the child has not voted (D8).
+    #[test]
+    fn a_child_that_knows_a_later_term_waits_before_it_votes() {
+        assert!(!child(HardState::BORN).may_have_voted);
+        let term = Term(HardState::BORN.term.0 + 1);
+        assert!(child(HardState { term, ..HardState::BORN }).may_have_voted);
+    }
+}
