@@ -263,6 +263,17 @@ fn gap_of<'a>(ranges: impl Iterator<Item = &'a KeyRange>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::hosted_tasks;
+    use crate::{WayIn, calm};
+
+    #[test]
+    fn a_cluster_has_not_settled_while_a_store_is_about_to_stop() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = calm::settled(calm::shape(1), WayIn::Init);
+        let store = simulation.world.nodes[0].store;
+        assert_eq!(hosted_tasks::stop_in_order(&mut simulation.world, 0), Ok(()));
+        assert_eq!(what_is_open(&mut simulation), Ok(Some(format!("store {store} is about to stop"))));
+    }
 
     #[test]
     fn gaps_and_overlaps_are_seen() {
