@@ -175,3 +175,38 @@ impl Balance {
         self.swings.lock().wrong.take().map_or(Ok(()), Err)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::phases::settle::SETTLE_BOUND;
+    use crate::simulation::Simulation;
+    use crate::{WayIn, calm};
+
+    #[test]
+    fn judged_moves_are_remembered_for_each_coordinator_and_term() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = calm::settled(calm::shape(1), WayIn::Init);
+        let serves = |simulation: &mut Simulation| simulation.world.ask_coordinator(|_| ()).is_some();
+        simulation.until(SETTLE_BOUND, "the coordinator serves", serves).unwrap();
+        let term = simulation.world.ask_coordinator(|view| view.term()).unwrap();
+        let balance = Balance::default();
+        let judged_after_tick = |host: Option<StoreId>| {
+            simulation.world.ask_coordinator(balance.judge(host)).unwrap();
+            balance.swings.lock().judged
+        };
+        let deposed = Some(StoreId(1));
+        let successor = Some(StoreId(2));
+        // Above each operator of this cluster, so a look that begins anew ends below it.
+        let newest = OperatorId(1000);
+
+        balance.swings.lock().looks.insert(deposed, (term, newest));
+        assert!(judged_after_tick(successor) < newest, "the successor's moves are passed over");
+        assert_eq!(judged_after_tick(deposed), newest, "the deposed coordinator's moves are judged again");
+
+        balance.swings.lock().looks.insert(deposed, (Term(term.0 - 1), newest));
+        assert!(judged_after_tick(deposed) < newest, "the moves of a new term are passed over");
+    }
+}
