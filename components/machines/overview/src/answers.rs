@@ -439,6 +439,14 @@ impl Peer {
         };
         name.bytes().filter(|letter| *letter != b'_').map(|letter| letter.to_ascii_lowercase()).eq(role.bytes())
     }
+
+    /// The name of the role as the coordinator writes it, also for a peer that a store has written.
+    pub(crate) fn shown_role(&self) -> &str {
+        let Some(Role::Name(name)) = &self.role else { return &self.role_name };
+        let roles = [PeerRole::Voter, PeerRole::Learner, PeerRole::IncomingVoter, PeerRole::DemotingVoter];
+        let known = roles.into_iter().map(role_names).find(|(of_store, _)| *of_store == name.as_str());
+        known.map_or(name.as_str(), |(_, of_coordinator)| of_coordinator)
+    }
 }
 
 /// The name of a role in the answers of stores, and in TiKV's protocol.

@@ -239,7 +239,7 @@ fn region_row(poll: &Poll, summary: &RegionSummary, region: &Region) -> RegionRo
         } else {
             "ok"
         };
-        Member { store, role: peer.role_name.clone(), state }
+        Member { store, role: peer.shown_role().to_owned(), state }
     };
     let mut members: Vec<Member> = region.peers.iter().map(member).collect();
     members.sort_by_key(|member| member.store);

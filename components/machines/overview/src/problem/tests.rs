@@ -93,6 +93,18 @@ fn a_cluster_that_is_well_has_no_problem() {
 }
 
 #[test]
+fn rows_show_the_roles_that_stores_tell() {
+    let peers = json!([
+        { "store_id": 1, "role": 0, "role_name": "Voter" },
+        { "store_id": 2, "role": "learner" },
+        { "store_id": 3, "role": "incoming_voter" },
+    ]);
+    let overview = Overview::new(&poll(json!([{ "id": 7, "peers": peers }])), 0);
+    let roles: Vec<&str> = overview.regions[0].members.iter().map(|member| member.role.as_str()).collect();
+    assert_eq!(roles, ["Voter", "Learner", "IncomingVoter"]);
+}
+
+#[test]
 fn regions_without_a_quorum_come_first() {
     let mut poll = poll(regions([7, 9]));
     silence(&mut poll, &[2, 3]);
