@@ -126,14 +126,6 @@ pub enum NodeError {
         /// The store.
         store: StoreId,
     },
-    /// A server ended by itself.
-    #[error("the server on {address} ended: {cause}")]
-    Server {
-        /// Where it listened.
-        address: String,
-        /// Why.
-        cause: String,
-    },
 }
 
 impl NodeError {
@@ -152,7 +144,6 @@ impl NodeError {
             Self::Runtime(_) => ErrorCode("RY-SERVER-003"),
             Self::Intent(_) => ErrorCode("RY-SERVER-004"),
             Self::OtherCluster { .. } => ErrorCode("RY-SERVER-005"),
-            Self::Server { .. } => ErrorCode("RY-SERVER-006"),
             Self::Role(_) => ErrorCode("RY-SERVER-007"),
             Self::NoSurvey { .. } => ErrorCode("RY-SERVER-008"),
             Self::CoordinatorExists { .. } => ErrorCode("RY-SERVER-009"),
