@@ -184,7 +184,7 @@ fn a_coordinator_is_not_made_where_it_would_do_harm() {
         cluster.stores[1..].iter_mut().for_each(Process::kill);
         refuses(&mut cluster.coordinator, &["--recover-from", &addresses[0]], "too little of the cluster was found")
             .await;
-        refuses(&mut cluster.coordinator, &["--recover-from", &addresses[1]], "no store tells what it knows").await;
+        refuses(&mut cluster.coordinator, &["--recover-from", &addresses[1]], "no store at --recover-from").await;
 
         // What was refused left nothing behind that stands in the way.
         cluster.stores[1..].iter_mut().for_each(Process::start);

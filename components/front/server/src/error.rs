@@ -64,7 +64,7 @@ pub enum NodeError {
     #[error(transparent)]
     Recovery(#[from] RebuildError),
     /// A coordinator was to be made anew, and no store says anything.
-    #[error("no store tells what it knows of its cluster: {causes}")]
+    #[error("no store at --recover-from describes its cluster: {causes}")]
     NoSurvey {
         /// Who was asked, and why each did not.
         causes: String,

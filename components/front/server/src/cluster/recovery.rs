@@ -53,7 +53,7 @@ pub(crate) async fn survey_stores(
         for (address, answer) in std::mem::take(&mut next).into_iter().zip(answers) {
             match answer {
                 Ok(survey) => {
-                    info!(logger, "a store tells what it knows"; "store_id" => survey.description.id.0,
+                    info!(logger, "a store describes its cluster"; "store_id" => survey.description.id.0,
                         "address" => &address, "cluster_id" => survey.cluster.0, "regions" => survey.regions.len(),
                         "told" => ?survey.told, "largest_id" => survey.largest_id);
                     let addresses = survey.others.iter().map(|other| other.address.clone());
