@@ -204,11 +204,6 @@ impl Log {
         self.persists.has_barrier()
     }
 
-    /// Messages that were dropped because too many waited for a write.
-    pub(crate) fn dropped_messages(&self) -> u64 {
-        self.persists.dropped()
-    }
-
     /// A single voter becomes leader in the step in which it campaigns, and raft asserts that its whole log is durable
     /// then. All others first ask for votes, and these requests wait for the log (D1).
     pub(crate) fn allows_campaign(&self, core: &Core) -> bool {

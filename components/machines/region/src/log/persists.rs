@@ -41,7 +41,6 @@ pub(super) struct Persists {
     unrecorded_bytes: u64,
     /// Entries above the commit index for which [`must_record_commit`] holds, ascending.
     to_record: VecDeque<LogIndex>,
-    dropped: u64,
     most_outstanding: usize,
     most_held: usize,
 }
@@ -61,7 +60,6 @@ impl Persists {
             commit,
             unrecorded_bytes: 0,
             to_record: VecDeque::new(),
-            dropped: 0,
         }
     }
 
@@ -137,16 +135,14 @@ impl Persists {
         // Raft waits for the outcome of a snapshot, so a snapshot's message is never dropped.
         if self.held.len() < self.most_held || is_snapshot(&message) {
             self.held.push_back(Held { until, message });
-        } else {
-            self.dropped += 1;
         }
         None
     }
 
     /// Drops the newest of these messages, as far as they are more than may be held.
-    pub(super) fn bound(&mut self, messages: &mut Vec<Message>) {
+    pub(super) fn bound(&self, messages: &mut Vec<Message>) {
         if messages.len() > self.most_held {
-            self.dropped += messages.extract_if(self.most_held.., |message| !is_snapshot(message)).count() as u64;
+            messages.extract_if(self.most_held.., |message| !is_snapshot(message)).for_each(drop);
         }
     }
 
@@ -212,11 +208,6 @@ impl Persists {
     /// Whether a ready with a barrier is not durable yet.
     pub(super) fn has_barrier(&self) -> bool {
         self.barrier.is_some()
-    }
-
-    /// Messages that were dropped because too many were held.
-    pub(super) fn dropped(&self) -> u64 {
-        self.dropped
     }
 }
 
@@ -325,10 +316,9 @@ mod tests {
         for to in 0..Capacities::DEFAULT.held_messages as u64 + 3 {
             assert!(persists.pass_late(message(to)).is_none());
         }
-        assert_eq!(persists.dropped(), 3);
         assert_eq!(persists.complete(ReadyNumber(1)).1.len(), Capacities::DEFAULT.held_messages);
         let mut unsent = vec![message(1); Capacities::DEFAULT.held_messages + 2];
         persists.bound(&mut unsent);
-        assert_eq!((unsent.len(), persists.dropped()), (Capacities::DEFAULT.held_messages, 5));
+        assert_eq!(unsent.len(), Capacities::DEFAULT.held_messages);
     }
 }

@@ -72,11 +72,6 @@ impl Region {
         self.core.dropped()
     }
 
-    /// Messages that were dropped since the start because too many waited for the log engine.
-    pub fn dropped_unsent(&self) -> u64 {
-        self.log.dropped_messages()
-    }
-
     /// Bytes of entries in memory.
     pub fn cached_bytes(&self) -> u64 {
         self.core.storage().cached_bytes()
