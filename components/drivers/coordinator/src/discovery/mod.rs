@@ -196,6 +196,18 @@ impl Hosted {
         self.0.change(|state| state.known.searches = true);
     }
 
+    /// Says that the store joins through a hosted coordinator. Unlike [`search`](Self::search), this starts no gossip.
+    pub fn expect_membership_list(&self) {
+        self.0.change(|state| state.expects_membership_list = true);
+    }
+
+    /// Whether the store is open, and still lacks the membership list that it [expects](Self::expect_membership_list).
+    pub fn awaits_membership_list(&self) -> bool {
+        self.0.read(|state| {
+            state.expects_membership_list && state.store.is_some() && state.known.membership_list().is_none()
+        })
+    }
+
     /// Checks that the store is empty, or the only store of its cluster.
     ///
     /// # Errors

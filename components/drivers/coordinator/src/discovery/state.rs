@@ -48,6 +48,8 @@ pub struct DiscoveryEnv {
 pub(super) struct State {
     pub(super) known: LocalView,
     pub(super) store: Option<WeakStoreHandle>,
+    /// Whether the store joins through a hosted coordinator, whose leader will send the membership list.
+    pub(super) expects_membership_list: bool,
     /// Whether the observer has seen the store's system peer.
     pub(super) has_seen_peer: bool,
     /// The store whose membership list has shut this one out, until the open store has heard of that (U11).

@@ -61,7 +61,12 @@ impl Joiner<'_> {
                 search.await?
             }
         };
-        let is_patient = records.member().is_none() && may_be_hosted(&pd).await;
+        let is_new = records.member().is_none();
+        let mode = if is_new { coordinator_mode(&pd).await } else { None };
+        if mode == Some(Mode::Hosted) {
+            self.hosted.expect_membership_list();
+        }
+        let is_patient = is_new && mode != Some(Mode::Single);
         loop {
             let instance = entropy_seed().into();
             let join = Join::new(records, pd.cluster_id(), instance, description.clone(), self.logger.clone());
@@ -178,11 +183,11 @@ impl Joiner<'_> {
     }
 }
 
-/// False if the coordinator is known to be a process of its own.
-async fn may_be_hosted(pd: &PdClient) -> bool {
-    let Ok(members) = pd.get_members().await else { return true };
+/// Where the coordinator runs; `None` if its leader does not answer.
+async fn coordinator_mode(pd: &PdClient) -> Option<Mode> {
+    let members = pd.get_members().await.ok()?;
     let leader = AdminClient::new(members.leader.unwrap_or_default().client_urls, STATUS_TIMEOUT);
-    !leader.secured(pd.security().clone()).hosting().await.is_ok_and(|hosting| hosting.mode == Mode::Single)
+    leader.secured(pd.security().clone()).hosting().await.ok().map(|hosting| hosting.mode)
 }
 
 fn node_error(data_dir: &Path, error: JoinError) -> NodeError {

@@ -41,6 +41,9 @@ pub(crate) async fn request(State(bridge): State<Bridge>, request: Request, next
     let Some(relay) = bridge.relay() else { return next.run(request).await };
     let (head, body) = request.into_parts();
     let sender = head.headers.get(FORWARDED);
+    if sender.is_none() && !relay.wait_for_membership_list().await {
+        return failure(&head.headers, &not_leader());
+    }
     let cluster = match relay.cluster() {
         Some(cluster) if sender.is_none_or(|sender| *sender == HeaderValue::from(cluster.0)) => cluster,
         _ if sender.is_some() => return decline(&head),

@@ -57,6 +57,18 @@ impl Relay {
         self.hosted.membership_list().map(|membership| membership.cluster)
     }
 
+    /// Waits while this server has just joined, and the leader's gossip has not reached it. False at the timeout.
+    pub(crate) async fn wait_for_membership_list(&self) -> bool {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        while self.hosted.awaits_membership_list() {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            sleep(PAUSE).await;
+        }
+        true
+    }
+
     /// Makes attempts until one has an answer. `is_read` allows another attempt after a lost one.
     pub(crate) async fn pass<T>(&self, is_read: bool, attempt: &Attempt<'_, T>) -> Result<T, Status> {
         let deadline = Instant::now() + LEADER_TIMEOUT;

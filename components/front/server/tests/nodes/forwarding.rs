@@ -100,3 +100,24 @@ fn a_follower_answers_for_the_leader_and_waits_for_one() {
     assert!(refusal.code() == Code::Unavailable && refusal.message().contains("not leader"), "{refusal}");
     assert!(began.elapsed() >= Duration::from_millis(1500), "the request has not waited for a leader");
 }
+
+#[test]
+fn a_server_that_has_just_joined_does_not_deny_the_hosted_coordinator() {
+    let data = tempfile::tempdir().unwrap();
+    let runtime = Runtime::new().unwrap();
+    let seed = free_address();
+    let start = |name: &str, address: &str| {
+        let mut config = store_config(&data.path().join(name), &seed, address);
+        config.server.founds = address == seed;
+        StoreNode::start(&config, &Registry::new(), &logger()).unwrap()
+    };
+    let _founder = start("founder", &seed);
+    // It is no seed, so no member calls it before it has joined.
+    let joiner = start("joiner", &free_address());
+    let client = Client::of(&joiner, &runtime);
+    until("the new server answers for the coordinator", || {
+        let Err(refusal) = client.members(None) else { return true };
+        assert_ne!(refusal.code(), Code::Unimplemented, "{refusal}");
+        false
+    });
+}

@@ -16,7 +16,9 @@ use crate::pd::member::NAME_PREFIX;
 
 /// This server's own view. It needs no leader.
 pub(super) async fn show(State(bridge): State<Bridge>) -> Json<Hosting> {
-    let Some(hosted) = bridge.relay().map(|relay| &relay.hosted) else { return Json(Hosting::default()) };
+    let Some(relay) = bridge.relay() else { return Json(Hosting::default()) };
+    relay.wait_for_membership_list().await;
+    let hosted = &relay.hosted;
     let (ident, membership, status) = (hosted.ident(), hosted.membership_list(), hosted.status());
     let mode = match (ident, &membership) {
         (None, _) => Mode::Empty,
