@@ -90,7 +90,7 @@ fn all(stores: &[Store], now_ms: u64) -> String {
         let (identity, status) = (&store.store, &store.status);
         [
             right("store", identity.id),
-            left("state", &identity.state_name),
+            left("state", state(store)),
             left("address", &identity.address),
             left("status", &identity.status_address),
             right("regions", status.region_count),
@@ -109,7 +109,7 @@ fn one(store: &Store, directory: Option<String>, now_ms: u64) -> String {
     let labels = identity.labels.iter().map(|label| format!("{}={}", label.key, label.value));
     let mut rows = vec![
         ("store", identity.id.to_string()),
-        ("state", identity.state_name.clone()),
+        ("state", state(store).to_owned()),
         ("address", identity.address.clone()),
         ("status", identity.status_address.clone()),
         ("labels", list(labels)),
@@ -131,6 +131,14 @@ fn one(store: &Store, directory: Option<String>, now_ms: u64) -> String {
         rows.push(("replacing", draining(replacement)));
     }
     card(&rows)
+}
+
+/// The coordinator calls a store `Up` for 20 s after its last report. The other stores miss it sooner.
+fn state(store: &Store) -> &str {
+    match store.store.state_name.as_str() {
+        "Up" if store.is_silent => "No answer",
+        state => state,
+    }
 }
 
 /// What regions hold. Each counts one MiB at least, as the coordinator is told.
@@ -200,6 +208,16 @@ mod tests {
         let rounded = Store { status: serde_json::from_value(status).unwrap(), ..store() };
         let shown = one(&rounded, None, 63_000);
         assert!(shown.contains("3.00 MiB") && shown.contains("1.50 GiB of 252.00 GiB"), "{shown}");
+    }
+
+    #[test]
+    fn a_silent_store_is_not_up() {
+        for (told, expected) in [("Up", "No answer"), ("Disconnected", "Disconnected"), ("Offline", "Offline")] {
+            let answer = json!({ "store": { "id": 3, "state_name": told }, "is_silent": true });
+            let silent: Store = serde_json::from_value(answer).unwrap();
+            assert!(one(&silent, None, 0).contains(expected), "{told}");
+            assert!(all(&[silent], 0).contains(expected), "{told}");
+        }
     }
 
     #[test]

@@ -168,6 +168,11 @@ async fn missing_replicas_are_told(cluster: &mut Cluster) {
     all_count(cluster, "lacks-replica", 3).await;
     let said = ctl(cluster, &["region"]);
     assert!(said.matches("lacks a replica").count() == 3 && !said.contains("catches up"), "{said}");
+    until("the killed store is marked", async || {
+        let store = ctl_json(cluster, &["store", &cluster.stores[1].address]);
+        if store["is_silent"] == true { Ok(()) } else { Err(store.to_string()) }
+    })
+    .await;
 }
 
 async fn lost_quorums_are_told(cluster: &mut Cluster) {

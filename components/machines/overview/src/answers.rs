@@ -41,6 +41,9 @@ pub struct Store {
     /// How the replacement of its peers stands, if it counts as lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replacing: Option<Draining>,
+    /// Whether it does not answer, and the cluster misses it too. `raftyard ctl` adds this field.
+    #[serde(skip_serializing)]
+    pub is_silent: bool,
 }
 
 impl Store {

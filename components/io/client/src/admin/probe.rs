@@ -76,12 +76,22 @@ pub fn annotate(answers: &mut [Value], overview: &Overview) {
 }
 
 /// Corrects stores, as the coordinator tells them: it remembers the last leader of a region until another one reports.
+/// Adds the field `is_silent`.
 pub async fn mark_stores(cluster: &AdminClient, answers: &mut [Value]) {
     let stores: Vec<Store> = answers.iter().filter_map(|answer| Store::deserialize(answer).ok()).collect();
-    let probes = probe_anew(cluster, &stores).await;
+    let mut probes = probe_anew(cluster, &stores).await;
+    // Only the other stores can tell a dead store from a status port that is out of reach.
+    if probes.unanswered.len() > probes.silent.len()
+        && let Ok(all) = cluster.stores().await
+    {
+        probe(&mut probes, &cluster.with_timeout(STATUS_TIMEOUT), &all).await;
+        probes.judge(&all, true);
+    }
     for answer in answers.iter_mut().filter(|answer| answer["status"].is_object()) {
         let store = StoreId(answer["store"]["id"].as_u64().unwrap_or(0));
-        if probes.silent.contains(&store) {
+        let is_silent = probes.silent.contains(&store);
+        answer["is_silent"] = is_silent.into();
+        if is_silent {
             answer["status"]["leader_count"] = 0.into();
             answer["status"]["pending_peer_count"] = 0.into();
         } else if let Some(leaders) = probes.answers.get(&store).and_then(|now| now.leaders) {

@@ -160,6 +160,7 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
         },
         draining: view.drain(store).as_ref().map(draining),
         replacing: view.placement().replacement(view.now(), description.id).as_ref().map(draining),
+        is_silent: false,
     }
 }
 
