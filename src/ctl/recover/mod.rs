@@ -74,15 +74,27 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: 
     let show = |recovery: &Recovery, is_done| {
         output.show(&to_json(recovery, is_done), || told(recovery, is_done, output.keys))
     };
-    match recover(around, failed, wanted.accept).await {
+    match recover(around, failed.clone(), wanted.accept).await {
         Ok(recovery) => show(&recovery, recovery.is_needed && wanted.accept.is_some()),
         Err(error) => {
             if let RecoverError::NotAccepted(plan) = &error {
                 show(plan, false)?;
             }
+            if let Some(note) = replacement_note(&error, &wanted.failed, &failed) {
+                eprintln!("note: {note}");
+            }
             Err(error.into())
         }
     }
+}
+
+/// The error advises to switch a running store off. That is wrong for a replacement, which an address may name.
+fn replacement_note(error: &RecoverError, names: &[StoreName], failed: &BTreeSet<StoreId>) -> Option<String> {
+    let RecoverError::Alive(store) = error else { return None };
+    let is_named_by_address = failed.contains(store) && !names.contains(&StoreName::Id(store.0));
+    is_named_by_address.then(|| {
+        format!("if store {store} has taken a lost store's address, keep it running, and give the lost store's id")
+    })
 }
 
 fn to_json(recovery: &Recovery, is_done: bool) -> Value {
@@ -197,5 +209,18 @@ fn more(ranges: usize) -> String {
         format!("\n… and {} more ranges: --json has all", ranges - SHOWN_RANGES)
     } else {
         String::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_store_at_a_failed_address_may_be_a_replacement() {
+        let names = [StoreName::Id(2), StoreName::Address("c:1".to_owned())];
+        let failed = BTreeSet::from([StoreId(2), StoreId(4)]);
+        let has_note = |store: u64| replacement_note(&RecoverError::Alive(StoreId(store)), &names, &failed).is_some();
+        assert_eq!([2, 3, 4].map(has_note), [false, false, true]);
     }
 }
