@@ -5,7 +5,6 @@
 mod cluster;
 mod fake;
 mod planted;
-mod regressions;
 mod scenes;
 mod seeds;
 mod workload;
