@@ -1,4 +1,4 @@
-//! One question to a store: what it knows of its cluster. Asked by a coordinator that is made anew.
+//! Asks a store for its view of the cluster. A coordinator that is made anew needs these views.
 
 use std::time::Duration;
 
