@@ -132,8 +132,11 @@ power-cuts: setup ## cut the power of a cluster's disk CUTS=100 times, and see t
 	@# In a mount namespace of its own: however the test ends, the kernel takes the mounts and their devices back.
 	unshare --mount env POWER_CUTS=$(CUTS) $(SYSTEM_TESTS) power_cuts:: $(ARGS)
 
+protocol: GENERATOR = $(CARGO_FLAGS) --package raftyard-proto-generator --features generator --example proto-generator
 protocol: setup ## generate the code of proto/*.proto anew, after a change there
-	UPDATE_PROTOCOL=1 $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test proto_generator
+	$(CARGO) clippy $(GENERATOR) -- -D warnings
+	$(CARGO) run $(GENERATOR)
+	scripts/protocol-checksum >proto/checksum.txt
 
 sim: SEED ?= 0
 sim: PROFILE ?= everything

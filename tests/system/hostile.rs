@@ -16,7 +16,6 @@ use proto::transport::{Batch, Frame, Hello, PeerId, RegionMessage, Welcome, fram
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_SCAN_PAIRS, MAX_VALUE_BYTES};
 use types::seed::Rng;
@@ -99,9 +98,9 @@ fn garbage_at_every_port() {
     });
 }
 
-async fn tikv(cluster: &Cluster, place: usize) -> TikvClient<Channel> {
+async fn tikv(cluster: &Cluster, place: usize) -> TikvClient {
     let client = TikvClient::connect(format!("http://{}", cluster.stores[place].address)).await.unwrap();
-    client.max_decoding_message_size(1 << 30).max_encoding_message_size(1 << 30)
+    client.max_decoding_message_size(1 << 30)
 }
 
 /// What a client that knows the key's region says, and where its leader is.
@@ -205,8 +204,7 @@ struct Exchange {
 /// Opens a stream, says who it is from and, in the same breath, a first thing.
 async fn exchange(cluster: &Cluster, place: usize, hello: Hello, first: Option<Frame>) -> Result<Exchange, Status> {
     let address = &cluster.stores[place].address;
-    let client = StoreTransportClient::connect(format!("http://{address}")).await.unwrap();
-    let mut client = client.max_encoding_message_size(1 << 30);
+    let mut client = StoreTransportClient::connect(format!("http://{address}")).await.unwrap();
     let (mut frames, stream) = mpsc::channel(16);
     for frame in [Frame { kind: Some(frame::Kind::Hello(hello)) }].into_iter().chain(first) {
         frames.try_send(frame).unwrap();

@@ -14,7 +14,7 @@ use proto::metapb;
 use proto::tikvpb::tikv_client::TikvClient;
 use tokio::task::JoinSet;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use types::seed::Rng;
 use types::{RegionDescriptor, StoreId};
 
@@ -110,7 +110,7 @@ impl Target {
 
 struct Probe {
     number: u64,
-    stub: TikvClient<Channel>,
+    stub: TikvClient,
     targets: Vec<Target>,
     rng: Rng,
     shared: Arc<Shared>,

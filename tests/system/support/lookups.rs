@@ -12,7 +12,7 @@ use proto::metapb;
 use proto::pdpb::pd_client::PdClient as PdStub;
 use proto::pdpb::{BatchScanRegionsRequest, KeyRange, QueryRegionRequest, QueryRegionResponse, RequestHeader};
 use tokio::task::JoinHandle;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use types::seed::Rng;
 
 /// Keys that are asked for together.
@@ -62,7 +62,7 @@ impl Lookups {
 }
 
 struct Asker {
-    stub: PdStub<Channel>,
+    stub: PdStub,
     header: RequestHeader,
     rng: Rng,
 }

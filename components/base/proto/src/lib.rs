@@ -11,9 +11,12 @@
 //! generates all of it anew.
 //!
 //! This crate must never hold logic: beside generated code it has the conversions between messages and
-//! [`types`], in [`convert`], and one message that is written by hand, in [`scan`].
+//! [`types`], in [`convert`], one message that is written by hand, in [`scan`], and the way from a generated method to
+//! tonic, in `rpc`.
 
 pub mod convert;
+#[cfg(feature = "services")]
+mod rpc;
 pub mod scan;
 #[cfg(test)]
 mod tests;

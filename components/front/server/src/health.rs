@@ -26,7 +26,7 @@ pub struct HealthService {
 }
 
 /// The health of a store: it serves when its state is [`StoreState::Serving`].
-pub fn service(store: StoreHandle) -> HealthServer<HealthService> {
+pub fn service(store: StoreHandle) -> HealthServer {
     HealthService::server(&["tikvpb.Tikv"], move || future::ready(store.state() == StoreState::Serving).boxed())
 }
 
@@ -35,7 +35,7 @@ impl HealthService {
     pub(crate) fn server(
         services: &'static [&'static str],
         serves: impl Fn() -> BoxFuture<'static, bool> + Send + Sync + 'static,
-    ) -> HealthServer<Self> {
+    ) -> HealthServer {
         HealthServer::new(Self { services, serves: Arc::new(serves) })
     }
 

@@ -52,7 +52,7 @@ struct Cluster {
     raw: RawClient,
 }
 
-pub(crate) fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>) -> NoticesServer<NoticesService> {
+pub(crate) fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>) -> NoticesServer {
     let links = GrpcLinks::new(pd.clone(), clock);
     let raw = RawClient::new(pd.clone(), ClientConfig::default());
     let cluster = Arc::new(Cluster { store, pd, links, raw });

@@ -103,7 +103,7 @@ pub struct RemoteWatch {
 
 struct Open {
     server: String,
-    client: FeedClient<Channel>,
+    client: FeedClient,
     responses: Streaming<WatchResponse>,
 }
 

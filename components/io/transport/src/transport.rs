@@ -109,12 +109,12 @@ impl Transport {
     }
 
     /// The service that older stores open their streams to, for the local store's gRPC server.
-    pub fn service(&self) -> StoreTransportServer<Inbound> {
+    pub fn service(&self) -> StoreTransportServer {
         StoreTransportServer::new(self.inbound.clone()).max_decoding_message_size(self.context.config.max_frame_bytes)
     }
 
     /// The service that older stores send their snapshots to, for the local store's gRPC server.
-    pub fn snapshot_service(&self) -> SnapshotTransportServer<InboundSnapshots> {
+    pub fn snapshot_service(&self) -> SnapshotTransportServer {
         SnapshotTransportServer::new(self.inbound_snapshots()).max_decoding_message_size(MAX_SNAPSHOT_FRAME_BYTES)
     }
 

@@ -10,5 +10,6 @@ mod instructions;
 mod layers;
 mod package;
 mod programs;
+mod protocol;
 mod scenarios;
 mod simulator;

@@ -35,7 +35,8 @@ pub struct Store {
     pub physically_destroyed: bool,
     #[prost(enumeration = "NodeState", tag = "13")]
     pub node_state: i32,
-    /// Only from a store: the kind of cluster that it has or asks for, or "open" for any. Empty, and so raw, in an earlier release.
+    /// Only from a store: the kind of cluster that it has or asks for, or "open" for any. Empty, and so raw, in an earlier
+    /// release.
     #[prost(string, tag = "1000")]
     pub kind: ::prost::alloc::string::String,
     /// Only from a store: the instance of its disk. 0 in a release that cannot host a coordinator.

@@ -1289,350 +1289,82 @@ impl ControlGrpcEvent {
         }
     }
 }
-/// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod pd_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct PdClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl PdClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> PdClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PdClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            PdClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
+    crate::rpc::client!(PdClient);
+    impl PdClient {
         pub async fn get_members(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMembersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMembersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetMembers");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetMembers"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetMembersResponse> {
+            self.0.unary("/pdpb.PD/GetMembers", request).await
         }
         pub async fn get_cluster_info(
             &mut self,
             request: impl tonic::IntoRequest<super::GetClusterInfoRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterInfoResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetClusterInfo");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetClusterInfo"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetClusterInfoResponse> {
+            self.0.unary("/pdpb.PD/GetClusterInfo", request).await
         }
         /// One answer for each request, in order.
         pub async fn tso(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::TsoRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::TsoResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/Tso");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "Tso"));
-            self.inner.streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::TsoResponse>> {
+            self.0.streaming("/pdpb.PD/Tso", request).await
         }
         pub async fn get_min_ts(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMinTsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMinTsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetMinTS");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetMinTS"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetMinTsResponse> {
+            self.0.unary("/pdpb.PD/GetMinTS", request).await
         }
         pub async fn is_bootstrapped(
             &mut self,
             request: impl tonic::IntoRequest<super::IsBootstrappedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::IsBootstrappedResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/IsBootstrapped");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "IsBootstrapped"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::IsBootstrappedResponse> {
+            self.0.unary("/pdpb.PD/IsBootstrapped", request).await
         }
         pub async fn bootstrap(
             &mut self,
             request: impl tonic::IntoRequest<super::BootstrapRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BootstrapResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/Bootstrap");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "Bootstrap"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::BootstrapResponse> {
+            self.0.unary("/pdpb.PD/Bootstrap", request).await
         }
         pub async fn alloc_id(
             &mut self,
             request: impl tonic::IntoRequest<super::AllocIdRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AllocIdResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/AllocID");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "AllocID"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::AllocIdResponse> {
+            self.0.unary("/pdpb.PD/AllocID", request).await
         }
         pub async fn get_cluster_config(
             &mut self,
             request: impl tonic::IntoRequest<super::GetClusterConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterConfigResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetClusterConfig");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetClusterConfig"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetClusterConfigResponse> {
+            self.0.unary("/pdpb.PD/GetClusterConfig", request).await
         }
         pub async fn put_store(
             &mut self,
             request: impl tonic::IntoRequest<super::PutStoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PutStoreResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/PutStore");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "PutStore"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::PutStoreResponse> {
+            self.0.unary("/pdpb.PD/PutStore", request).await
         }
         pub async fn get_store(
             &mut self,
             request: impl tonic::IntoRequest<super::GetStoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetStoreResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetStore");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetStore"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetStoreResponse> {
+            self.0.unary("/pdpb.PD/GetStore", request).await
         }
         pub async fn get_all_stores(
             &mut self,
             request: impl tonic::IntoRequest<super::GetAllStoresRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetAllStoresResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetAllStores");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetAllStores"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetAllStoresResponse> {
+            self.0.unary("/pdpb.PD/GetAllStores", request).await
         }
         pub async fn store_heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::StoreHeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StoreHeartbeatResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/StoreHeartbeat");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "StoreHeartbeat"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::StoreHeartbeatResponse> {
+            self.0.unary("/pdpb.PD/StoreHeartbeat", request).await
         }
         /// One stream for each store, for the regions that it leads; the answers are orders.
         pub async fn region_heartbeat(
@@ -1640,86 +1372,26 @@ pub mod pd_client {
             request: impl tonic::IntoStreamingRequest<
                 Message = super::RegionHeartbeatRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::RegionHeartbeatResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/RegionHeartbeat");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "RegionHeartbeat"));
-            self.inner.streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::RegionHeartbeatResponse>> {
+            self.0.streaming("/pdpb.PD/RegionHeartbeat", request).await
         }
         pub async fn get_region(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetRegion");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetRegion"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetRegionResponse> {
+            self.0.unary("/pdpb.PD/GetRegion", request).await
         }
         pub async fn get_prev_region(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetPrevRegion");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetPrevRegion"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetRegionResponse> {
+            self.0.unary("/pdpb.PD/GetPrevRegion", request).await
         }
         pub async fn get_region_by_id(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRegionByIdRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetRegionByID");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetRegionByID"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetRegionResponse> {
+            self.0.unary("/pdpb.PD/GetRegionByID", request).await
         }
         /// One answer for each request, in order.
         pub async fn query_region(
@@ -1727,2558 +1399,522 @@ pub mod pd_client {
             request: impl tonic::IntoStreamingRequest<
                 Message = super::QueryRegionRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::QueryRegionResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/QueryRegion");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "QueryRegion"));
-            self.inner.streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::QueryRegionResponse>> {
+            self.0.streaming("/pdpb.PD/QueryRegion", request).await
         }
         pub async fn scan_regions(
             &mut self,
             request: impl tonic::IntoRequest<super::ScanRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ScanRegionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/ScanRegions");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "ScanRegions"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::ScanRegionsResponse> {
+            self.0.unary("/pdpb.PD/ScanRegions", request).await
         }
         pub async fn batch_scan_regions(
             &mut self,
             request: impl tonic::IntoRequest<super::BatchScanRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BatchScanRegionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/BatchScanRegions");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "BatchScanRegions"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::BatchScanRegionsResponse> {
+            self.0.unary("/pdpb.PD/BatchScanRegions", request).await
         }
         pub async fn ask_split(
             &mut self,
             request: impl tonic::IntoRequest<super::AskSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AskSplitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/AskSplit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "AskSplit"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::AskSplitResponse> {
+            self.0.unary("/pdpb.PD/AskSplit", request).await
         }
         pub async fn report_split(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportSplitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/ReportSplit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "ReportSplit"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::ReportSplitResponse> {
+            self.0.unary("/pdpb.PD/ReportSplit", request).await
         }
         pub async fn ask_batch_split(
             &mut self,
             request: impl tonic::IntoRequest<super::AskBatchSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AskBatchSplitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/AskBatchSplit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "AskBatchSplit"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::AskBatchSplitResponse> {
+            self.0.unary("/pdpb.PD/AskBatchSplit", request).await
         }
         pub async fn report_batch_split(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportBatchSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportBatchSplitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/ReportBatchSplit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "ReportBatchSplit"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::ReportBatchSplitResponse> {
+            self.0.unary("/pdpb.PD/ReportBatchSplit", request).await
         }
         pub async fn report_buckets(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
                 Message = super::ReportBucketsRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportBucketsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/ReportBuckets");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "ReportBuckets"));
-            self.inner.client_streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<super::ReportBucketsResponse> {
+            self.0.client_streaming("/pdpb.PD/ReportBuckets", request).await
         }
         pub async fn split_regions(
             &mut self,
             request: impl tonic::IntoRequest<super::SplitRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SplitRegionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/SplitRegions");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "SplitRegions"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::SplitRegionsResponse> {
+            self.0.unary("/pdpb.PD/SplitRegions", request).await
         }
         pub async fn split_and_scatter_regions(
             &mut self,
             request: impl tonic::IntoRequest<super::SplitAndScatterRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SplitAndScatterRegionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/pdpb.PD/SplitAndScatterRegions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("pdpb.PD", "SplitAndScatterRegions"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::SplitAndScatterRegionsResponse> {
+            self.0.unary("/pdpb.PD/SplitAndScatterRegions", request).await
         }
         pub async fn scatter_region(
             &mut self,
             request: impl tonic::IntoRequest<super::ScatterRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ScatterRegionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/ScatterRegion");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "ScatterRegion"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::ScatterRegionResponse> {
+            self.0.unary("/pdpb.PD/ScatterRegion", request).await
         }
         pub async fn get_operator(
             &mut self,
             request: impl tonic::IntoRequest<super::GetOperatorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetOperatorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetOperator");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetOperator"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetOperatorResponse> {
+            self.0.unary("/pdpb.PD/GetOperator", request).await
         }
         pub async fn get_gc_safe_point(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetGcSafePointResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetGCSafePoint");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetGCSafePoint"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetGcSafePointResponse> {
+            self.0.unary("/pdpb.PD/GetGCSafePoint", request).await
         }
         pub async fn update_gc_safe_point(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateGcSafePointResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/pdpb.PD/UpdateGCSafePoint",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "UpdateGCSafePoint"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::UpdateGcSafePointResponse> {
+            self.0.unary("/pdpb.PD/UpdateGCSafePoint", request).await
         }
         pub async fn update_service_gc_safe_point(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateServiceGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateServiceGcSafePointResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/pdpb.PD/UpdateServiceGCSafePoint",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("pdpb.PD", "UpdateServiceGCSafePoint"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::UpdateServiceGcSafePointResponse> {
+            self.0.unary("/pdpb.PD/UpdateServiceGCSafePoint", request).await
         }
         pub async fn get_gc_state(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGcStateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetGcStateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/GetGCState");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetGCState"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::GetGcStateResponse> {
+            self.0.unary("/pdpb.PD/GetGCState", request).await
         }
         pub async fn advance_txn_safe_point(
             &mut self,
             request: impl tonic::IntoRequest<super::AdvanceTxnSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AdvanceTxnSafePointResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/pdpb.PD/AdvanceTxnSafePoint",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("pdpb.PD", "AdvanceTxnSafePoint"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::AdvanceTxnSafePointResponse> {
+            self.0.unary("/pdpb.PD/AdvanceTxnSafePoint", request).await
         }
         pub async fn advance_gc_safe_point(
             &mut self,
             request: impl tonic::IntoRequest<super::AdvanceGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AdvanceGcSafePointResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/pdpb.PD/AdvanceGCSafePoint",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("pdpb.PD", "AdvanceGCSafePoint"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::AdvanceGcSafePointResponse> {
+            self.0.unary("/pdpb.PD/AdvanceGCSafePoint", request).await
         }
         pub async fn set_gc_barrier(
             &mut self,
             request: impl tonic::IntoRequest<super::SetGcBarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetGcBarrierResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/SetGCBarrier");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "SetGCBarrier"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::SetGcBarrierResponse> {
+            self.0.unary("/pdpb.PD/SetGCBarrier", request).await
         }
         pub async fn delete_gc_barrier(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGcBarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGcBarrierResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/DeleteGCBarrier");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "DeleteGCBarrier"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::DeleteGcBarrierResponse> {
+            self.0.unary("/pdpb.PD/DeleteGCBarrier", request).await
         }
         pub async fn report_min_resolved_ts(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportMinResolvedTsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportMinResolvedTsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/pdpb.PD/ReportMinResolvedTS",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("pdpb.PD", "ReportMinResolvedTS"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::ReportMinResolvedTsResponse> {
+            self.0.unary("/pdpb.PD/ReportMinResolvedTS", request).await
         }
     }
 }
-/// Generated server implementations.
 #[cfg(feature = "services")]
 pub mod pd_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with PdServer.
-    #[async_trait]
-    pub trait Pd: std::marker::Send + std::marker::Sync + 'static {
+    #[tonic::async_trait]
+    pub trait Pd: Send + Sync + 'static {
         async fn get_members(
             &self,
-            request: tonic::Request<super::GetMembersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMembersResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetMembersRequest>,
+        ) -> crate::rpc::Answer<super::GetMembersResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_cluster_info(
             &self,
-            request: tonic::Request<super::GetClusterInfoRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterInfoResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetClusterInfoRequest>,
+        ) -> crate::rpc::Answer<super::GetClusterInfoResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// One answer for each request, in order.
         async fn tso(
             &self,
-            request: tonic::Request<tonic::Streaming<super::TsoRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::TsoResponse>>,
-            tonic::Status,
-        > {
+            _: tonic::Request<tonic::Streaming<super::TsoRequest>>,
+        ) -> crate::rpc::Answer<tonic::codegen::BoxStream<super::TsoResponse>> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_min_ts(
             &self,
-            request: tonic::Request<super::GetMinTsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMinTsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetMinTsRequest>,
+        ) -> crate::rpc::Answer<super::GetMinTsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn is_bootstrapped(
             &self,
-            request: tonic::Request<super::IsBootstrappedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::IsBootstrappedResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::IsBootstrappedRequest>,
+        ) -> crate::rpc::Answer<super::IsBootstrappedResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn bootstrap(
             &self,
-            request: tonic::Request<super::BootstrapRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BootstrapResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::BootstrapRequest>,
+        ) -> crate::rpc::Answer<super::BootstrapResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn alloc_id(
             &self,
-            request: tonic::Request<super::AllocIdRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AllocIdResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::AllocIdRequest>,
+        ) -> crate::rpc::Answer<super::AllocIdResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_cluster_config(
             &self,
-            request: tonic::Request<super::GetClusterConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterConfigResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetClusterConfigRequest>,
+        ) -> crate::rpc::Answer<super::GetClusterConfigResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn put_store(
             &self,
-            request: tonic::Request<super::PutStoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PutStoreResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::PutStoreRequest>,
+        ) -> crate::rpc::Answer<super::PutStoreResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_store(
             &self,
-            request: tonic::Request<super::GetStoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetStoreResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetStoreRequest>,
+        ) -> crate::rpc::Answer<super::GetStoreResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_all_stores(
             &self,
-            request: tonic::Request<super::GetAllStoresRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetAllStoresResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetAllStoresRequest>,
+        ) -> crate::rpc::Answer<super::GetAllStoresResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn store_heartbeat(
             &self,
-            request: tonic::Request<super::StoreHeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StoreHeartbeatResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::StoreHeartbeatRequest>,
+        ) -> crate::rpc::Answer<super::StoreHeartbeatResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// One stream for each store, for the regions that it leads; the answers are orders.
         async fn region_heartbeat(
             &self,
-            request: tonic::Request<tonic::Streaming<super::RegionHeartbeatRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::RegionHeartbeatResponse>>,
-            tonic::Status,
+            _: tonic::Request<tonic::Streaming<super::RegionHeartbeatRequest>>,
+        ) -> crate::rpc::Answer<
+            tonic::codegen::BoxStream<super::RegionHeartbeatResponse>,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_region(
             &self,
-            request: tonic::Request<super::GetRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegionResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetRegionRequest>,
+        ) -> crate::rpc::Answer<super::GetRegionResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_prev_region(
             &self,
-            request: tonic::Request<super::GetRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegionResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetRegionRequest>,
+        ) -> crate::rpc::Answer<super::GetRegionResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_region_by_id(
             &self,
-            request: tonic::Request<super::GetRegionByIdRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegionResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetRegionByIdRequest>,
+        ) -> crate::rpc::Answer<super::GetRegionResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// One answer for each request, in order.
         async fn query_region(
             &self,
-            request: tonic::Request<tonic::Streaming<super::QueryRegionRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::QueryRegionResponse>>,
-            tonic::Status,
-        > {
+            _: tonic::Request<tonic::Streaming<super::QueryRegionRequest>>,
+        ) -> crate::rpc::Answer<tonic::codegen::BoxStream<super::QueryRegionResponse>> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn scan_regions(
             &self,
-            request: tonic::Request<super::ScanRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ScanRegionsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::ScanRegionsRequest>,
+        ) -> crate::rpc::Answer<super::ScanRegionsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn batch_scan_regions(
             &self,
-            request: tonic::Request<super::BatchScanRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BatchScanRegionsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::BatchScanRegionsRequest>,
+        ) -> crate::rpc::Answer<super::BatchScanRegionsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn ask_split(
             &self,
-            request: tonic::Request<super::AskSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AskSplitResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::AskSplitRequest>,
+        ) -> crate::rpc::Answer<super::AskSplitResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn report_split(
             &self,
-            request: tonic::Request<super::ReportSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportSplitResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::ReportSplitRequest>,
+        ) -> crate::rpc::Answer<super::ReportSplitResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn ask_batch_split(
             &self,
-            request: tonic::Request<super::AskBatchSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AskBatchSplitResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::AskBatchSplitRequest>,
+        ) -> crate::rpc::Answer<super::AskBatchSplitResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn report_batch_split(
             &self,
-            request: tonic::Request<super::ReportBatchSplitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportBatchSplitResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::ReportBatchSplitRequest>,
+        ) -> crate::rpc::Answer<super::ReportBatchSplitResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn report_buckets(
             &self,
-            request: tonic::Request<tonic::Streaming<super::ReportBucketsRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportBucketsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<tonic::Streaming<super::ReportBucketsRequest>>,
+        ) -> crate::rpc::Answer<super::ReportBucketsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn split_regions(
             &self,
-            request: tonic::Request<super::SplitRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SplitRegionsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::SplitRegionsRequest>,
+        ) -> crate::rpc::Answer<super::SplitRegionsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn split_and_scatter_regions(
             &self,
-            request: tonic::Request<super::SplitAndScatterRegionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SplitAndScatterRegionsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::SplitAndScatterRegionsRequest>,
+        ) -> crate::rpc::Answer<super::SplitAndScatterRegionsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn scatter_region(
             &self,
-            request: tonic::Request<super::ScatterRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ScatterRegionResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::ScatterRegionRequest>,
+        ) -> crate::rpc::Answer<super::ScatterRegionResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_operator(
             &self,
-            request: tonic::Request<super::GetOperatorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetOperatorResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetOperatorRequest>,
+        ) -> crate::rpc::Answer<super::GetOperatorResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_gc_safe_point(
             &self,
-            request: tonic::Request<super::GetGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetGcSafePointResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetGcSafePointRequest>,
+        ) -> crate::rpc::Answer<super::GetGcSafePointResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn update_gc_safe_point(
             &self,
-            request: tonic::Request<super::UpdateGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateGcSafePointResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::UpdateGcSafePointRequest>,
+        ) -> crate::rpc::Answer<super::UpdateGcSafePointResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn update_service_gc_safe_point(
             &self,
-            request: tonic::Request<super::UpdateServiceGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateServiceGcSafePointResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::UpdateServiceGcSafePointRequest>,
+        ) -> crate::rpc::Answer<super::UpdateServiceGcSafePointResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_gc_state(
             &self,
-            request: tonic::Request<super::GetGcStateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetGcStateResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::GetGcStateRequest>,
+        ) -> crate::rpc::Answer<super::GetGcStateResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn advance_txn_safe_point(
             &self,
-            request: tonic::Request<super::AdvanceTxnSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AdvanceTxnSafePointResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::AdvanceTxnSafePointRequest>,
+        ) -> crate::rpc::Answer<super::AdvanceTxnSafePointResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn advance_gc_safe_point(
             &self,
-            request: tonic::Request<super::AdvanceGcSafePointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AdvanceGcSafePointResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::AdvanceGcSafePointRequest>,
+        ) -> crate::rpc::Answer<super::AdvanceGcSafePointResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn set_gc_barrier(
             &self,
-            request: tonic::Request<super::SetGcBarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetGcBarrierResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::SetGcBarrierRequest>,
+        ) -> crate::rpc::Answer<super::SetGcBarrierResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn delete_gc_barrier(
             &self,
-            request: tonic::Request<super::DeleteGcBarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGcBarrierResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::DeleteGcBarrierRequest>,
+        ) -> crate::rpc::Answer<super::DeleteGcBarrierResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn report_min_resolved_ts(
             &self,
-            request: tonic::Request<super::ReportMinResolvedTsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportMinResolvedTsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::ReportMinResolvedTsRequest>,
+        ) -> crate::rpc::Answer<super::ReportMinResolvedTsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    #[derive(Debug)]
-    pub struct PdServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> PdServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
+    crate::rpc::server!(PdServer, Pd, "pdpb.PD", route);
+    fn route<T: Pd>(
+        service: std::sync::Arc<T>,
+        call: crate::rpc::Call,
+    ) -> crate::rpc::Reply {
+        match call.path() {
+            "/pdpb.PD/GetMembers" => {
+                call.unary(service, |service, request| service.get_members(request))
             }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for PdServer<T>
-    where
-        T: Pd,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/pdpb.PD/GetMembers" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetMembersSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetMembersRequest>
-                    for GetMembersSvc<T> {
-                        type Response = super::GetMembersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetMembersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_members(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetMembersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetClusterInfo" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterInfoSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetClusterInfoRequest>
-                    for GetClusterInfoSvc<T> {
-                        type Response = super::GetClusterInfoResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterInfoRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_cluster_info(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterInfoSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/Tso" => {
-                    #[allow(non_camel_case_types)]
-                    struct TsoSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::StreamingService<super::TsoRequest>
-                    for TsoSvc<T> {
-                        type Response = super::TsoResponse;
-                        type ResponseStream = BoxStream<super::TsoResponse>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::TsoRequest>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::tso(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TsoSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetMinTS" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetMinTSSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetMinTsRequest>
-                    for GetMinTSSvc<T> {
-                        type Response = super::GetMinTsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetMinTsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_min_ts(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetMinTSSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/IsBootstrapped" => {
-                    #[allow(non_camel_case_types)]
-                    struct IsBootstrappedSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::IsBootstrappedRequest>
-                    for IsBootstrappedSvc<T> {
-                        type Response = super::IsBootstrappedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IsBootstrappedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::is_bootstrapped(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = IsBootstrappedSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/Bootstrap" => {
-                    #[allow(non_camel_case_types)]
-                    struct BootstrapSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::BootstrapRequest>
-                    for BootstrapSvc<T> {
-                        type Response = super::BootstrapResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BootstrapRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::bootstrap(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BootstrapSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/AllocID" => {
-                    #[allow(non_camel_case_types)]
-                    struct AllocIDSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::AllocIdRequest>
-                    for AllocIDSvc<T> {
-                        type Response = super::AllocIdResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AllocIdRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::alloc_id(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AllocIDSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetClusterConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterConfigSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::GetClusterConfigRequest>
-                    for GetClusterConfigSvc<T> {
-                        type Response = super::GetClusterConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_cluster_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterConfigSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/PutStore" => {
-                    #[allow(non_camel_case_types)]
-                    struct PutStoreSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::PutStoreRequest>
-                    for PutStoreSvc<T> {
-                        type Response = super::PutStoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PutStoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::put_store(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PutStoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetStore" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetStoreSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetStoreRequest>
-                    for GetStoreSvc<T> {
-                        type Response = super::GetStoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetStoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_store(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetStoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetAllStores" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetAllStoresSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetAllStoresRequest>
-                    for GetAllStoresSvc<T> {
-                        type Response = super::GetAllStoresResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetAllStoresRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_all_stores(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetAllStoresSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/StoreHeartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct StoreHeartbeatSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::StoreHeartbeatRequest>
-                    for StoreHeartbeatSvc<T> {
-                        type Response = super::StoreHeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StoreHeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::store_heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StoreHeartbeatSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/RegionHeartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegionHeartbeatSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::StreamingService<super::RegionHeartbeatRequest>
-                    for RegionHeartbeatSvc<T> {
-                        type Response = super::RegionHeartbeatResponse;
-                        type ResponseStream = BoxStream<super::RegionHeartbeatResponse>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::RegionHeartbeatRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::region_heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegionHeartbeatSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRegionSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetRegionRequest>
-                    for GetRegionSvc<T> {
-                        type Response = super::GetRegionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRegionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRegionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetPrevRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetPrevRegionSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetRegionRequest>
-                    for GetPrevRegionSvc<T> {
-                        type Response = super::GetRegionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRegionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_prev_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetPrevRegionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetRegionByID" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRegionByIDSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetRegionByIdRequest>
-                    for GetRegionByIDSvc<T> {
-                        type Response = super::GetRegionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRegionByIdRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_region_by_id(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRegionByIDSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/QueryRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct QueryRegionSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::StreamingService<super::QueryRegionRequest>
-                    for QueryRegionSvc<T> {
-                        type Response = super::QueryRegionResponse;
-                        type ResponseStream = BoxStream<super::QueryRegionResponse>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::QueryRegionRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::query_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = QueryRegionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/ScanRegions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ScanRegionsSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::ScanRegionsRequest>
-                    for ScanRegionsSvc<T> {
-                        type Response = super::ScanRegionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ScanRegionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::scan_regions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ScanRegionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/BatchScanRegions" => {
-                    #[allow(non_camel_case_types)]
-                    struct BatchScanRegionsSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::BatchScanRegionsRequest>
-                    for BatchScanRegionsSvc<T> {
-                        type Response = super::BatchScanRegionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BatchScanRegionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::batch_scan_regions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BatchScanRegionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/AskSplit" => {
-                    #[allow(non_camel_case_types)]
-                    struct AskSplitSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::AskSplitRequest>
-                    for AskSplitSvc<T> {
-                        type Response = super::AskSplitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AskSplitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::ask_split(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AskSplitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/ReportSplit" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportSplitSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::ReportSplitRequest>
-                    for ReportSplitSvc<T> {
-                        type Response = super::ReportSplitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportSplitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::report_split(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportSplitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/AskBatchSplit" => {
-                    #[allow(non_camel_case_types)]
-                    struct AskBatchSplitSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::AskBatchSplitRequest>
-                    for AskBatchSplitSvc<T> {
-                        type Response = super::AskBatchSplitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AskBatchSplitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::ask_batch_split(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AskBatchSplitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/ReportBatchSplit" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportBatchSplitSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::ReportBatchSplitRequest>
-                    for ReportBatchSplitSvc<T> {
-                        type Response = super::ReportBatchSplitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportBatchSplitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::report_batch_split(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportBatchSplitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/ReportBuckets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportBucketsSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::ClientStreamingService<super::ReportBucketsRequest>
-                    for ReportBucketsSvc<T> {
-                        type Response = super::ReportBucketsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ReportBucketsRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::report_buckets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportBucketsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/SplitRegions" => {
-                    #[allow(non_camel_case_types)]
-                    struct SplitRegionsSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::SplitRegionsRequest>
-                    for SplitRegionsSvc<T> {
-                        type Response = super::SplitRegionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SplitRegionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::split_regions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SplitRegionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/SplitAndScatterRegions" => {
-                    #[allow(non_camel_case_types)]
-                    struct SplitAndScatterRegionsSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::SplitAndScatterRegionsRequest>
-                    for SplitAndScatterRegionsSvc<T> {
-                        type Response = super::SplitAndScatterRegionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SplitAndScatterRegionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::split_and_scatter_regions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SplitAndScatterRegionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/ScatterRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct ScatterRegionSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::ScatterRegionRequest>
-                    for ScatterRegionSvc<T> {
-                        type Response = super::ScatterRegionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ScatterRegionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::scatter_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ScatterRegionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetOperator" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetOperatorSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetOperatorRequest>
-                    for GetOperatorSvc<T> {
-                        type Response = super::GetOperatorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetOperatorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_operator(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetOperatorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetGCSafePoint" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetGCSafePointSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetGcSafePointRequest>
-                    for GetGCSafePointSvc<T> {
-                        type Response = super::GetGcSafePointResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetGcSafePointRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_gc_safe_point(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetGCSafePointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/UpdateGCSafePoint" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateGCSafePointSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::UpdateGcSafePointRequest>
-                    for UpdateGCSafePointSvc<T> {
-                        type Response = super::UpdateGcSafePointResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateGcSafePointRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::update_gc_safe_point(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateGCSafePointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/UpdateServiceGCSafePoint" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateServiceGCSafePointSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::UpdateServiceGcSafePointRequest>
-                    for UpdateServiceGCSafePointSvc<T> {
-                        type Response = super::UpdateServiceGcSafePointResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::UpdateServiceGcSafePointRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::update_service_gc_safe_point(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateServiceGCSafePointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/GetGCState" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetGCStateSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::GetGcStateRequest>
-                    for GetGCStateSvc<T> {
-                        type Response = super::GetGcStateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetGcStateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::get_gc_state(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetGCStateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/AdvanceTxnSafePoint" => {
-                    #[allow(non_camel_case_types)]
-                    struct AdvanceTxnSafePointSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::AdvanceTxnSafePointRequest>
-                    for AdvanceTxnSafePointSvc<T> {
-                        type Response = super::AdvanceTxnSafePointResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AdvanceTxnSafePointRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::advance_txn_safe_point(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AdvanceTxnSafePointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/AdvanceGCSafePoint" => {
-                    #[allow(non_camel_case_types)]
-                    struct AdvanceGCSafePointSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::AdvanceGcSafePointRequest>
-                    for AdvanceGCSafePointSvc<T> {
-                        type Response = super::AdvanceGcSafePointResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AdvanceGcSafePointRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::advance_gc_safe_point(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AdvanceGCSafePointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/SetGCBarrier" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetGCBarrierSvc<T: Pd>(pub Arc<T>);
-                    impl<T: Pd> tonic::server::UnaryService<super::SetGcBarrierRequest>
-                    for SetGCBarrierSvc<T> {
-                        type Response = super::SetGcBarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetGcBarrierRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::set_gc_barrier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetGCBarrierSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/DeleteGCBarrier" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGCBarrierSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::DeleteGcBarrierRequest>
-                    for DeleteGCBarrierSvc<T> {
-                        type Response = super::DeleteGcBarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteGcBarrierRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::delete_gc_barrier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGCBarrierSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/pdpb.PD/ReportMinResolvedTS" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportMinResolvedTSSvc<T: Pd>(pub Arc<T>);
-                    impl<
-                        T: Pd,
-                    > tonic::server::UnaryService<super::ReportMinResolvedTsRequest>
-                    for ReportMinResolvedTSSvc<T> {
-                        type Response = super::ReportMinResolvedTsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportMinResolvedTsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pd>::report_min_resolved_ts(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportMinResolvedTSSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+            "/pdpb.PD/GetClusterInfo" => {
+                call.unary(service, |service, request| service.get_cluster_info(request))
             }
-        }
-    }
-    impl<T> Clone for PdServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
+            "/pdpb.PD/Tso" => {
+                call.streaming(service, |service, request| service.tso(request))
             }
+            "/pdpb.PD/GetMinTS" => {
+                call.unary(service, |service, request| service.get_min_ts(request))
+            }
+            "/pdpb.PD/IsBootstrapped" => {
+                call.unary(service, |service, request| service.is_bootstrapped(request))
+            }
+            "/pdpb.PD/Bootstrap" => {
+                call.unary(service, |service, request| service.bootstrap(request))
+            }
+            "/pdpb.PD/AllocID" => {
+                call.unary(service, |service, request| service.alloc_id(request))
+            }
+            "/pdpb.PD/GetClusterConfig" => {
+                call.unary(
+                    service,
+                    |service, request| service.get_cluster_config(request),
+                )
+            }
+            "/pdpb.PD/PutStore" => {
+                call.unary(service, |service, request| service.put_store(request))
+            }
+            "/pdpb.PD/GetStore" => {
+                call.unary(service, |service, request| service.get_store(request))
+            }
+            "/pdpb.PD/GetAllStores" => {
+                call.unary(service, |service, request| service.get_all_stores(request))
+            }
+            "/pdpb.PD/StoreHeartbeat" => {
+                call.unary(service, |service, request| service.store_heartbeat(request))
+            }
+            "/pdpb.PD/RegionHeartbeat" => {
+                call.streaming(
+                    service,
+                    |service, request| service.region_heartbeat(request),
+                )
+            }
+            "/pdpb.PD/GetRegion" => {
+                call.unary(service, |service, request| service.get_region(request))
+            }
+            "/pdpb.PD/GetPrevRegion" => {
+                call.unary(service, |service, request| service.get_prev_region(request))
+            }
+            "/pdpb.PD/GetRegionByID" => {
+                call.unary(service, |service, request| service.get_region_by_id(request))
+            }
+            "/pdpb.PD/QueryRegion" => {
+                call.streaming(service, |service, request| service.query_region(request))
+            }
+            "/pdpb.PD/ScanRegions" => {
+                call.unary(service, |service, request| service.scan_regions(request))
+            }
+            "/pdpb.PD/BatchScanRegions" => {
+                call.unary(
+                    service,
+                    |service, request| service.batch_scan_regions(request),
+                )
+            }
+            "/pdpb.PD/AskSplit" => {
+                call.unary(service, |service, request| service.ask_split(request))
+            }
+            "/pdpb.PD/ReportSplit" => {
+                call.unary(service, |service, request| service.report_split(request))
+            }
+            "/pdpb.PD/AskBatchSplit" => {
+                call.unary(service, |service, request| service.ask_batch_split(request))
+            }
+            "/pdpb.PD/ReportBatchSplit" => {
+                call.unary(
+                    service,
+                    |service, request| service.report_batch_split(request),
+                )
+            }
+            "/pdpb.PD/ReportBuckets" => {
+                call.client_streaming(
+                    service,
+                    |service, request| service.report_buckets(request),
+                )
+            }
+            "/pdpb.PD/SplitRegions" => {
+                call.unary(service, |service, request| service.split_regions(request))
+            }
+            "/pdpb.PD/SplitAndScatterRegions" => {
+                call.unary(
+                    service,
+                    |service, request| service.split_and_scatter_regions(request),
+                )
+            }
+            "/pdpb.PD/ScatterRegion" => {
+                call.unary(service, |service, request| service.scatter_region(request))
+            }
+            "/pdpb.PD/GetOperator" => {
+                call.unary(service, |service, request| service.get_operator(request))
+            }
+            "/pdpb.PD/GetGCSafePoint" => {
+                call.unary(
+                    service,
+                    |service, request| service.get_gc_safe_point(request),
+                )
+            }
+            "/pdpb.PD/UpdateGCSafePoint" => {
+                call.unary(
+                    service,
+                    |service, request| service.update_gc_safe_point(request),
+                )
+            }
+            "/pdpb.PD/UpdateServiceGCSafePoint" => {
+                call.unary(
+                    service,
+                    |service, request| service.update_service_gc_safe_point(request),
+                )
+            }
+            "/pdpb.PD/GetGCState" => {
+                call.unary(service, |service, request| service.get_gc_state(request))
+            }
+            "/pdpb.PD/AdvanceTxnSafePoint" => {
+                call.unary(
+                    service,
+                    |service, request| service.advance_txn_safe_point(request),
+                )
+            }
+            "/pdpb.PD/AdvanceGCSafePoint" => {
+                call.unary(
+                    service,
+                    |service, request| service.advance_gc_safe_point(request),
+                )
+            }
+            "/pdpb.PD/SetGCBarrier" => {
+                call.unary(service, |service, request| service.set_gc_barrier(request))
+            }
+            "/pdpb.PD/DeleteGCBarrier" => {
+                call.unary(
+                    service,
+                    |service, request| service.delete_gc_barrier(request),
+                )
+            }
+            "/pdpb.PD/ReportMinResolvedTS" => {
+                call.unary(
+                    service,
+                    |service, request| service.report_min_resolved_ts(request),
+                )
+            }
+            _ => call.unknown(),
         }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "pdpb.PD";
-    impl<T> tonic::server::NamedService for PdServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -2,7 +2,9 @@
 /// The data of one normal raft entry: everything that was proposed to a region in one round.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EntryBatch {
-    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of records alone; 5 with a guarded batch; 6 with a timed write or an expiry. A store refuses to apply a version that it does not know.
+    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of
+    /// records alone; 5 with a guarded batch; 6 with a timed write or an expiry. A store refuses to apply a version that
+    /// it does not know.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The region's epoch version when the entry was proposed; commands apply only while it is the region's own.
@@ -226,8 +228,8 @@ pub struct VerifyHash {
     #[prost(fixed64, tag = "2")]
     pub hash: u64,
 }
-/// The region takes nothing behind this entry but a thaw, and waits to end in its neighbour. Its entry has the context byte 01, as have
-/// those of a thaw and of an absorb.
+/// The region takes nothing behind this entry but a thaw, and waits to end in its neighbour. Its entry has the context
+/// byte 01, as have those of a thaw and of an absorb.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Freeze {
     /// The neighbour, and the epoch under which it may absorb the region.
@@ -248,7 +250,8 @@ pub struct Thaw {
 /// The region takes the keys of a frozen neighbour over.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Absorb {
-    /// The neighbour behind its freeze: the fields of a region descriptor, as the state engine keeps them, without version and checksum.
+    /// The neighbour behind its freeze: the fields of a region descriptor, as the state engine keeps them, without version
+    /// and checksum.
     #[prost(bytes = "bytes", tag = "1")]
     pub source: ::prost::bytes::Bytes,
     /// The index of its freeze.

@@ -282,8 +282,8 @@ pub struct Pair {
 /// Why a region did not serve: what the kinds have in common. Fields that a kind does not need are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Failure {
-    /// 1 store, 2 region not found, 3 not leader, 4 peer, 5 stale, 6 epoch, 7 key, 8 entry too large, 9 busy, 10 disk full, 11 change
-    /// refused, 12 invalid, 13 undetermined.
+    /// 1 store, 2 region not found, 3 not leader, 4 peer, 5 stale, 6 epoch, 7 key, 8 entry too large, 9 busy, 10 disk
+    /// full, 11 change refused, 12 invalid, 13 undetermined.
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     #[prost(uint64, tag = "2")]

@@ -34,7 +34,8 @@ pub mod request {
         AskSplit(super::AskSplit),
         #[prost(uint64, tag = "8")]
         CancelOperator(u64),
-        /// Each gives `regions`: the region that holds the key; the one that holds the keys just below it; a page from the key on.
+        /// Each gives `regions`: the region that holds the key; the one that holds the keys just below it; a page from the
+        /// key on.
         #[prost(bytes, tag = "9")]
         RouteAt(::prost::bytes::Bytes),
         #[prost(bytes, tag = "10")]

@@ -155,8 +155,8 @@ pub struct RegionMessage {
     pub conf_ver: u64,
     #[prost(uint64, tag = "5")]
     pub version: u64,
-    /// The raft crate's own message, as that crate encodes it. Opaque here: its numbers differ from kvproto's. Empty beside a
-    /// note.
+    /// The raft crate's own message, as that crate encodes it. Opaque here: its numbers differ from kvproto's. Empty
+    /// beside a note.
     #[prost(bytes = "bytes", tag = "6")]
     pub raft: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "7")]
@@ -164,8 +164,9 @@ pub struct RegionMessage {
     /// Where the region lies, in a message by which its receiver may be made.
     #[prost(message, optional, tag = "8")]
     pub range: ::core::option::Option<KeyRange>,
-    /// The last changes of the region's range, the newest last, 8 at the most; with a snapshot and with a Gc. The receiver's log is
-    /// committed up to each of them that it holds, and is applied so far before the receiver takes the snapshot or goes.
+    /// The last changes of the region's range, the newest last, 8 at the most; with a snapshot and with a Gc. The
+    /// receiver's log is committed up to each of them that it holds, and is applied so far before the receiver takes the
+    /// snapshot or goes.
     #[prost(message, repeated, tag = "9")]
     pub range_changes: ::prost::alloc::vec::Vec<RangeChange>,
     /// Whether the disk of the sender's store is full: its leader then sends it nothing that grows, if others suffice.
@@ -332,7 +333,8 @@ pub struct SnapshotChunk {
     /// At most 1 MiB.
     #[prost(bytes = "bytes", tag = "5")]
     pub data: ::prost::bytes::Bytes,
-    /// CRC-32 of place (4 bytes), family (1), offset (8), attempt (4), length of the data (8), all big-endian, and the data.
+    /// CRC-32 of place (4 bytes), family (1), offset (8), attempt (4), length of the data (8), all big-endian, and the
+    /// data.
     #[prost(fixed32, tag = "6")]
     pub checksum: u32,
 }
@@ -384,625 +386,93 @@ pub struct SnapshotRefused {
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
 }
-/// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod store_transport_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct StoreTransportClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl StoreTransportClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> StoreTransportClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> StoreTransportClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            StoreTransportClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
+    crate::rpc::client!(StoreTransportClient);
+    impl StoreTransportClient {
         /// One stream for each ordered pair of stores; the sender opens it. The first message is a Hello, every later one a
         /// batch. The receiver answers with a Welcome, and ends the stream with an error when it refuses the sender.
         pub async fn exchange(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::Frame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::Welcome>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> crate::rpc::Answer<tonic::Streaming<super::Welcome>> {
+            self.0
+                .streaming("/raftyard.transport.StoreTransport/Exchange", request)
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftyard.transport.StoreTransport/Exchange",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("raftyard.transport.StoreTransport", "Exchange"),
-                );
-            self.inner.streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
 #[cfg(feature = "services")]
 pub mod store_transport_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with StoreTransportServer.
-    #[async_trait]
-    pub trait StoreTransport: std::marker::Send + std::marker::Sync + 'static {
+    #[tonic::async_trait]
+    pub trait StoreTransport: Send + Sync + 'static {
         /// One stream for each ordered pair of stores; the sender opens it. The first message is a Hello, every later one a
         /// batch. The receiver answers with a Welcome, and ends the stream with an error when it refuses the sender.
         async fn exchange(
             &self,
-            request: tonic::Request<tonic::Streaming<super::Frame>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::Welcome>>,
-            tonic::Status,
-        > {
+            _: tonic::Request<tonic::Streaming<super::Frame>>,
+        ) -> crate::rpc::Answer<tonic::codegen::BoxStream<super::Welcome>> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    #[derive(Debug)]
-    pub struct StoreTransportServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> StoreTransportServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
+    crate::rpc::server!(
+        StoreTransportServer, StoreTransport, "raftyard.transport.StoreTransport", route
+    );
+    fn route<T: StoreTransport>(
+        service: std::sync::Arc<T>,
+        call: crate::rpc::Call,
+    ) -> crate::rpc::Reply {
+        match call.path() {
+            "/raftyard.transport.StoreTransport/Exchange" => {
+                call.streaming(service, |service, request| service.exchange(request))
             }
+            _ => call.unknown(),
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for StoreTransportServer<T>
-    where
-        T: StoreTransport,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/raftyard.transport.StoreTransport/Exchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExchangeSvc<T: StoreTransport>(pub Arc<T>);
-                    impl<T: StoreTransport> tonic::server::StreamingService<super::Frame>
-                    for ExchangeSvc<T> {
-                        type Response = super::Welcome;
-                        type ResponseStream = BoxStream<super::Welcome>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::Frame>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as StoreTransport>::exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExchangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for StoreTransportServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "raftyard.transport.StoreTransport";
-    impl<T> tonic::server::NamedService for StoreTransportServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod snapshot_transport_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Snapshots have a service and connections of their own, so that they never stand in front of raft's messages.
-    #[derive(Debug, Clone)]
-    pub struct SnapshotTransportClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl SnapshotTransportClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> SnapshotTransportClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SnapshotTransportClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            SnapshotTransportClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
+    crate::rpc::client!(SnapshotTransportClient);
+    impl SnapshotTransportClient {
         /// One stream for each snapshot and attempt; the sender opens it. A Hello and an offer come first, then chunks. The
         /// receiver answers the Hello with a Welcome, and the offer with what it wants; then it says what it has verified, so
         /// that no more than a window is ever under way. The last answer is that it has everything, or a refusal.
         pub async fn send(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SnapshotFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SnapshotAnswer>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftyard.transport.SnapshotTransport/Send",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftyard.transport.SnapshotTransport", "Send"));
-            self.inner.streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::SnapshotAnswer>> {
+            self.0.streaming("/raftyard.transport.SnapshotTransport/Send", request).await
         }
     }
 }
-/// Generated server implementations.
 #[cfg(feature = "services")]
 pub mod snapshot_transport_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SnapshotTransportServer.
-    #[async_trait]
-    pub trait SnapshotTransport: std::marker::Send + std::marker::Sync + 'static {
+    /// Snapshots have a service and connections of their own, so that they never stand in front of raft's messages.
+    #[tonic::async_trait]
+    pub trait SnapshotTransport: Send + Sync + 'static {
         /// One stream for each snapshot and attempt; the sender opens it. A Hello and an offer come first, then chunks. The
         /// receiver answers the Hello with a Welcome, and the offer with what it wants; then it says what it has verified, so
         /// that no more than a window is ever under way. The last answer is that it has everything, or a refusal.
         async fn send(
             &self,
-            request: tonic::Request<tonic::Streaming<super::SnapshotFrame>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::SnapshotAnswer>>,
-            tonic::Status,
-        > {
+            _: tonic::Request<tonic::Streaming<super::SnapshotFrame>>,
+        ) -> crate::rpc::Answer<tonic::codegen::BoxStream<super::SnapshotAnswer>> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    /// Snapshots have a service and connections of their own, so that they never stand in front of raft's messages.
-    #[derive(Debug)]
-    pub struct SnapshotTransportServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SnapshotTransportServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
+    crate::rpc::server!(
+        SnapshotTransportServer, SnapshotTransport,
+        "raftyard.transport.SnapshotTransport", route
+    );
+    fn route<T: SnapshotTransport>(
+        service: std::sync::Arc<T>,
+        call: crate::rpc::Call,
+    ) -> crate::rpc::Reply {
+        match call.path() {
+            "/raftyard.transport.SnapshotTransport/Send" => {
+                call.streaming(service, |service, request| service.send(request))
             }
+            _ => call.unknown(),
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SnapshotTransportServer<T>
-    where
-        T: SnapshotTransport,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/raftyard.transport.SnapshotTransport/Send" => {
-                    #[allow(non_camel_case_types)]
-                    struct SendSvc<T: SnapshotTransport>(pub Arc<T>);
-                    impl<
-                        T: SnapshotTransport,
-                    > tonic::server::StreamingService<super::SnapshotFrame>
-                    for SendSvc<T> {
-                        type Response = super::SnapshotAnswer;
-                        type ResponseStream = BoxStream<super::SnapshotAnswer>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::SnapshotFrame>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SnapshotTransport>::send(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SendSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for SnapshotTransportServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "raftyard.transport.SnapshotTransport";
-    impl<T> tonic::server::NamedService for SnapshotTransportServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

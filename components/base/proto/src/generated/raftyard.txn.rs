@@ -77,7 +77,8 @@ pub struct DetectRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DetectResponse {
-    /// Empty, or the cycle that the edge would close. The cycle starts with the wait of the lock's holder, and ends with the edge.
+    /// Empty, or the cycle that the edge would close. The cycle starts with the wait of the lock's holder, and ends with
+    /// the edge.
     #[prost(message, repeated, tag = "1")]
     pub cycle: ::prost::alloc::vec::Vec<super::super::deadlock::WaitForEntry>,
 }
@@ -89,7 +90,8 @@ pub struct WaitsResponse {
     #[prost(message, repeated, tag = "1")]
     pub waits: ::prost::alloc::vec::Vec<super::super::deadlock::WaitForEntry>,
 }
-/// Reads one page of the puts and deletes in a region's part of a range, by key and then by rising commit timestamp (W11).
+/// Reads one page of the puts and deletes in a region's part of a range, by key and then by rising commit timestamp
+/// (W11).
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangesRequest {
     /// Plain keys.
@@ -192,7 +194,8 @@ pub struct NewsResponse {
     /// The range may have a version at this timestamp, which lies above `after_ts`. Zero after the wait.
     #[prost(uint64, tag = "1")]
     pub news_ts: u64,
-    /// Only with a `wait_ms` of zero: the stores with a member of this store's regions in the range, and perhaps further ones.
+    /// Only with a `wait_ms` of zero: the stores with a member of this store's regions in the range, and perhaps further
+    /// ones.
     #[prost(uint64, repeated, tag = "2")]
     pub stores: ::prost::alloc::vec::Vec<u64>,
 }
@@ -210,7 +213,8 @@ pub struct PollRequest {
     /// If present, the versions at `after_ts` with a larger key are wanted too.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub after_key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The store waits a moment until it can resolve this timestamp. With zero it takes a new timestamp, and does not wait.
+    /// The store waits a moment until it can resolve this timestamp. With zero it takes a new timestamp, and does not
+    /// wait.
     #[prost(uint64, tag = "5")]
     pub wanted_ts: u64,
     /// From the last answer that the reader has taken from this store for this range, or empty.
@@ -225,7 +229,8 @@ pub struct PollRequest {
     #[prost(uint32, tag = "9")]
     pub max_bytes: u32,
 }
-/// The *answered* keys are those of the cover, without `unsure` and `behind`. All ranges are plain, sorted, and within the request's range.
+/// The *answered* keys are those of the cover, without `unsure` and `behind`. All ranges are plain, sorted, and within
+/// the request's range.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PollResponse {
     /// The answered keys are resolved at this timestamp. It may lie below `after_ts`.
@@ -310,297 +315,40 @@ pub struct NoticeAnswer {
     #[prost(message, repeated, tag = "6")]
     pub led: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
 }
-/// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod layers_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// For stores, and for our own tools.
-    #[derive(Debug, Clone)]
-    pub struct LayersClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl LayersClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> LayersClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LayersClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            LayersClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
+    crate::rpc::client!(LayersClient);
+    impl LayersClient {
         pub async fn call(
             &mut self,
             request: impl tonic::IntoRequest<super::LayerRequest>,
-        ) -> std::result::Result<tonic::Response<super::LayerResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftyard.txn.Layers/Call");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftyard.txn.Layers", "Call"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::LayerResponse> {
+            self.0.unary("/raftyard.txn.Layers/Call", request).await
         }
     }
 }
-/// Generated server implementations.
 #[cfg(feature = "services")]
 pub mod layers_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LayersServer.
-    #[async_trait]
-    pub trait Layers: std::marker::Send + std::marker::Sync + 'static {
+    /// For stores, and for our own tools.
+    #[tonic::async_trait]
+    pub trait Layers: Send + Sync + 'static {
         async fn call(
             &self,
-            request: tonic::Request<super::LayerRequest>,
-        ) -> std::result::Result<tonic::Response<super::LayerResponse>, tonic::Status> {
+            _: tonic::Request<super::LayerRequest>,
+        ) -> crate::rpc::Answer<super::LayerResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    /// For stores, and for our own tools.
-    #[derive(Debug)]
-    pub struct LayersServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LayersServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
+    crate::rpc::server!(LayersServer, Layers, "raftyard.txn.Layers", route);
+    fn route<T: Layers>(
+        service: std::sync::Arc<T>,
+        call: crate::rpc::Call,
+    ) -> crate::rpc::Reply {
+        match call.path() {
+            "/raftyard.txn.Layers/Call" => {
+                call.unary(service, |service, request| service.call(request))
             }
+            _ => call.unknown(),
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LayersServer<T>
-    where
-        T: Layers,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/raftyard.txn.Layers/Call" => {
-                    #[allow(non_camel_case_types)]
-                    struct CallSvc<T: Layers>(pub Arc<T>);
-                    impl<T: Layers> tonic::server::UnaryService<super::LayerRequest>
-                    for CallSvc<T> {
-                        type Response = super::LayerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LayerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Layers>::call(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CallSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for LayersServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "raftyard.txn.Layers";
-    impl<T> tonic::server::NamedService for LayersServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -248,477 +248,119 @@ pub struct StoreRefusal {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BroadcastTxnStatusResponse {}
-/// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod tikv_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct TikvClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl TikvClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> TikvClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> TikvClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            TikvClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
+    crate::rpc::client!(TikvClient);
+    impl TikvClient {
         pub async fn raw_get(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawGetResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawGet");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawGet"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawGetResponse> {
+            self.0.unary("/tikvpb.Tikv/RawGet", request).await
         }
         pub async fn raw_batch_get(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawBatchGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchGetResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawBatchGet");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawBatchGet"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchGetResponse> {
+            self.0.unary("/tikvpb.Tikv/RawBatchGet", request).await
         }
         pub async fn raw_put(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawPutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawPutResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawPut");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawPut"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawPutResponse> {
+            self.0.unary("/tikvpb.Tikv/RawPut", request).await
         }
         pub async fn raw_batch_put(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawBatchPutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchPutResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawBatchPut");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawBatchPut"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchPutResponse> {
+            self.0.unary("/tikvpb.Tikv/RawBatchPut", request).await
         }
         pub async fn raw_delete(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawDeleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawDeleteResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawDelete");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawDelete"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawDeleteResponse> {
+            self.0.unary("/tikvpb.Tikv/RawDelete", request).await
         }
         pub async fn raw_batch_delete(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::RawBatchDeleteRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchDeleteResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/RawBatchDelete",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "RawBatchDelete"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchDeleteResponse> {
+            self.0.unary("/tikvpb.Tikv/RawBatchDelete", request).await
         }
         pub async fn raw_scan(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawScanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<crate::scan::RawScanResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawScan");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawScan"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<crate::scan::RawScanResponse> {
+            self.0.unary("/tikvpb.Tikv/RawScan", request).await
         }
         pub async fn raw_batch_scan(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawBatchScanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchScanResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawBatchScan");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawBatchScan"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchScanResponse> {
+            self.0.unary("/tikvpb.Tikv/RawBatchScan", request).await
         }
         pub async fn raw_delete_range(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::RawDeleteRangeRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawDeleteRangeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/RawDeleteRange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "RawDeleteRange"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawDeleteRangeResponse> {
+            self.0.unary("/tikvpb.Tikv/RawDeleteRange", request).await
         }
         pub async fn raw_get_key_ttl(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawGetKeyTtlRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawGetKeyTtlResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawGetKeyTTL");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawGetKeyTTL"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawGetKeyTtlResponse> {
+            self.0.unary("/tikvpb.Tikv/RawGetKeyTTL", request).await
         }
         pub async fn raw_compare_and_swap(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawCasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawCasResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/RawCompareAndSwap",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "RawCompareAndSwap"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawCasResponse> {
+            self.0.unary("/tikvpb.Tikv/RawCompareAndSwap", request).await
         }
         pub async fn raw_checksum(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::RawChecksumRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawChecksumResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/RawChecksum");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "RawChecksum"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawChecksumResponse> {
+            self.0.unary("/tikvpb.Tikv/RawChecksum", request).await
         }
         pub async fn raw_coprocessor(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::RawCoprocessorRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawCoprocessorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/RawCoprocessor",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "RawCoprocessor"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawCoprocessorResponse> {
+            self.0.unary("/tikvpb.Tikv/RawCoprocessor", request).await
         }
         pub async fn kv_get(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::GetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::GetResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvGet");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvGet"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::GetResponse> {
+            self.0.unary("/tikvpb.Tikv/KvGet", request).await
         }
         pub async fn kv_scan(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::ScanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ScanResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvScan");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvScan"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::ScanResponse> {
+            self.0.unary("/tikvpb.Tikv/KvScan", request).await
         }
         pub async fn kv_prewrite(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::PrewriteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::PrewriteResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvPrewrite");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvPrewrite"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::PrewriteResponse> {
+            self.0.unary("/tikvpb.Tikv/KvPrewrite", request).await
         }
         pub async fn kv_pessimistic_lock(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::PessimisticLockRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::PessimisticLockResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvPessimisticLock",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvPessimisticLock"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::PessimisticLockResponse> {
+            self.0.unary("/tikvpb.Tikv/KvPessimisticLock", request).await
         }
         /// The capital V is the protocol's own.
         pub async fn kv_pessimistic_rollback(
@@ -726,3661 +368,771 @@ pub mod tikv_client {
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::PessimisticRollbackRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::PessimisticRollbackResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KVPessimisticRollback",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KVPessimisticRollback"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::PessimisticRollbackResponse> {
+            self.0.unary("/tikvpb.Tikv/KVPessimisticRollback", request).await
         }
         pub async fn kv_txn_heart_beat(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::TxnHeartBeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::TxnHeartBeatResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvTxnHeartBeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvTxnHeartBeat"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::TxnHeartBeatResponse> {
+            self.0.unary("/tikvpb.Tikv/KvTxnHeartBeat", request).await
         }
         pub async fn kv_check_txn_status(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::CheckTxnStatusRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CheckTxnStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvCheckTxnStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvCheckTxnStatus"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CheckTxnStatusResponse> {
+            self.0.unary("/tikvpb.Tikv/KvCheckTxnStatus", request).await
         }
         pub async fn kv_check_secondary_locks(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::CheckSecondaryLocksRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CheckSecondaryLocksResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvCheckSecondaryLocks",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvCheckSecondaryLocks"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CheckSecondaryLocksResponse> {
+            self.0.unary("/tikvpb.Tikv/KvCheckSecondaryLocks", request).await
         }
         pub async fn kv_commit(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::CommitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CommitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvCommit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvCommit"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CommitResponse> {
+            self.0.unary("/tikvpb.Tikv/KvCommit", request).await
         }
         pub async fn kv_cleanup(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::CleanupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CleanupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvCleanup");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvCleanup"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CleanupResponse> {
+            self.0.unary("/tikvpb.Tikv/KvCleanup", request).await
         }
         pub async fn kv_batch_get(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::BatchGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::BatchGetResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvBatchGet");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvBatchGet"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::BatchGetResponse> {
+            self.0.unary("/tikvpb.Tikv/KvBatchGet", request).await
         }
         pub async fn kv_batch_rollback(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::BatchRollbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::BatchRollbackResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvBatchRollback",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvBatchRollback"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::BatchRollbackResponse> {
+            self.0.unary("/tikvpb.Tikv/KvBatchRollback", request).await
         }
         pub async fn kv_scan_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::ScanLockRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ScanLockResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvScanLock");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvScanLock"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::ScanLockResponse> {
+            self.0.unary("/tikvpb.Tikv/KvScanLock", request).await
         }
         pub async fn kv_resolve_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::ResolveLockRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ResolveLockResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvResolveLock",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvResolveLock"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::ResolveLockResponse> {
+            self.0.unary("/tikvpb.Tikv/KvResolveLock", request).await
         }
         pub async fn kv_gc(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::GcRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::GcResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvGC");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvGC"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::GcResponse> {
+            self.0.unary("/tikvpb.Tikv/KvGC", request).await
         }
         pub async fn kv_delete_range(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::DeleteRangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::DeleteRangeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvDeleteRange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvDeleteRange"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::DeleteRangeResponse> {
+            self.0.unary("/tikvpb.Tikv/KvDeleteRange", request).await
         }
         pub async fn unsafe_destroy_range(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::UnsafeDestroyRangeRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::UnsafeDestroyRangeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/UnsafeDestroyRange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "UnsafeDestroyRange"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::UnsafeDestroyRangeResponse> {
+            self.0.unary("/tikvpb.Tikv/UnsafeDestroyRange", request).await
         }
         pub async fn split_region(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::SplitRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::SplitRegionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/SplitRegion");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "SplitRegion"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::SplitRegionResponse> {
+            self.0.unary("/tikvpb.Tikv/SplitRegion", request).await
         }
         pub async fn get_store_safe_ts(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::StoreSafeTsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::StoreSafeTsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/GetStoreSafeTS",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "GetStoreSafeTS"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::StoreSafeTsResponse> {
+            self.0.unary("/tikvpb.Tikv/GetStoreSafeTS", request).await
         }
         pub async fn get_health_feedback(
             &mut self,
             request: impl tonic::IntoRequest<
                 super::super::kvrpcpb::GetHealthFeedbackRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::GetHealthFeedbackResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/GetHealthFeedback",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "GetHealthFeedback"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::GetHealthFeedbackResponse> {
+            self.0.unary("/tikvpb.Tikv/GetHealthFeedback", request).await
         }
         /// These calls are not served. Clients repeat a call that fails, so the refusal stands in the answer.
         pub async fn kv_import(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvImport");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvImport"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/KvImport", request).await
         }
         pub async fn kv_prepare_flashback_to_version(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvPrepareFlashbackToVersion",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvPrepareFlashbackToVersion"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/KvPrepareFlashbackToVersion", request).await
         }
         pub async fn kv_flashback_to_version(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvFlashbackToVersion",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvFlashbackToVersion"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/KvFlashbackToVersion", request).await
         }
         pub async fn kv_flush(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvFlush");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvFlush"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::KeyRefusal> {
+            self.0.unary("/tikvpb.Tikv/KvFlush", request).await
         }
         pub async fn kv_buffer_batch_get(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/KvBufferBatchGet",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "KvBufferBatchGet"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::KeyRefusal> {
+            self.0.unary("/tikvpb.Tikv/KvBufferBatchGet", request).await
         }
         pub async fn coprocessor(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CoprocessorRefusal>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/Coprocessor");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "Coprocessor"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::CoprocessorRefusal> {
+            self.0.unary("/tikvpb.Tikv/Coprocessor", request).await
         }
         pub async fn coprocessor_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::CoprocessorRefusal>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/CoprocessorStream",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "CoprocessorStream"));
-            self.inner.server_streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::CoprocessorRefusal>> {
+            self.0.server_streaming("/tikvpb.Tikv/CoprocessorStream", request).await
         }
         pub async fn batch_coprocessor(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::TextRefusal>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/BatchCoprocessor",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "BatchCoprocessor"));
-            self.inner.server_streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::TextRefusal>> {
+            self.0.server_streaming("/tikvpb.Tikv/BatchCoprocessor", request).await
         }
         pub async fn mvcc_get_by_key(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/MvccGetByKey");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "MvccGetByKey"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/MvccGetByKey", request).await
         }
         pub async fn mvcc_get_by_start_ts(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/MvccGetByStartTs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "MvccGetByStartTs"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/MvccGetByStartTs", request).await
         }
         pub async fn get_lock_wait_info(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/GetLockWaitInfo",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "GetLockWaitInfo"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/GetLockWaitInfo", request).await
         }
         pub async fn get_lock_wait_history(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/GetLockWaitHistory",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "GetLockWaitHistory"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::TextRefusal> {
+            self.0.unary("/tikvpb.Tikv/GetLockWaitHistory", request).await
         }
         pub async fn register_lock_observer(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/RegisterLockObserver",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "RegisterLockObserver"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
+            self.0.unary("/tikvpb.Tikv/RegisterLockObserver", request).await
         }
         pub async fn check_lock_observer(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/CheckLockObserver",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "CheckLockObserver"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
+            self.0.unary("/tikvpb.Tikv/CheckLockObserver", request).await
         }
         pub async fn remove_lock_observer(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/RemoveLockObserver",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "RemoveLockObserver"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
+            self.0.unary("/tikvpb.Tikv/RemoveLockObserver", request).await
         }
         pub async fn physical_scan_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/PhysicalScanLock",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "PhysicalScanLock"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
+            self.0.unary("/tikvpb.Tikv/PhysicalScanLock", request).await
         }
         /// A hint for a cache that a store need not have.
         pub async fn broadcast_txn_status(
             &mut self,
             request: impl tonic::IntoRequest<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BroadcastTxnStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/BroadcastTxnStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tikvpb.Tikv", "BroadcastTxnStatus"));
-            self.inner.unary(req, path, codec).await
+        ) -> crate::rpc::Answer<super::BroadcastTxnStatusResponse> {
+            self.0.unary("/tikvpb.Tikv/BroadcastTxnStatus", request).await
         }
-        /// Answers come in any order and grouping; responses[i] belongs to request_ids[i].
+        /// Answers come in any order and grouping; responses\[i\] belongs to request_ids\[i\].
         pub async fn batch_commands(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
                 Message = super::BatchCommandsRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::BatchCommandsResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tikvpb.Tikv/BatchCommands",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "BatchCommands"));
-            self.inner.streaming(req, path, codec).await
+        ) -> crate::rpc::Answer<tonic::Streaming<super::BatchCommandsResponse>> {
+            self.0.streaming("/tikvpb.Tikv/BatchCommands", request).await
         }
     }
 }
-/// Generated server implementations.
 #[cfg(feature = "services")]
 pub mod tikv_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with TikvServer.
-    #[async_trait]
-    pub trait Tikv: std::marker::Send + std::marker::Sync + 'static {
+    #[tonic::async_trait]
+    pub trait Tikv: Send + Sync + 'static {
         async fn raw_get(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawGetResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawGetRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawGetResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_batch_get(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawBatchGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchGetResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawBatchGetRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchGetResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_put(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawPutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawPutResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawPutRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawPutResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_batch_put(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawBatchPutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchPutResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawBatchPutRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchPutResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_delete(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawDeleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawDeleteResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawDeleteRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawDeleteResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_batch_delete(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawBatchDeleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchDeleteResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawBatchDeleteRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchDeleteResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_scan(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawScanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<crate::scan::RawScanResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawScanRequest>,
+        ) -> crate::rpc::Answer<crate::scan::RawScanResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_batch_scan(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawBatchScanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawBatchScanResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawBatchScanRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawBatchScanResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_delete_range(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawDeleteRangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawDeleteRangeResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawDeleteRangeRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawDeleteRangeResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_get_key_ttl(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawGetKeyTtlRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawGetKeyTtlResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawGetKeyTtlRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawGetKeyTtlResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_compare_and_swap(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawCasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawCasResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawCasRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawCasResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_checksum(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawChecksumRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawChecksumResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawChecksumRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawChecksumResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn raw_coprocessor(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::RawCoprocessorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::RawCoprocessorResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::RawCoprocessorRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::RawCoprocessorResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_get(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::GetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::GetResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::GetRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::GetResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_scan(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::ScanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ScanResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::ScanRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::ScanResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_prewrite(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::PrewriteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::PrewriteResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::PrewriteRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::PrewriteResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_pessimistic_lock(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::PessimisticLockRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::PessimisticLockResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::PessimisticLockRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::PessimisticLockResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// The capital V is the protocol's own.
         async fn kv_pessimistic_rollback(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::PessimisticRollbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::PessimisticRollbackResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::PessimisticRollbackRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::PessimisticRollbackResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_txn_heart_beat(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::TxnHeartBeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::TxnHeartBeatResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::TxnHeartBeatRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::TxnHeartBeatResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_check_txn_status(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::CheckTxnStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CheckTxnStatusResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::CheckTxnStatusRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CheckTxnStatusResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_check_secondary_locks(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::CheckSecondaryLocksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CheckSecondaryLocksResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::CheckSecondaryLocksRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CheckSecondaryLocksResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_commit(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::CommitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CommitResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::CommitRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CommitResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_cleanup(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::CleanupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::CleanupResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::CleanupRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::CleanupResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_batch_get(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::BatchGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::BatchGetResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::BatchGetRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::BatchGetResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_batch_rollback(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::BatchRollbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::BatchRollbackResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::BatchRollbackRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::BatchRollbackResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_scan_lock(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::ScanLockRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ScanLockResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::ScanLockRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::ScanLockResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_resolve_lock(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::ResolveLockRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ResolveLockResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::ResolveLockRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::ResolveLockResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_gc(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::GcRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::GcResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::GcRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::GcResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_delete_range(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::DeleteRangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::DeleteRangeResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::DeleteRangeRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::DeleteRangeResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn unsafe_destroy_range(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::UnsafeDestroyRangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::UnsafeDestroyRangeResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::UnsafeDestroyRangeRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::UnsafeDestroyRangeResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn split_region(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::SplitRegionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::SplitRegionResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::SplitRegionRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::SplitRegionResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_store_safe_ts(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::StoreSafeTsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::StoreSafeTsResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::StoreSafeTsRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::StoreSafeTsResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_health_feedback(
             &self,
-            request: tonic::Request<super::super::kvrpcpb::GetHealthFeedbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::GetHealthFeedbackResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::super::kvrpcpb::GetHealthFeedbackRequest>,
+        ) -> crate::rpc::Answer<super::super::kvrpcpb::GetHealthFeedbackResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// These calls are not served. Clients repeat a call that fails, so the refusal stands in the answer.
         async fn kv_import(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_prepare_flashback_to_version(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_flashback_to_version(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_flush(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::KeyRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn kv_buffer_batch_get(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::KeyRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn coprocessor(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CoprocessorRefusal>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::CoprocessorRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn coprocessor_stream(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::CoprocessorRefusal>>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<tonic::codegen::BoxStream<super::CoprocessorRefusal>> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn batch_coprocessor(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::TextRefusal>>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<tonic::codegen::BoxStream<super::TextRefusal>> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn mvcc_get_by_key(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn mvcc_get_by_start_ts(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_lock_wait_info(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn get_lock_wait_history(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::TextRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn register_lock_observer(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn check_lock_observer(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn remove_lock_observer(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn physical_scan_lock(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::StoreRefusal> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// A hint for a cache that a store need not have.
         async fn broadcast_txn_status(
             &self,
-            request: tonic::Request<super::UnreadRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BroadcastTxnStatusResponse>,
-            tonic::Status,
-        > {
+            _: tonic::Request<super::UnreadRequest>,
+        ) -> crate::rpc::Answer<super::BroadcastTxnStatusResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Answers come in any order and grouping; responses[i] belongs to request_ids[i].
+        /// Answers come in any order and grouping; responses\[i\] belongs to request_ids\[i\].
         async fn batch_commands(
             &self,
-            request: tonic::Request<tonic::Streaming<super::BatchCommandsRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::BatchCommandsResponse>>,
-            tonic::Status,
+            _: tonic::Request<tonic::Streaming<super::BatchCommandsRequest>>,
+        ) -> crate::rpc::Answer<
+            tonic::codegen::BoxStream<super::BatchCommandsResponse>,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    #[derive(Debug)]
-    pub struct TikvServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> TikvServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
+    crate::rpc::server!(TikvServer, Tikv, "tikvpb.Tikv", route);
+    fn route<T: Tikv>(
+        service: std::sync::Arc<T>,
+        call: crate::rpc::Call,
+    ) -> crate::rpc::Reply {
+        match call.path() {
+            "/tikvpb.Tikv/RawGet" => {
+                call.unary(service, |service, request| service.raw_get(request))
             }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for TikvServer<T>
-    where
-        T: Tikv,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/tikvpb.Tikv/RawGet" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawGetSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::RawGetRequest>
-                    for RawGetSvc<T> {
-                        type Response = super::super::kvrpcpb::RawGetResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::RawGetRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawGetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawBatchGet" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawBatchGetSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawBatchGetRequest,
-                    > for RawBatchGetSvc<T> {
-                        type Response = super::super::kvrpcpb::RawBatchGetResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawBatchGetRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_batch_get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawBatchGetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawPut" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawPutSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::RawPutRequest>
-                    for RawPutSvc<T> {
-                        type Response = super::super::kvrpcpb::RawPutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::RawPutRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_put(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawPutSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawBatchPut" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawBatchPutSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawBatchPutRequest,
-                    > for RawBatchPutSvc<T> {
-                        type Response = super::super::kvrpcpb::RawBatchPutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawBatchPutRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_batch_put(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawBatchPutSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawDelete" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawDeleteSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawDeleteRequest,
-                    > for RawDeleteSvc<T> {
-                        type Response = super::super::kvrpcpb::RawDeleteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawDeleteRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawDeleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawBatchDelete" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawBatchDeleteSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawBatchDeleteRequest,
-                    > for RawBatchDeleteSvc<T> {
-                        type Response = super::super::kvrpcpb::RawBatchDeleteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawBatchDeleteRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_batch_delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawBatchDeleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawScan" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawScanSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::RawScanRequest>
-                    for RawScanSvc<T> {
-                        type Response = crate::scan::RawScanResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawScanRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_scan(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawScanSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawBatchScan" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawBatchScanSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawBatchScanRequest,
-                    > for RawBatchScanSvc<T> {
-                        type Response = super::super::kvrpcpb::RawBatchScanResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawBatchScanRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_batch_scan(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawBatchScanSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawDeleteRange" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawDeleteRangeSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawDeleteRangeRequest,
-                    > for RawDeleteRangeSvc<T> {
-                        type Response = super::super::kvrpcpb::RawDeleteRangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawDeleteRangeRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_delete_range(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawDeleteRangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawGetKeyTTL" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawGetKeyTTLSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawGetKeyTtlRequest,
-                    > for RawGetKeyTTLSvc<T> {
-                        type Response = super::super::kvrpcpb::RawGetKeyTtlResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawGetKeyTtlRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_get_key_ttl(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawGetKeyTTLSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawCompareAndSwap" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawCompareAndSwapSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::RawCasRequest>
-                    for RawCompareAndSwapSvc<T> {
-                        type Response = super::super::kvrpcpb::RawCasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::RawCasRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_compare_and_swap(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawCompareAndSwapSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawChecksum" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawChecksumSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawChecksumRequest,
-                    > for RawChecksumSvc<T> {
-                        type Response = super::super::kvrpcpb::RawChecksumResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawChecksumRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_checksum(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawChecksumSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RawCoprocessor" => {
-                    #[allow(non_camel_case_types)]
-                    struct RawCoprocessorSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::RawCoprocessorRequest,
-                    > for RawCoprocessorSvc<T> {
-                        type Response = super::super::kvrpcpb::RawCoprocessorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::RawCoprocessorRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::raw_coprocessor(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RawCoprocessorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvGet" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvGetSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::GetRequest>
-                    for KvGetSvc<T> {
-                        type Response = super::super::kvrpcpb::GetResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::GetRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvGetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvScan" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvScanSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::ScanRequest>
-                    for KvScanSvc<T> {
-                        type Response = super::super::kvrpcpb::ScanResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::ScanRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_scan(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvScanSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvPrewrite" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvPrewriteSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::PrewriteRequest>
-                    for KvPrewriteSvc<T> {
-                        type Response = super::super::kvrpcpb::PrewriteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::PrewriteRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_prewrite(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvPrewriteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvPessimisticLock" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvPessimisticLockSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::PessimisticLockRequest,
-                    > for KvPessimisticLockSvc<T> {
-                        type Response = super::super::kvrpcpb::PessimisticLockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::PessimisticLockRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_pessimistic_lock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvPessimisticLockSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KVPessimisticRollback" => {
-                    #[allow(non_camel_case_types)]
-                    struct KVPessimisticRollbackSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::PessimisticRollbackRequest,
-                    > for KVPessimisticRollbackSvc<T> {
-                        type Response = super::super::kvrpcpb::PessimisticRollbackResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::PessimisticRollbackRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_pessimistic_rollback(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KVPessimisticRollbackSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvTxnHeartBeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvTxnHeartBeatSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::TxnHeartBeatRequest,
-                    > for KvTxnHeartBeatSvc<T> {
-                        type Response = super::super::kvrpcpb::TxnHeartBeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::TxnHeartBeatRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_txn_heart_beat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvTxnHeartBeatSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvCheckTxnStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvCheckTxnStatusSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::CheckTxnStatusRequest,
-                    > for KvCheckTxnStatusSvc<T> {
-                        type Response = super::super::kvrpcpb::CheckTxnStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::CheckTxnStatusRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_check_txn_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvCheckTxnStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvCheckSecondaryLocks" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvCheckSecondaryLocksSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::CheckSecondaryLocksRequest,
-                    > for KvCheckSecondaryLocksSvc<T> {
-                        type Response = super::super::kvrpcpb::CheckSecondaryLocksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::CheckSecondaryLocksRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_check_secondary_locks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvCheckSecondaryLocksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvCommit" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvCommitSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::CommitRequest>
-                    for KvCommitSvc<T> {
-                        type Response = super::super::kvrpcpb::CommitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::CommitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_commit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvCommitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvCleanup" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvCleanupSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::CleanupRequest>
-                    for KvCleanupSvc<T> {
-                        type Response = super::super::kvrpcpb::CleanupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::CleanupRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_cleanup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvCleanupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvBatchGet" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvBatchGetSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::BatchGetRequest>
-                    for KvBatchGetSvc<T> {
-                        type Response = super::super::kvrpcpb::BatchGetResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::BatchGetRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_batch_get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvBatchGetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvBatchRollback" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvBatchRollbackSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::BatchRollbackRequest,
-                    > for KvBatchRollbackSvc<T> {
-                        type Response = super::super::kvrpcpb::BatchRollbackResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::BatchRollbackRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_batch_rollback(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvBatchRollbackSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvScanLock" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvScanLockSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::ScanLockRequest>
-                    for KvScanLockSvc<T> {
-                        type Response = super::super::kvrpcpb::ScanLockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::ScanLockRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_scan_lock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvScanLockSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvResolveLock" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvResolveLockSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::ResolveLockRequest,
-                    > for KvResolveLockSvc<T> {
-                        type Response = super::super::kvrpcpb::ResolveLockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::ResolveLockRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_resolve_lock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvResolveLockSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvGC" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvGCSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<super::super::kvrpcpb::GcRequest>
-                    for KvGCSvc<T> {
-                        type Response = super::super::kvrpcpb::GcResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::kvrpcpb::GcRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_gc(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvGCSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvDeleteRange" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvDeleteRangeSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::DeleteRangeRequest,
-                    > for KvDeleteRangeSvc<T> {
-                        type Response = super::super::kvrpcpb::DeleteRangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::DeleteRangeRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_delete_range(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvDeleteRangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/UnsafeDestroyRange" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnsafeDestroyRangeSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::UnsafeDestroyRangeRequest,
-                    > for UnsafeDestroyRangeSvc<T> {
-                        type Response = super::super::kvrpcpb::UnsafeDestroyRangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::UnsafeDestroyRangeRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::unsafe_destroy_range(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnsafeDestroyRangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/SplitRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct SplitRegionSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::SplitRegionRequest,
-                    > for SplitRegionSvc<T> {
-                        type Response = super::super::kvrpcpb::SplitRegionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::SplitRegionRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::split_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SplitRegionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/GetStoreSafeTS" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetStoreSafeTSSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::StoreSafeTsRequest,
-                    > for GetStoreSafeTSSvc<T> {
-                        type Response = super::super::kvrpcpb::StoreSafeTsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::StoreSafeTsRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::get_store_safe_ts(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetStoreSafeTSSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/GetHealthFeedback" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetHealthFeedbackSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::UnaryService<
-                        super::super::kvrpcpb::GetHealthFeedbackRequest,
-                    > for GetHealthFeedbackSvc<T> {
-                        type Response = super::super::kvrpcpb::GetHealthFeedbackResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::kvrpcpb::GetHealthFeedbackRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::get_health_feedback(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetHealthFeedbackSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvImport" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvImportSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for KvImportSvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_import(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvImportSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvPrepareFlashbackToVersion" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvPrepareFlashbackToVersionSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for KvPrepareFlashbackToVersionSvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_prepare_flashback_to_version(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvPrepareFlashbackToVersionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvFlashbackToVersion" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvFlashbackToVersionSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for KvFlashbackToVersionSvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_flashback_to_version(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvFlashbackToVersionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvFlush" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvFlushSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for KvFlushSvc<T> {
-                        type Response = super::KeyRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_flush(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvFlushSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/KvBufferBatchGet" => {
-                    #[allow(non_camel_case_types)]
-                    struct KvBufferBatchGetSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for KvBufferBatchGetSvc<T> {
-                        type Response = super::KeyRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::kv_buffer_batch_get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KvBufferBatchGetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/Coprocessor" => {
-                    #[allow(non_camel_case_types)]
-                    struct CoprocessorSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for CoprocessorSvc<T> {
-                        type Response = super::CoprocessorRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::coprocessor(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CoprocessorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/CoprocessorStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct CoprocessorStreamSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::ServerStreamingService<super::UnreadRequest>
-                    for CoprocessorStreamSvc<T> {
-                        type Response = super::CoprocessorRefusal;
-                        type ResponseStream = BoxStream<super::CoprocessorRefusal>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::coprocessor_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CoprocessorStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/BatchCoprocessor" => {
-                    #[allow(non_camel_case_types)]
-                    struct BatchCoprocessorSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::ServerStreamingService<super::UnreadRequest>
-                    for BatchCoprocessorSvc<T> {
-                        type Response = super::TextRefusal;
-                        type ResponseStream = BoxStream<super::TextRefusal>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::batch_coprocessor(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BatchCoprocessorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/MvccGetByKey" => {
-                    #[allow(non_camel_case_types)]
-                    struct MvccGetByKeySvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for MvccGetByKeySvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::mvcc_get_by_key(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MvccGetByKeySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/MvccGetByStartTs" => {
-                    #[allow(non_camel_case_types)]
-                    struct MvccGetByStartTsSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for MvccGetByStartTsSvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::mvcc_get_by_start_ts(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MvccGetByStartTsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/GetLockWaitInfo" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetLockWaitInfoSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for GetLockWaitInfoSvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::get_lock_wait_info(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetLockWaitInfoSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/GetLockWaitHistory" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetLockWaitHistorySvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for GetLockWaitHistorySvc<T> {
-                        type Response = super::TextRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::get_lock_wait_history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetLockWaitHistorySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RegisterLockObserver" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterLockObserverSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for RegisterLockObserverSvc<T> {
-                        type Response = super::StoreRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::register_lock_observer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterLockObserverSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/CheckLockObserver" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckLockObserverSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for CheckLockObserverSvc<T> {
-                        type Response = super::StoreRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::check_lock_observer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckLockObserverSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/RemoveLockObserver" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveLockObserverSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for RemoveLockObserverSvc<T> {
-                        type Response = super::StoreRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::remove_lock_observer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveLockObserverSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/PhysicalScanLock" => {
-                    #[allow(non_camel_case_types)]
-                    struct PhysicalScanLockSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for PhysicalScanLockSvc<T> {
-                        type Response = super::StoreRefusal;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::physical_scan_lock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PhysicalScanLockSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/BroadcastTxnStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct BroadcastTxnStatusSvc<T: Tikv>(pub Arc<T>);
-                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
-                    for BroadcastTxnStatusSvc<T> {
-                        type Response = super::BroadcastTxnStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::broadcast_txn_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BroadcastTxnStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tikvpb.Tikv/BatchCommands" => {
-                    #[allow(non_camel_case_types)]
-                    struct BatchCommandsSvc<T: Tikv>(pub Arc<T>);
-                    impl<
-                        T: Tikv,
-                    > tonic::server::StreamingService<super::BatchCommandsRequest>
-                    for BatchCommandsSvc<T> {
-                        type Response = super::BatchCommandsResponse;
-                        type ResponseStream = BoxStream<super::BatchCommandsResponse>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::BatchCommandsRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tikv>::batch_commands(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BatchCommandsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+            "/tikvpb.Tikv/RawBatchGet" => {
+                call.unary(service, |service, request| service.raw_batch_get(request))
             }
-        }
-    }
-    impl<T> Clone for TikvServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
+            "/tikvpb.Tikv/RawPut" => {
+                call.unary(service, |service, request| service.raw_put(request))
             }
+            "/tikvpb.Tikv/RawBatchPut" => {
+                call.unary(service, |service, request| service.raw_batch_put(request))
+            }
+            "/tikvpb.Tikv/RawDelete" => {
+                call.unary(service, |service, request| service.raw_delete(request))
+            }
+            "/tikvpb.Tikv/RawBatchDelete" => {
+                call.unary(service, |service, request| service.raw_batch_delete(request))
+            }
+            "/tikvpb.Tikv/RawScan" => {
+                call.unary(service, |service, request| service.raw_scan(request))
+            }
+            "/tikvpb.Tikv/RawBatchScan" => {
+                call.unary(service, |service, request| service.raw_batch_scan(request))
+            }
+            "/tikvpb.Tikv/RawDeleteRange" => {
+                call.unary(service, |service, request| service.raw_delete_range(request))
+            }
+            "/tikvpb.Tikv/RawGetKeyTTL" => {
+                call.unary(service, |service, request| service.raw_get_key_ttl(request))
+            }
+            "/tikvpb.Tikv/RawCompareAndSwap" => {
+                call.unary(
+                    service,
+                    |service, request| service.raw_compare_and_swap(request),
+                )
+            }
+            "/tikvpb.Tikv/RawChecksum" => {
+                call.unary(service, |service, request| service.raw_checksum(request))
+            }
+            "/tikvpb.Tikv/RawCoprocessor" => {
+                call.unary(service, |service, request| service.raw_coprocessor(request))
+            }
+            "/tikvpb.Tikv/KvGet" => {
+                call.unary(service, |service, request| service.kv_get(request))
+            }
+            "/tikvpb.Tikv/KvScan" => {
+                call.unary(service, |service, request| service.kv_scan(request))
+            }
+            "/tikvpb.Tikv/KvPrewrite" => {
+                call.unary(service, |service, request| service.kv_prewrite(request))
+            }
+            "/tikvpb.Tikv/KvPessimisticLock" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_pessimistic_lock(request),
+                )
+            }
+            "/tikvpb.Tikv/KVPessimisticRollback" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_pessimistic_rollback(request),
+                )
+            }
+            "/tikvpb.Tikv/KvTxnHeartBeat" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_txn_heart_beat(request),
+                )
+            }
+            "/tikvpb.Tikv/KvCheckTxnStatus" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_check_txn_status(request),
+                )
+            }
+            "/tikvpb.Tikv/KvCheckSecondaryLocks" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_check_secondary_locks(request),
+                )
+            }
+            "/tikvpb.Tikv/KvCommit" => {
+                call.unary(service, |service, request| service.kv_commit(request))
+            }
+            "/tikvpb.Tikv/KvCleanup" => {
+                call.unary(service, |service, request| service.kv_cleanup(request))
+            }
+            "/tikvpb.Tikv/KvBatchGet" => {
+                call.unary(service, |service, request| service.kv_batch_get(request))
+            }
+            "/tikvpb.Tikv/KvBatchRollback" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_batch_rollback(request),
+                )
+            }
+            "/tikvpb.Tikv/KvScanLock" => {
+                call.unary(service, |service, request| service.kv_scan_lock(request))
+            }
+            "/tikvpb.Tikv/KvResolveLock" => {
+                call.unary(service, |service, request| service.kv_resolve_lock(request))
+            }
+            "/tikvpb.Tikv/KvGC" => {
+                call.unary(service, |service, request| service.kv_gc(request))
+            }
+            "/tikvpb.Tikv/KvDeleteRange" => {
+                call.unary(service, |service, request| service.kv_delete_range(request))
+            }
+            "/tikvpb.Tikv/UnsafeDestroyRange" => {
+                call.unary(
+                    service,
+                    |service, request| service.unsafe_destroy_range(request),
+                )
+            }
+            "/tikvpb.Tikv/SplitRegion" => {
+                call.unary(service, |service, request| service.split_region(request))
+            }
+            "/tikvpb.Tikv/GetStoreSafeTS" => {
+                call.unary(
+                    service,
+                    |service, request| service.get_store_safe_ts(request),
+                )
+            }
+            "/tikvpb.Tikv/GetHealthFeedback" => {
+                call.unary(
+                    service,
+                    |service, request| service.get_health_feedback(request),
+                )
+            }
+            "/tikvpb.Tikv/KvImport" => {
+                call.unary(service, |service, request| service.kv_import(request))
+            }
+            "/tikvpb.Tikv/KvPrepareFlashbackToVersion" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_prepare_flashback_to_version(request),
+                )
+            }
+            "/tikvpb.Tikv/KvFlashbackToVersion" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_flashback_to_version(request),
+                )
+            }
+            "/tikvpb.Tikv/KvFlush" => {
+                call.unary(service, |service, request| service.kv_flush(request))
+            }
+            "/tikvpb.Tikv/KvBufferBatchGet" => {
+                call.unary(
+                    service,
+                    |service, request| service.kv_buffer_batch_get(request),
+                )
+            }
+            "/tikvpb.Tikv/Coprocessor" => {
+                call.unary(service, |service, request| service.coprocessor(request))
+            }
+            "/tikvpb.Tikv/CoprocessorStream" => {
+                call.server_streaming(
+                    service,
+                    |service, request| service.coprocessor_stream(request),
+                )
+            }
+            "/tikvpb.Tikv/BatchCoprocessor" => {
+                call.server_streaming(
+                    service,
+                    |service, request| service.batch_coprocessor(request),
+                )
+            }
+            "/tikvpb.Tikv/MvccGetByKey" => {
+                call.unary(service, |service, request| service.mvcc_get_by_key(request))
+            }
+            "/tikvpb.Tikv/MvccGetByStartTs" => {
+                call.unary(
+                    service,
+                    |service, request| service.mvcc_get_by_start_ts(request),
+                )
+            }
+            "/tikvpb.Tikv/GetLockWaitInfo" => {
+                call.unary(
+                    service,
+                    |service, request| service.get_lock_wait_info(request),
+                )
+            }
+            "/tikvpb.Tikv/GetLockWaitHistory" => {
+                call.unary(
+                    service,
+                    |service, request| service.get_lock_wait_history(request),
+                )
+            }
+            "/tikvpb.Tikv/RegisterLockObserver" => {
+                call.unary(
+                    service,
+                    |service, request| service.register_lock_observer(request),
+                )
+            }
+            "/tikvpb.Tikv/CheckLockObserver" => {
+                call.unary(
+                    service,
+                    |service, request| service.check_lock_observer(request),
+                )
+            }
+            "/tikvpb.Tikv/RemoveLockObserver" => {
+                call.unary(
+                    service,
+                    |service, request| service.remove_lock_observer(request),
+                )
+            }
+            "/tikvpb.Tikv/PhysicalScanLock" => {
+                call.unary(
+                    service,
+                    |service, request| service.physical_scan_lock(request),
+                )
+            }
+            "/tikvpb.Tikv/BroadcastTxnStatus" => {
+                call.unary(
+                    service,
+                    |service, request| service.broadcast_txn_status(request),
+                )
+            }
+            "/tikvpb.Tikv/BatchCommands" => {
+                call.streaming(
+                    service,
+                    |service, request| service.batch_commands(request),
+                )
+            }
+            _ => call.unknown(),
         }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "tikvpb.Tikv";
-    impl<T> tonic::server::NamedService for TikvServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -40,7 +40,7 @@ impl SurveyService {
         Self { engines, description, addresses, hosted, turn: Arc::new(Semaphore::new(1)) }
     }
 
-    pub(crate) fn into_server(self) -> WitnessServer<Self> {
+    pub(crate) fn into_server(self) -> WitnessServer {
         WitnessServer::new(self)
     }
 

@@ -79,7 +79,7 @@ fn unanswered(status: Status) -> RequestError {
 pub(crate) struct ClusterService(Hosted);
 
 impl ClusterService {
-    pub(crate) fn server(hosted: Hosted) -> ClusterServer<Self> {
+    pub(crate) fn server(hosted: Hosted) -> ClusterServer {
         ClusterServer::new(Self(hosted)).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 }

@@ -150,7 +150,7 @@ impl Conversation {
         &self,
         message: &Q,
         here: impl Fn() -> F + Send + Sync,
-        there: fn(PdClient<Channel>, Single<Q>) -> Answers<A>,
+        there: fn(PdClient, Single<Q>) -> Answers<A>,
     ) -> Result<A, Status>
     where
         Q: Clone + Send + Sync + 'static,
@@ -183,7 +183,7 @@ impl Conversation {
         &self,
         channel: Channel,
         message: Q,
-        call: fn(PdClient<Channel>, Single<Q>) -> Answers<A>,
+        call: fn(PdClient, Single<Q>) -> Answers<A>,
     ) -> Result<A, Status> {
         let mut request = tonic::Request::new(stream::iter(std::iter::once(message)));
         request.metadata_mut().insert(FORWARDED, self.cluster.0.into());

@@ -150,7 +150,7 @@ impl Exchange for QueryExchange {
             check_cluster(&request, *cluster)?;
             answer(*cluster, query(bridge, request.clone()).await)
         };
-        let there = |mut pd: PdClient<_>, one| async move { pd.query_region(one).await }.boxed();
+        let there = |mut pd: PdClient, one| async move { pd.query_region(one).await }.boxed();
         let outcome = conversation.answer(&request, here, there).await;
         if !outcome.as_ref().is_ok_and(|found| found.header.as_ref().is_some_and(|header| header.error.is_none())) {
             measure.failed();

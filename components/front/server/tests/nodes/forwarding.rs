@@ -12,12 +12,11 @@ use server::StoreNode;
 use testkit::ports::free_address;
 use testkit::wait::until;
 use tokio::runtime::Runtime;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::cluster::{logger, store_config};
 
-struct Client<'a>(&'a Runtime, PdClient<Channel>);
+struct Client<'a>(&'a Runtime, PdClient);
 
 impl<'a> Client<'a> {
     fn of(node: &StoreNode, runtime: &'a Runtime) -> Self {

@@ -248,7 +248,7 @@ fn the_store_resolves_locks_for_a_reader_of_transactions() {
         let half_done = prewrite(&["a", "b"], 3_600_000).await;
         prewrite(&["c"], 1).await;
         let running = prewrite(&["d"], 3_600_000).await;
-        let commit = async |store: &mut TikvClient<Channel>, key: &'static str, start_version| {
+        let commit = async |store: &mut TikvClient, key: &'static str, start_version| {
             let (context, commit_version) = (context.clone(), writes.timestamp().await.unwrap().get());
             let request =
                 CommitRequest { context, keys: vec![key.into()], start_version, commit_version, ..Default::default() };

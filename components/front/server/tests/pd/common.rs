@@ -236,11 +236,11 @@ impl Port {
         Channel::from_shared(self.address.clone()).unwrap().connect().await.unwrap()
     }
 
-    pub async fn client(&self) -> PdClient<Channel> {
+    pub async fn client(&self) -> PdClient {
         PdClient::new(self.channel().await)
     }
 
-    pub async fn births(&self) -> CoordinatorClient<Channel> {
+    pub async fn births(&self) -> CoordinatorClient {
         CoordinatorClient::new(self.channel().await)
     }
 
@@ -276,7 +276,7 @@ pub fn get_layout(store_id: u64) -> GetLayoutRequest {
     GetLayoutRequest { cluster_id: CLUSTER, store_id, instance: 10 + store_id }
 }
 
-pub async fn put_store(client: &mut PdClient<Channel>, store: metapb::Store) -> Result<(), pdpb::Error> {
+pub async fn put_store(client: &mut PdClient, store: metapb::Store) -> Result<(), pdpb::Error> {
     let request = PutStoreRequest { header: header(), store: Some(store) };
     outcome(soon(client.put_store(request)).await.unwrap().into_inner().header)
 }
@@ -292,7 +292,7 @@ pub fn refused_as(header: Option<ResponseHeader>) -> ErrorType {
     outcome(header).expect_err("it is refused").r#type()
 }
 
-pub async fn get_region(client: &mut PdClient<Channel>, key: &'static str) -> GetRegionResponse {
+pub async fn get_region(client: &mut PdClient, key: &'static str) -> GetRegionResponse {
     let request = GetRegionRequest { header: header(), region_key: key.into(), need_buckets: false };
     let answer = soon(client.get_region(request)).await.unwrap().into_inner();
     outcome(answer.header.clone()).unwrap();

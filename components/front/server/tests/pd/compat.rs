@@ -58,7 +58,7 @@ async fn members_are_listed_as_etcd_does() {
 async fn healthy_is_who_leads() {
     let port = Port::start().await;
     let mut client = HealthClient::new(port.channel().await);
-    let check = async |client: &mut HealthClient<_>, service: &str| {
+    let check = async |client: &mut HealthClient, service: &str| {
         let request = HealthCheckRequest { service: service.to_owned() };
         soon(client.check(request)).await.map(|answer| answer.into_inner().status()).map_err(|status| status.code())
     };

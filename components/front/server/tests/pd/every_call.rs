@@ -4,7 +4,6 @@ use futures::stream;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::common::soon;
 
@@ -38,7 +37,7 @@ macro_rules! streaming {
 }
 
 /// Makes each call once.
-pub async fn make(client: &mut PdClient<Channel>, header: Option<RequestHeader>) -> Vec<Ending> {
+pub async fn make(client: &mut PdClient, header: Option<RequestHeader>) -> Vec<Ending> {
     let mut endings = Vec::new();
     unary! { client, header, endings,
         get_members: GetMembersRequest,

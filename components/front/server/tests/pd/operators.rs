@@ -7,12 +7,11 @@ use proto::eraftpb::ConfChangeType;
 use proto::metapb;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
-use tonic::transport::Channel;
 
 use super::common::{Port, Talk, get_region, header, outcome, put_store, refused_as, report, soon, store, talk};
 use super::http::call;
 
-pub type Client = PdClient<Channel>;
+pub type Client = PdClient;
 pub type Stream = Talk<RegionHeartbeatRequest, RegionHeartbeatResponse>;
 
 pub async fn regions(client: &mut Client) -> Vec<metapb::Region> {

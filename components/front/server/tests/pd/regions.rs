@@ -4,13 +4,12 @@ use bytes::Bytes;
 use metadata::routing::MAX_SCAN_REGIONS;
 use proto::pdpb::*;
 use proto::{metapb, pdpb};
-use tonic::transport::Channel;
 
 use super::common::{Port, get_region, header, outcome, refused_as, report, soon, talk};
 use super::http::call;
 use super::operators::{reported, sync};
 
-type Client = pdpb::pd_client::PdClient<Channel>;
+type Client = pdpb::pd_client::PdClient;
 
 /// A cluster whose middle region alone has a leader.
 async fn with_one_leader() -> (Port, Vec<metapb::Region>) {

@@ -6,13 +6,12 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
 use serde_json::json;
-use tonic::transport::Channel;
 use types::{ClusterKind, Timestamp};
 
 use super::common::{Port, START_MS, header, outcome, refused_as, soon};
 use super::http::{call, get};
 
-type Client = PdClient<Channel>;
+type Client = PdClient;
 
 async fn state(client: &mut Client) -> GcState {
     let keyspace_scope = Some(KeyspaceScope { keyspace_id: Some(u32::MAX) });
@@ -114,7 +113,7 @@ async fn barriers_are_left_out_on_request() {
 async fn etcd_shows_the_transactions_safe_point() {
     let port = Port::laid_out().await;
     let (mut client, mut etcd) = (port.client().await, KvClient::new(port.channel().await));
-    let ask = async |etcd: &mut KvClient<Channel>, key: &'static str| {
+    let ask = async |etcd: &mut KvClient, key: &'static str| {
         let request = RangeRequest { key: key.into(), ..Default::default() };
         let answer = soon(etcd.range(request)).await.unwrap().into_inner();
         assert_eq!(answer.count as usize, answer.kvs.len());

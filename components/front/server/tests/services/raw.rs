@@ -3,9 +3,8 @@
 use super::support::{TestStore, b, kind};
 use proto::kvrpcpb::*;
 use proto::tikvpb::tikv_client::TikvClient;
-use tonic::transport::Channel;
 
-type Client = TikvClient<Channel>;
+type Client = TikvClient;
 
 async fn put(store: &TestStore, client: &mut Client, key: &str, value: &str) {
     let context = store.context(key);

@@ -182,11 +182,11 @@ impl TestStore {
         }
     }
 
-    pub async fn client(&self) -> TikvClient<Channel> {
-        TikvClient::new(self.channel().await).max_decoding_message_size(1 << 30).max_encoding_message_size(1 << 30)
+    pub async fn client(&self) -> TikvClient {
+        TikvClient::new(self.channel().await).max_decoding_message_size(1 << 30)
     }
 
-    pub async fn health(&self) -> HealthClient<Channel> {
+    pub async fn health(&self) -> HealthClient {
         HealthClient::new(self.channel().await)
     }
 

@@ -15,7 +15,6 @@ use proto::txn::LayerRequest;
 use proto::txn::layers_client::LayersClient;
 use server::config::KvConfig;
 use tonic::Code;
-use tonic::transport::Channel;
 use types::Timestamp;
 
 use super::batch::Stream;
@@ -23,7 +22,7 @@ use super::support::{CLUSTER, TestStore, b, kind};
 
 struct Test {
     store: TestStore,
-    client: TikvClient<Channel>,
+    client: TikvClient,
 }
 
 impl Test {

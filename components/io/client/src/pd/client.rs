@@ -12,7 +12,6 @@ use proto::pdpb::pd_client::PdClient as Stub;
 use proto::{metapb, pdpb};
 use routes::Seek;
 use slog::Logger;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 use types::{ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
@@ -331,7 +330,7 @@ impl PdClient {
     pub(super) async fn call<R, F, Fut>(&self, call: &'static str, send: F) -> Result<R, PdError>
     where
         R: Answer,
-        F: Fn(Stub<Channel>, pdpb::RequestHeader) -> Fut,
+        F: Fn(Stub, pdpb::RequestHeader) -> Fut,
         Fut: Future<Output = Result<Response<R>, Status>>,
     {
         let header = pdpb::RequestHeader { cluster_id: self.caller.cluster_id(), ..Default::default() };

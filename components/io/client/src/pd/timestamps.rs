@@ -5,7 +5,6 @@ use proto::pdpb::pd_client::PdClient as Stub;
 use proto::pdpb::{RequestHeader, TsoRequest, TsoResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 use types::Timestamp;
 
@@ -34,7 +33,7 @@ impl IdleStreams {
         self.0.lock().clear();
     }
 
-    async fn ask(&self, pd: Stub<Channel>, question: TsoRequest) -> Result<Response<TsoResponse>, Status> {
+    async fn ask(&self, pd: Stub, question: TsoRequest) -> Result<Response<TsoResponse>, Status> {
         let idle = self.0.lock().pop();
         let mut stream = match idle {
             Some(stream) if stream.questions.try_send(question.clone()).is_ok() => stream,
@@ -53,7 +52,7 @@ impl IdleStreams {
 }
 
 impl TsoStream {
-    async fn open(mut pd: Stub<Channel>, first: TsoRequest) -> Result<Self, Status> {
+    async fn open(mut pd: Stub, first: TsoRequest) -> Result<Self, Status> {
         let (questions, body) = mpsc::channel(1);
         // Before the call: pd-server confirms a stream only with its first answer.
         questions.try_send(first).expect("a new channel has room");

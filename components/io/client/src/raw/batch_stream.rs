@@ -147,7 +147,7 @@ impl Task {
 }
 
 async fn take_replies(
-    mut stub: TikvClient<Channel>,
+    mut stub: TikvClient,
     body: mpsc::Receiver<BatchCommandsRequest>,
     in_flight: &InFlight,
 ) -> SendError {
