@@ -171,7 +171,7 @@ impl LocalCluster {
         let start = move || {
             let node = ports::start_at_free_ports(&mut config, |config| {
                 let through = |from, outside| network.seen_from(from, outside);
-                StoreNode::start_through(config, &Registry::new(), &logger, through)
+                StoreNode::start_through(config, &Registry::new(), &logger, &through)
                     .inspect(|node| node.offer_log_level(&level))
             });
             // The receiver is gone when the process ends.

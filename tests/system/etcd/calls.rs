@@ -8,7 +8,7 @@ use net::Security;
 use prost::Message;
 use proto::etcdserverpb as pb;
 use serde_json::{Value, json};
-use server::etcd::json::{FromJson, ToJson};
+use services::etcd::json::{FromJson, ToJson};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tonic::transport::Channel;

@@ -2,4 +2,5 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod conformance;
 mod golden;

@@ -3,7 +3,7 @@
 //!
 //! [`Coordinator`] drives the machine on a [`Journal`]. The *single* coordinator has a store of its own, and a
 //! [`StoreJournal`]. A *hosted* coordinator runs beside the leader of the system region, on a [`SystemJournal`]. The
-//! gRPC services are in `server`.
+//! gRPC services are in `services`.
 //!
 //! Invariants:
 //! - Clocks, tasks and the network come from the caller. So the simulator runs the same code.

@@ -1,4 +1,4 @@
-//! A crate without code, for `make test CRATE=…`.
+//! A crate without code, for `make run` and `make test CRATE=…`.
 //!
 //! Cargo unites the features of the packages that a command selects. So `cargo test -p raftyard-region` would build all
 //! of the crate's dependencies a second time, with fewer features. This crate asks for every feature that the tests of

@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ),
     ("drivers", &[&["snapshot", "txn"], &["store", "backup", "etcd"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
-    ("front", &[&["embed"], &["server"]]),
+    ("front", &[&["embed", "services"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
     (ROOT, &[&["raftyard"]]),
 ];
@@ -59,13 +59,13 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["tonic", "tonic-prost", "tonic-prost-build", "tonic-health", "hyper", "axum", "h2", "tower"],
-        only: &["proto", "net", "client", "transport", "server"],
+        only: &["proto", "net", "client", "transport", "services", "server"],
         in_tests: false,
         why: "the network is an outer layer; `proto` needs it for the generated stubs alone",
     },
     Reserved {
         dependencies: &["tokio", "tokio-stream", "tokio-util", "async-std", "smol", "rayon", "threadpool"],
-        only: &["runtime", "net", "client", "transport", "server", "folders", "raftyard", "testkit"],
+        only: &["runtime", "net", "client", "transport", "services", "server", "folders", "raftyard", "testkit"],
         in_tests: false,
         why: "these start threads; `client` runs on its caller's runtime",
     },
@@ -83,7 +83,7 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["client", "transport"],
-        only: &["server", "raftyard"],
+        only: &["services", "server", "raftyard"],
         in_tests: false,
         why: "a store's data path needs neither",
     },
@@ -341,7 +341,7 @@ fn edge_past_the_seam(Edge { from, to, .. }: &Edge) -> Option<String> {
 /// A program that embeds a store links no server: what `embed` is built from names no gRPC, and asks `proto` for no
 /// services, which alone bring it there.
 fn network_below_embed(graph: &Graph) -> Vec<String> {
-    let network = ["tonic", "hyper", "axum", "client", "transport", "server"];
+    let network = ["tonic", "hyper", "axum", "client", "transport", "services", "server"];
     let embedded = graph.built_from("embed");
     graph
         .edges

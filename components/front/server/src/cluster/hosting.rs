@@ -12,6 +12,7 @@ use net::Security;
 use observe::{CoordinatorMetrics, Registry};
 use proto::metapb;
 use runtime::clock::{Clock, SystemWallClock};
+use services::pd::PdServices;
 use slog::{Logger, o};
 use store::Engines;
 use tokio::runtime::Handle;
@@ -25,7 +26,6 @@ use crate::data_dir::intent;
 use crate::error::NodeError;
 use crate::http::status::coordinator::HostedMetrics;
 use crate::http::{self, Guard};
-use crate::pd::PdServices;
 
 /// The parts of a starting store that [`Hosting`] uses.
 pub(crate) struct Parts<'a> {

@@ -4,9 +4,8 @@ use client::{PdClient, PdError};
 use metadata::allocate::ids::BLOCK;
 use node::agent::{CallErrorKind, JoinError};
 use proto::pdpb::ErrorType;
+use services::pd::member::NAME_PREFIX;
 use types::StoreId;
-
-use crate::pd::member::NAME_PREFIX;
 
 /// An id to register with. Another server may choose the same one, and then the coordinator refuses one of the two.
 pub(super) async fn choose(pd: &PdClient) -> Result<u64, PdError> {

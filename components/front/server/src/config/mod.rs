@@ -14,7 +14,6 @@ mod error;
 mod etcd;
 mod gc;
 mod known;
-mod kv;
 mod load;
 mod log;
 mod machine;
@@ -34,6 +33,7 @@ use std::path::Path;
 
 use engine_rocks::{LogEngineConfig, StateEngineConfig};
 use serde::{Deserialize, Serialize};
+pub use services::config::{KvConfig, RangeDeletes, TxnConfig};
 use store::StoreConfig;
 use types::{ClusterId, ClusterKind};
 
@@ -42,7 +42,6 @@ pub use self::coordinator::CoordinatorConfig;
 pub use self::error::{ConfigError, Origin};
 pub use self::etcd::EtcdConfig;
 pub use self::gc::{GcConfig, Walks};
-pub use self::kv::KvConfig;
 pub use self::load::Loaded;
 pub use self::log::LogConfig;
 pub use self::machine::Machine;
@@ -50,7 +49,6 @@ pub use self::raftstore::RaftstoreConfig;
 pub use self::security::SecurityConfig;
 pub use self::server::ServerConfig;
 pub use self::storage::{Api, StorageConfig};
-pub use self::txn::{RangeDeletes, TxnConfig};
 
 /// What environment variables that set configuration keys begin with: `RAFTYARD__<SECTION>__<KEY>`, in capitals, with
 /// underscores for dashes.
@@ -156,7 +154,7 @@ impl Config {
             self.server.validate(),
             self.coordinator.validate(),
             self.storage.validate(),
-            self.txn.validate(),
+            txn::validate(&self.txn),
             self.gc.validate(),
             self.etcd.validate(&self.server, &self.storage),
             self.log.validate(),

@@ -12,13 +12,15 @@ use engine::StoreIdent;
 use futures::future::BoxFuture;
 use metadata::CoordinatorError;
 use metadata::rebuild::Rebuilt;
-use net::{Bounds, Port, Security, grpc};
+use net::{Bounds, Port, Security};
 use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
 use overview::answers::CoordinatorNow;
 use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
+use services::pd::{Member, PdServices};
+use services::read_only;
 use slog::{Logger, info, warn};
 use store::{Engines, Outbox, Store, StoreConfig, StoreEnv, StoreError, StoreHandle, StoreObserver, StoreState};
 use types::{ClusterId, ClusterKind, StoreId};
@@ -37,8 +39,6 @@ use crate::http;
 use crate::http::status::coordinator::refresh_gauges;
 use crate::http::status::health::HealthMetrics;
 use crate::http::status::{StatusSource, page, process};
-use crate::pd::{Member, PdServices};
-use crate::read_only;
 
 /// The store that holds the coordinator's region is the only one of its kind.
 const STORE: StoreId = StoreId(1);
@@ -177,10 +177,10 @@ async fn start(
     runtime.spawn(Arc::clone(&move_in).deliver(TokioExecutor::new(runtime.handle().clone(), inside.clock.clone())));
     let services = PdServices::new(coordinator, member, inside).succeeded_by(move || move_in.successor());
     let routes = http::pd::routes(&services, Some(Arc::clone(&source)), guard).into_axum_router().merge(move_in_routes);
-    let router = grpc::server().accept_http1(true).add_routes(read_only::guard(routes.into(), &security));
+    let routes = read_only::guard(routes.into(), &security);
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
-    runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
+    runtime.serve("grpc", services::port::serve(routes, Box::pin(port.into_stream()), None), &logger);
     ports.status.show(source, page);
     info!(logger, "coordinator serves";
         "cluster_id" => ident.cluster.0, "address" => &ports.address, "status_address" => &ports.status_address);

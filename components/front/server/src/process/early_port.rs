@@ -7,8 +7,9 @@ use axum::Json;
 use axum::http::{StatusCode, Version};
 use axum::response::IntoResponse;
 use futures::stream;
-use net::{Bounds, Port, Security, grpc};
+use net::{Bounds, Port, Security};
 use observe::ConnectionMetrics;
+use services::read_only;
 use slog::Logger;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -16,7 +17,6 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use super::runtime::NodeRuntime;
-use crate::read_only;
 
 const STARTING: &str = "the store is starting";
 
@@ -52,11 +52,9 @@ pub(super) fn serve(
         _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let server = grpc::server().accept_http1(true).add_routes(read_only::guard(routes.into(), &security));
+    let serving = services::port::serve(read_only::guard(routes.into(), &security), Box::pin(incoming), None);
     runtime.spawn(async {
-        // Only a server with a signal asks its clients to connect anew when the stream has ended.
-        let _ends_with_the_last_connection =
-            server.serve_with_incoming_shutdown(incoming, std::future::pending()).await;
+        let _ends_with_the_last_connection = serving.await;
     });
     Ok(end)
 }

@@ -8,10 +8,12 @@ use engine::StoreIdent;
 use etcd::Front;
 use layer::Host;
 use mvcc::Mvcc;
-use net::{Bounds, Port, Security, grpc};
+use net::{Bounds, Port, Security};
 use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;
 use observe::{ConnectionMetrics, LeaseMetrics, Registry};
+use services::etcd::routes;
+use services::kv::SharedBounds;
 use slog::{Logger, warn};
 use tokio::net::TcpListener;
 
@@ -19,9 +21,7 @@ use super::listen::listen;
 use super::runtime::NodeRuntime;
 use crate::config::Config;
 use crate::error::NodeError;
-use crate::etcd::{Outbox, Service, routes};
 use crate::http::Guard;
-use crate::kv::SharedBounds;
 
 /// The system probes a connection that has been silent for so long.
 const PROBE_AFTER_S: libc::c_int = 60;
@@ -73,13 +73,8 @@ impl EtcdPort {
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
         let front = Front::start(host, Arc::new(pd.clone()), settings, metrics, logger.clone());
-        let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
-        let service = Service { front: front.clone(), bounds, outbox, pd: pd.clone(), used_bytes };
-        let router = grpc::server()
-            .initial_connection_window_size(config.connection_window_bytes())
-            .initial_stream_window_size(config.connection_window_bytes() / 2)
-            .accept_http1(true)
-            .add_routes(routes(service, Guard::new([config.etcd.addr.as_str(), &self.address])));
+        let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
+        let routes = routes(front.clone(), bounds, pd.clone(), used_bytes, guard);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {
@@ -95,7 +90,9 @@ impl EtcdPort {
             connections,
             logger.clone(),
         );
-        runtime.serve("etcd", router.serve_with_incoming(port.into_stream()), logger);
+        let serving =
+            services::port::serve(routes, Box::pin(port.into_stream()), Some(config.connection_window_bytes()));
+        runtime.serve("etcd", serving, logger);
         front
     }
 }

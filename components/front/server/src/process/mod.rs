@@ -5,8 +5,6 @@
 //!
 //! Reading order: [`check`], `serving`, `store` with `early_port` and `transactions`, `coordinator`, then the helpers.
 
-#[cfg(feature = "jemalloc")]
-mod allocator;
 pub mod check;
 mod coordinator;
 mod early_port;

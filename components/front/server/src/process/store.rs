@@ -7,13 +7,18 @@ use client::PdConfig;
 use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
 use client::layer::GrpcLinks;
 use coordinator::discovery::Hosted;
-use net::{Bounds, Port, grpc};
+use net::{Bounds, Port};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::metrics::store::StoreSize;
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
 use proto::metapb;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
+use services::kv::moves::Splits;
+use services::kv::{Forwarder, TikvService, links_of_transactions};
+use services::pd::PdServices;
+use services::read_only;
+use services::{health, notices};
 use slog::{Logger, info, o};
 use store::{StopProgress, Store, StoreConfig, StoreEnv, StoreHandle};
 use tokio::sync::Notify;
@@ -43,17 +48,16 @@ use crate::http::status;
 use crate::http::status::{
     CollectionStatus, Readiness, StoreOperations, StoreStatus, Succession, Watchers, page, process,
 };
-use crate::kv::moves::Splits;
-use crate::kv::{Forwarder, TikvService};
-use crate::pd::PdServices;
-use crate::read_only;
-use crate::{health, notices};
 
 /// How long a region stays in a joint configuration under pd-server, which sends a step to leave it.
 const JOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store at work.
 pub type StoreNode = ServingNode<StoreRole>;
+
+/// Changes how a store finds the other stores. It is no generic parameter, because each caller's crate would then
+/// compile the whole start again.
+type Through<'a> = dyn Fn(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver> + 'a;
 
 /// The parts that only a store has.
 pub struct StoreRole {
@@ -87,7 +91,7 @@ impl StoreNode {
         logger: &Logger,
         on_wait: &dyn Fn(),
     ) -> Result<Self, NodeError> {
-        Self::launch(config, registry, logger, on_wait, |_, resolver| resolver)
+        Self::launch(config, registry, logger, on_wait, &|_, resolver| resolver)
     }
 
     /// Starts a store as [`start`](Self::start) does, in a network that may have faults: the store with this id finds
@@ -99,7 +103,7 @@ impl StoreNode {
         config: &Config,
         registry: &Registry,
         logger: &Logger,
-        through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
+        through: &Through<'_>,
     ) -> Result<Self, NodeError> {
         Self::launch(config, registry, logger, &|| (), through)
     }
@@ -109,7 +113,7 @@ impl StoreNode {
         registry: &Registry,
         logger: &Logger,
         on_wait: &dyn Fn(),
-        through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
+        through: &Through<'_>,
     ) -> Result<Self, NodeError> {
         config.validate()?;
         let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
@@ -167,7 +171,7 @@ async fn start(
     logger: &Logger,
     runtime: &NodeRuntime,
     on_wait: &dyn Fn(),
-    through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
+    through: &Through<'_>,
 ) -> Result<Started<StoreRole>, NodeError> {
     let server = &config.server;
     let Opening { ports, listener, security, guard, starting, shown, started, .. } =
@@ -312,7 +316,8 @@ async fn start(
             runtime,
             registry,
             ident,
-            host: transactions.host_with(&handle, Arc::new(GrpcLinks::multiplexed(pd.clone(), Arc::clone(&clock)))),
+            host: transactions
+                .host_with(&handle, links_of_transactions(GrpcLinks::multiplexed(pd.clone(), Arc::clone(&clock)))),
             pd: &pd,
             bounds: kv.bounds(),
             security: security.clone(),
@@ -337,14 +342,11 @@ async fn start(
         .add_service(notices::service(handle.clone(), pd.clone(), Arc::clone(&clock)))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
-    let router = grpc::server()
-        .initial_connection_window_size(config.connection_window_bytes())
-        .initial_stream_window_size(config.connection_window_bytes() / 2)
-        .accept_http1(true)
-        .add_routes(read_only::guard(routes, &security));
+    let routes = read_only::guard(routes, &security);
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port);
-    runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
+    let serving = services::port::serve(routes, Box::pin(port.into_stream()), Some(config.connection_window_bytes()));
+    runtime.serve("grpc", serving, &logger);
     process::register(registry);
     let operations = StoreOperations::new(handle.clone(), splits, transactions, logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());

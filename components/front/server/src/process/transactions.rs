@@ -13,6 +13,7 @@ use mvcc::LockBounds;
 use observe::Registry;
 use observe::metrics::txn::TxnMetrics;
 use runtime::clock::Clock;
+use services::kv::{Transactions, TxnDependencies, links_of_transactions};
 use slog::{Logger, info};
 use store::StoreHandle;
 use tokio::time::sleep;
@@ -21,7 +22,6 @@ use types::{ClusterKind, Instant};
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
 use crate::config::{GcConfig, TxnConfig, Walks};
-use crate::kv::{Transactions, TxnDependencies};
 
 /// How often an open store looks at its kind. The cluster's first transaction may wait so long.
 const KIND_INTERVAL: Duration = Duration::from_millis(50);
@@ -47,7 +47,7 @@ impl Attachment<'_> {
         let executor = Arc::new(Supervised { tokio, observer: self.observer });
         let dependencies = TxnDependencies {
             executor: executor.clone(),
-            links: Arc::new(GrpcLinks::new(pd.clone(), self.clock)),
+            links: links_of_transactions(GrpcLinks::new(pd.clone(), self.clock)),
             oracle: Arc::new(pd.clone()),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
             lock_bounds: self.lock_bounds,

@@ -19,7 +19,7 @@ use proto::{metapb, pdpb};
 use runtime::{ManualClock, ManualWallClock, WallClock};
 use serde_json::Value;
 use server::http::status::StatusSource;
-use server::pd::{Member, PdServices};
+use services::pd::{Member, PdServices};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::Streaming;

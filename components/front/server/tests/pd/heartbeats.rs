@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::pdpb::*;
-use server::pd::CommandError;
+use services::pd::CommandError;
 use testkit::wait::eventually;
 use tonic::Code;
 use types::StoreId;

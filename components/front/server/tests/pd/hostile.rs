@@ -112,7 +112,7 @@ async fn calls_and_services_that_do_not_exist_are_unimplemented() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_large_is_refused() {
     let port = Port::laid_out().await;
-    let body = Bytes::from(vec![0; server::pd::MAX_REQUEST_BYTES + 1]);
+    let body = Bytes::from(vec![0; services::pd::MAX_REQUEST_BYTES + 1]);
     let status = call(&port, "/pdpb.PD/GetRegion", body).await.unwrap_err();
     assert_eq!(status.code(), Code::OutOfRange, "{status}");
     let mut client = port.client().await;

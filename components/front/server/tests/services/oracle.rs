@@ -13,7 +13,7 @@ use observe::{Registry, TxnMetrics};
 use parking_lot::Mutex;
 use routes::Seek;
 use runtime::clock::MonotonicClock;
-use server::kv::{Transactions, TxnDependencies};
+use services::kv::{Transactions, TxnDependencies};
 use store::StoreHandle;
 use tokio::runtime::Handle;
 use txn::{GcConfig, Oracle};

@@ -18,7 +18,7 @@ use proto::metapb;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::{BatchCommandsRequest, batch_commands_request, batch_commands_response};
 use server::config::KvConfig;
-use server::kv::Forwarder;
+use services::kv::Forwarder;
 use testkit::wait::{eventually, eventually_within};
 use tonic::Code;
 use tonic::codegen::{Service, http};

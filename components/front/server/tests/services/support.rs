@@ -18,10 +18,10 @@ use region::{RegionMessage, Role};
 use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
 use server::config::KvConfig;
-use server::health;
 use server::http::status::{Differing, StatusPort, StoreOperations, StoreStatus};
-use server::kv::moves::{SplitRequests, Splits};
-use server::kv::{Forwarder, TikvService, Transactions};
+use services::health;
+use services::kv::moves::{SplitRequests, Splits};
+use services::kv::{Forwarder, TikvService, Transactions};
 use store::layout::static_regions;
 use store::{
     Engines, Outbox, RegionView, RunningStore, SplitIds, SplitIdsAnswer, Store, StoreConfig, StoreEnv, StoreError,

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod bounds_of_memory;
-mod conformance;
 mod crash;
 mod faults;
 mod folder;

@@ -10,11 +10,11 @@ use overview::balance::{Balance, SchedulerNow, Scores, StoreBalance};
 use placement::{Scheduler, SchedulerState};
 use serde::Deserialize;
 use serde_json::json;
+use services::pd::bridge::Bridge;
 use types::StoreId;
 
 use super::stores::state_name;
 use super::{Answer, HttpError, bad, done, rules};
-use crate::pd::bridge::Bridge;
 
 /// The name that stands for every scheduler.
 pub(super) const ALL: &str = "all";

@@ -5,11 +5,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use metadata::{CoordinatorError, StoreHealth, View};
 use serde_json::{Value, json};
+use services::pd::bridge::Bridge;
+use services::pd::member::Member;
 use types::StoreId;
 
 use super::{Answer, HttpError};
-use crate::pd::bridge::Bridge;
-use crate::pd::member::Member;
 
 fn shown(member: &Member) -> Value {
     let member = member.to_pd();

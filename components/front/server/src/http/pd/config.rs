@@ -7,10 +7,10 @@ use metadata::{Change, View};
 use placement::PlacementConfig;
 use placement::config::SETTINGS;
 use serde_json::{Map, Value, json};
+use services::pd::bridge::Bridge;
 use slog::info;
 
 use super::{Answer, HttpError, bad};
-use crate::pd::bridge::Bridge;
 
 const REPLICATION: &str = "replication";
 const SCHEDULE: &str = "schedule";

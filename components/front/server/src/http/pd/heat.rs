@@ -11,12 +11,12 @@ use client::admin::Borders;
 use metadata::CoordinatorError;
 use overview::heat::{Band, Column, ColumnBuilder};
 use placement::{Rates, RegionInfo, Sample};
+use services::pd::bridge::Bridge;
 use tokio::sync::Mutex;
 use types::Instant;
 
 use super::HttpError;
 use super::regions::walk;
-use crate::pd::bridge::Bridge;
 
 /// A column serves all processes for so long. Busy regions report no more often.
 const FRESH: Duration = Duration::from_secs(10);

@@ -7,12 +7,12 @@ use coordinator::discovery::{Hosted, MembershipList};
 use metadata::{Request, View};
 use overview::hosting::{Address, Clock, Hosting, Mode, Serving};
 use placement::AdminRequest;
+use services::pd::bridge::Bridge;
+use services::pd::member::NAME_PREFIX;
 use types::StoreId;
 
 use super::{Answer, HttpError, bad, done, not_served};
 use crate::http::error::refuse;
-use crate::pd::bridge::Bridge;
-use crate::pd::member::NAME_PREFIX;
 
 /// This server's own view. It needs no leader.
 pub(super) async fn show(State(bridge): State<Bridge>) -> Json<Hosting> {

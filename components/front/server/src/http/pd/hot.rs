@@ -13,10 +13,10 @@ use metadata::View;
 use placement::{Rates, RegionInfo};
 use serde::Serialize;
 use serde_json::json;
+use services::pd::bridge::Bridge;
 use types::{PeerRole, RegionId};
 
 use super::{Answer, bad};
-use crate::pd::bridge::Bridge;
 
 /// Most regions of one answer: the hottest. The coordinator does nothing else while it lists them.
 const MAX_REGIONS: usize = 4096;

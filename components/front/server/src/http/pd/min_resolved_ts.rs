@@ -8,10 +8,10 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use metadata::View;
 use serde_json::{Value, json};
+use services::pd::bridge::Bridge;
 use types::{ClusterKind, StoreId, Timestamp};
 
 use super::{Answer, HttpError, bad};
-use crate::pd::bridge::Bridge;
 
 /// How far the timestamp lies behind the present. Most transactions have no locks left after this time.
 const LAG: Duration = Duration::from_secs(1);

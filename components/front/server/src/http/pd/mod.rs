@@ -62,16 +62,16 @@ use axum::response::Response;
 use axum::routing::{any, delete, get, post};
 use axum::{Extension, Json, Router};
 use serde_json::{Value, json};
+use services::pd::bridge::Bridge;
+use services::pd::compat::NO_ETCD;
+use services::pd::refusal::failure;
+use services::pd::{PdServices, forward};
 use tonic::service::Routes;
 
 use super::Guard;
 use super::error::{Answer, HttpError, from_hex, refuse};
 use super::guard::keep_out;
 use super::status::StatusSource;
-use crate::pd::bridge::Bridge;
-use crate::pd::compat::NO_ETCD;
-use crate::pd::refusal::failure;
-use crate::pd::{PdServices, forward};
 
 /// Largest body that is read.
 const MAX_BODY_BYTES: usize = 1 << 20;

@@ -12,12 +12,12 @@ use placement::{AdminRequest, Operator, OperatorRecord, SplitPolicy, Step};
 use proto::pdpb::OperatorStatus;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use services::pd::bridge::Bridge;
+use services::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, scatter_all, submit_with_retry};
 use slog::info;
 use types::{ClusterKind, Peer, RegionId, StoreId};
 
 use super::{Answer, HttpError, bad, from_hex, refuse};
-use crate::pd::bridge::Bridge;
-use crate::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, scatter_all, submit_with_retry};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Listing {

@@ -15,11 +15,11 @@ use percent_encoding::percent_decode_str;
 use placement::{DownPeer, RegionInfo};
 use serde::Deserialize;
 use serde_json::json;
+use services::pd::bridge::Bridge;
+use services::pd::regions::scan_all;
 use types::{KeyRange, RegionId, StoreId};
 
 use super::{Answer, from_hex, no_path};
-use crate::pd::bridge::Bridge;
-use crate::pd::regions::scan_all;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Page {

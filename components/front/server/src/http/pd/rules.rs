@@ -10,10 +10,10 @@ use overview::balance::{self, Constraint, Op};
 use placement::{LabelConstraint, LabelOp, Rule};
 use serde::Deserialize;
 use serde_json::json;
+use services::pd::bridge::Bridge;
 use types::{ClusterKind, KeyRange};
 
 use super::{Answer, done};
-use crate::pd::bridge::Bridge;
 
 /// The largest body with rules: the most rules of the largest size fit, with their keys in hex.
 pub(super) const MAX_BODY_BYTES: usize = 4 << 20;

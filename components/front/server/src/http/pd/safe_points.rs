@@ -8,11 +8,11 @@ use bytes::Bytes;
 use metadata::{Barrier, Change, View};
 use overview::collection::{self, GcState};
 use serde_json::json;
+use services::pd::bridge::Bridge;
+use services::pd::safe_points::barriers;
 use slog::info;
 
 use super::{Answer, refuse};
-use crate::pd::bridge::Bridge;
-use crate::pd::safe_points::barriers;
 
 /// Barriers stand under PD's older name, the oldest first.
 pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {

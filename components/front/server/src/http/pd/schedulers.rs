@@ -13,11 +13,11 @@ use metadata::{Change, View};
 use placement::Scheduler;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use services::pd::bridge::Bridge;
 use types::StoreId;
 
 use super::balance::{ALL, pause_each, resume_each};
 use super::{Answer, HttpError, bad, not_served, refuse};
-use crate::pd::bridge::Bridge;
 
 const EVICT: &str = pd_name(Scheduler::Evict);
 

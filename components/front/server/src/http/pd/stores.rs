@@ -9,11 +9,11 @@ use metadata::{Change, CoordinatorError, StoreHealth, StoreView, View};
 use overview::answers::{DrainWait, Draining, Label, RoundedBytes, Store, StoreIdentity, StoreStatus, Stores};
 use placement::{Drain, Obstacle};
 use serde_json::json;
+use services::pd::bridge::Bridge;
 use slog::{info, warn};
 use types::{StoreId, StoreState};
 
 use super::{Answer, HttpError, bad};
-use crate::pd::bridge::Bridge;
 
 /// What stands behind the question mark; a word may come more than once.
 type Wanted = Result<Query<Vec<(String, String)>>, QueryRejection>;

@@ -10,13 +10,13 @@ use mvcc::record::Lock;
 use overview::collection::{Collection, StaleLocks};
 use overview::watches::Watches;
 use parking_lot::Mutex;
+use services::kv::Transactions;
 use slog::{Logger, warn};
 use store::{LayerHandle, StoreHandle};
 use tokio::time::sleep;
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RegionId, Timestamp};
 
 use super::MAX_IDS;
-use crate::kv::Transactions;
 
 /// The longest pause between two searches for locks. A short life time makes the pause shorter.
 const PAUSE: Duration = Duration::from_secs(60);

@@ -13,6 +13,8 @@ use bytes::Bytes;
 use overview::answers::{Compaction, Descriptor, Peer};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use services::kv::Transactions;
+use services::kv::moves::{Splits, ask, inspect};
 use slog::{Logger, info, warn};
 use store::{RegionView, StoreHandle};
 use tokio::sync::Semaphore;
@@ -20,8 +22,6 @@ use types::{KeyRange, RequestError, RequestHeader, StoreId};
 
 use super::parse_region;
 use crate::http::error::{Answer, HttpError, from_hex, refuse};
-use crate::kv::Transactions;
-use crate::kv::moves::{Splits, ask, inspect};
 
 /// Largest body that is read.
 const MAX_BODY_BYTES: usize = 1 << 20;

@@ -8,6 +8,7 @@ use observe::Registry;
 use overview::answers::{BlobGarbage, Expiry, Snapshot, StoreNow, StoreRegion, Vitals};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use services::kv::moves::inspect;
 use store::{ExpiryStatus, RegionProblem, StoreHandle, StoreState, TtlState};
 use types::RegionId;
 
@@ -20,7 +21,6 @@ use super::snapshots;
 use super::source::{RegionAnswer, StatusSource};
 use super::succession::Succession;
 use super::{Differing, differing};
-use crate::kv::moves::inspect;
 
 /// Tells the status of a store.
 pub struct StoreStatus {

@@ -1,5 +1,0 @@
-//! The allocator of the program and of the bench. It stands here because the program's own crate is not optimised in
-//! the profile `dev`.
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,0 +1,103 @@
+//! Which request of HTTP is which call, and the answers for all other paths.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, header};
+use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get, post};
+use axum::{Json, Router};
+use client::PdClient;
+use etcd::{Error, Front, VERSION};
+use futures::FutureExt;
+use observe::prometheus::IntGauge;
+use proto::etcdserverpb::RangeRequest;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use tonic::Status;
+use tonic::service::Routes;
+
+use super::calls::{CALLS, Service};
+use super::outbox::Outbox;
+use super::wire::{Wire, status};
+use crate::health::HealthService;
+use crate::http::guard::{Guard, keep_out};
+use crate::kv::SharedBounds;
+
+/// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
+const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];
+/// The parts of etcd's gateway that have calls which are not served.
+const UNSERVED: [&str; 5] = ["auth", "cluster", "maintenance", "lock", "election"];
+/// How long a health check waits for its read.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// All routes of the port. `used_bytes` is the size that `Status` tells.
+pub fn routes(front: Front, bounds: SharedBounds, pd: PdClient, used_bytes: IntGauge, guard: Guard) -> Routes {
+    let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
+    let service = Arc::new(Service { front, bounds, outbox, pd, used_bytes });
+    let mut http = Router::new()
+        .route("/version", get(version))
+        .route("/health", get(health))
+        .route("/readyz", get(readiness))
+        .route("/livez", get(async || "ok\n"));
+    let mut grpc = Router::new();
+    for &(grpc_path, paths, handler) in CALLS {
+        let call = move |wire| move |State(service), request: Request| handler(service, wire, request);
+        grpc = grpc.route(grpc_path, post(call(Wire::Grpc)));
+        for path in PREFIXES.iter().flat_map(|prefix| paths.iter().map(move |path| format!("{prefix}{path}"))) {
+            http = http.route(&path, post(call(Wire::Json)));
+        }
+    }
+    // The paths of gRPC too: a foreign web page can post any bytes.
+    let router = http.merge(grpc).layer(from_fn_with_state(guard, keep_out)).fallback(any(unserved));
+    let probe = Arc::clone(&service);
+    let health = HealthService::server(&[], move || check(Arc::clone(&probe)).map(|checked| checked.is_ok()).boxed());
+    Routes::from(router.with_state(service)).add_service(health)
+}
+
+async fn version() -> Json<Value> {
+    let (minor, _) = VERSION.rsplit_once('.').unwrap_or_default();
+    Json(json!({ "etcdserver": VERSION, "etcdcluster": format!("{minor}.0") }))
+}
+
+/// Reads a key, as etcd does for its health.
+async fn check(service: Arc<Service>) -> Result<(), Error> {
+    let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
+    timeout(HEALTH_TIMEOUT, service.front.range(request, &|_| Ok(()))).await.unwrap_or(Err(Error::Timeout)).map(drop)
+}
+
+async fn health(State(service): State<Arc<Service>>) -> Response {
+    match check(service).await {
+        Ok(()) => Json(json!({ "health": "true", "reason": "" })).into_response(),
+        Err(error) => {
+            (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "health": "false", "reason": error.to_string() })))
+                .into_response()
+        }
+    }
+}
+
+async fn readiness(State(service): State<Arc<Service>>) -> (StatusCode, String) {
+    match check(service).await {
+        Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+    }
+}
+
+async fn unserved(request: Request) -> Response {
+    let path: String = request.uri().path().chars().take(100).collect();
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    let wire =
+        if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) { Wire::Grpc } else { Wire::Json };
+    let reason = format!(
+        "the etcd port does not serve {path}: it has KV, Watch, Lease, Status and MemberList of etcd's API 3; \
+         `raftyard ctl` manages members and backups, and metrics are at the status port"
+    );
+    let is_of_etcd =
+        path.split('/').nth(2).is_some_and(|part| UNSERVED.contains(&part)) && request.method() == Method::POST;
+    if wire == Wire::Grpc || is_of_etcd {
+        return wire.refusal(status(&Error::Unserved(reason)));
+    }
+    wire.refusal(Status::not_found(format!("raftyard: {reason}")))
+}

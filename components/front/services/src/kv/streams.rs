@@ -1,0 +1,88 @@
+//! The list of a server's streams of watches: their bound, and which of them stand still.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use observe::ServerMetrics;
+use overview::watches::{StalledWatch, Watches};
+use parking_lot::Mutex;
+use tonic::Status;
+
+/// Most streams that a status names.
+const MAX_SHOWN: usize = 10;
+
+/// Since when a watch stands still, and why.
+type Stall = (Instant, String);
+
+/// The streams of one server. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Streams(Arc<Mutex<List>>);
+
+#[derive(Default)]
+struct List {
+    open: usize,
+    last_number: u64,
+    stalled: BTreeMap<u64, Stall>,
+}
+
+/// A stream's place in the list, until it is dropped.
+pub(super) struct Place {
+    streams: Streams,
+    number: u64,
+    stalled_since: Option<Instant>,
+    metrics: Arc<ServerMetrics>,
+}
+
+impl Streams {
+    /// # Errors
+    /// `RESOURCE_EXHAUSTED` when `most` streams are open.
+    pub(super) fn enter(&self, most: usize, metrics: &Arc<ServerMetrics>) -> Result<Place, Status> {
+        let mut list = self.0.lock();
+        if list.open >= most {
+            metrics.refused_watches.inc();
+            return Err(Status::resource_exhausted(format!(
+                "this server has {most} watches: watch at another server, or raise txn.max-watches"
+            )));
+        }
+        list.open += 1;
+        list.last_number += 1;
+        metrics.watches.inc();
+        Ok(Place { streams: self.clone(), number: list.last_number, stalled_since: None, metrics: Arc::clone(metrics) })
+    }
+
+    /// `None` without a stream.
+    pub fn status(&self) -> Option<Watches> {
+        let list = self.0.lock();
+        let mut stalls: Vec<&Stall> = list.stalled.values().collect();
+        stalls.sort();
+        let shown =
+            |(since, reason): &Stall| StalledWatch { seconds: since.elapsed().as_secs(), reason: reason.clone() };
+        let stalled = stalls.into_iter().take(MAX_SHOWN).map(shown).collect();
+        (list.open > 0).then_some(Watches { streams: list.open as u64, stalled })
+    }
+}
+
+impl Place {
+    /// Notes why the watch stands still, or that it goes on.
+    pub(super) fn note(&mut self, stall: Option<String>) {
+        if stall.is_none() && self.stalled_since.is_none() {
+            return;
+        }
+        self.stalled_since = stall.is_some().then(|| self.stalled_since.unwrap_or_else(Instant::now));
+        let stalled = &mut self.streams.0.lock().stalled;
+        match self.stalled_since.zip(stall) {
+            Some(stall) => stalled.insert(self.number, stall),
+            None => stalled.remove(&self.number),
+        };
+        self.metrics.stalled_watches.set(stalled.len() as i64);
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.note(None);
+        self.streams.0.lock().open -= 1;
+        self.metrics.watches.dec();
+    }
+}

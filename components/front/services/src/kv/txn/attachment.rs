@@ -1,0 +1,147 @@
+//! A store's layer of transactions, with its client, its gate and its tasks.
+
+use std::sync::{Arc, OnceLock};
+
+use layer::{Call, Executor, Host, Links};
+use mvcc::{Answer, LockBounds, Mvcc, Request, TaskQueue};
+use observe::metrics::txn::TxnMetrics;
+use parking_lot::Mutex;
+use slog::Logger;
+use store::{LayerHandle, MemoryBudget, StoreHandle};
+use txn::{Gate, GcConfig, Oracle, Refusal, Tasks};
+use types::{Instant, RequestError, Responder, StoreId};
+
+use super::links::store_host;
+use crate::config::{RangeDeletes, TxnConfig};
+use crate::kv::streams::Streams;
+
+/// What a store's transactions need from their process.
+pub struct TxnDependencies {
+    /// Runs the tasks. Its clock must be the store's.
+    pub executor: Arc<dyn Executor>,
+    /// The way to the other stores.
+    pub links: Arc<dyn Links<Mvcc>>,
+    /// The source of timestamps and safe points.
+    pub oracle: Arc<dyn Oracle>,
+    /// The layer's metrics.
+    pub metrics: TxnMetrics,
+    /// The layer's memory for locks.
+    pub lock_bounds: LockBounds,
+    /// The settings of the entrance.
+    pub config: TxnConfig,
+}
+
+/// The transactions of one store; cheap to clone.
+#[derive(Clone)]
+pub struct Transactions(Arc<Parts>);
+
+struct Parts {
+    store: StoreId,
+    layer: LayerHandle<Mvcc>,
+    client: txn::Client,
+    gate: Gate,
+    config: TxnConfig,
+    streams: Streams,
+    /// What the tasks take when they start.
+    unstarted: Mutex<Option<(Mvcc, TaskQueue)>>,
+    tasks: OnceLock<(GcConfig, Tasks)>,
+}
+
+/// A call with all that the layer needs for it.
+pub(super) struct Submission {
+    /// Its deadline is set.
+    pub(super) call: Call<Request>,
+    pub(super) budget: Option<Arc<dyn MemoryBudget>>,
+    pub(super) responder: Responder<Result<Answer, RequestError>>,
+}
+
+impl Transactions {
+    /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
+    pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
+        let (mvcc, queue) = Mvcc::with_bounds(dependencies.metrics, dependencies.lock_bounds);
+        mvcc.set_keeps_range_deletes(dependencies.config.range_deletes == RangeDeletes::Versions);
+        let layer = store.attach_layer(mvcc.clone());
+        let host = store_host(store, &layer, dependencies.links, dependencies.executor);
+        let client = txn::Client::new(host, dependencies.oracle);
+        Self(Arc::new(Parts {
+            store: store.ident().store,
+            layer,
+            gate: Gate::new(&client),
+            client,
+            config: dependencies.config,
+            streams: Streams::default(),
+            unstarted: Mutex::new(Some((mvcc, queue))),
+            tasks: OnceLock::new(),
+        }))
+    }
+
+    /// Starts the store's tasks: the layer's queue, safe points, resolve-locks and GC passes. Call it when the
+    /// cluster's kind is txn. A second call does nothing.
+    pub fn start(&self, config: GcConfig, logger: &Logger) {
+        let Parts { store, client, unstarted, tasks, .. } = &*self.0;
+        let Some((mvcc, queue)) = unstarted.lock().take() else { return };
+        tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, queue, config, logger)));
+    }
+
+    /// The store's tasks and their settings, once they have started.
+    pub fn tasks(&self) -> Option<&(GcConfig, Tasks)> {
+        self.0.tasks.get()
+    }
+
+    /// The store's layer.
+    pub fn layer(&self) -> &LayerHandle<Mvcc> {
+        &self.0.layer
+    }
+
+    /// The settings of the entrance.
+    pub(in crate::kv) fn config(&self) -> TxnConfig {
+        self.0.config
+    }
+
+    /// The streams of watches whose readers use the store's client.
+    pub fn streams(&self) -> &Streams {
+        &self.0.streams
+    }
+
+    /// The store's own client.
+    pub fn client(&self) -> &txn::Client {
+        &self.0.client
+    }
+
+    /// A view of the cluster like that of the store's own client, with another way to the other stores.
+    pub fn host_with(&self, store: &StoreHandle, others: Arc<dyn Links<Mvcc>>) -> Host<Mvcc> {
+        store_host(store, &self.0.layer, others, Arc::clone(self.0.client.host().executor()))
+    }
+
+    /// Hands a call to the layer, when the oracle has passed its timestamps (T11, T12).
+    pub(super) fn submit(&self, submission: Submission) {
+        if self.0.gate.admits(&submission.call.request) {
+            self.0.serve(submission);
+        } else {
+            self.0.client.host().spawn(Arc::clone(&self.0).submit_later(submission));
+        }
+    }
+}
+
+impl Parts {
+    async fn submit_later(self: Arc<Self>, submission: Submission) {
+        match self.gate.admit(&submission.call.request, submission.deadline()).await {
+            Ok(()) => self.serve(submission),
+            Err(Refusal::Oracle(error)) => submission.responder.respond(Err(error)),
+            Err(future) => submission.responder.respond(Err(RequestError::Invalid { reason: future.to_string() })),
+        }
+    }
+
+    fn serve(&self, submission: Submission) {
+        let deadline = submission.deadline();
+        let Submission { call, budget, responder } = submission;
+        let responder = self.gate.hold(&call.request, deadline, responder);
+        self.layer.call_within(call, budget, responder);
+    }
+}
+
+impl Submission {
+    pub(super) fn deadline(&self) -> Instant {
+        self.call.deadline.unwrap_or(Instant::ORIGIN)
+    }
+}

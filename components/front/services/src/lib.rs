@@ -1,0 +1,39 @@
+//! The path of a request through a server: the gRPC services of a store and of the coordinator, and the etcd port.
+//!
+//! The crate `server` puts these parts together, and is not optimised in the profile `dev`. A generic or `async`
+//! function is compiled in its caller's crate. So `server` reaches the path of a request only by plain functions.
+//!
+//! Invariants:
+//! - Invalid data from the network cause an error, never a crash.
+//! - Everything that waits for a client or for the store has a bound.
+//! - The store's own threads never wait for this crate.
+//!
+//! This crate must never decide what a region does. It sends requests to a store's handle and turns the answers into
+//! messages.
+//!
+//! # The parts
+//!
+//! A module imports only from the modules above it in this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`config`] | the settings of the services |
+//! | [`port`] | serves routes at a port |
+//! | [`health`], [`read_only`] | gRPC's health check; the rights of a read-only certificate |
+//! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
+//! | [`notices`] | the stream of a watch of raw keys |
+//! | [`pd`] | the coordinator's gRPC services |
+//! | [`http`] | the guard and the errors of all HTTP paths |
+//! | [`etcd`] | the etcd port: gRPC and the JSON gateway |
+
+#[cfg(feature = "jemalloc")]
+mod allocator;
+pub mod config;
+pub mod etcd;
+pub mod health;
+pub mod http;
+pub mod kv;
+pub mod notices;
+pub mod pd;
+pub mod port;
+pub mod read_only;

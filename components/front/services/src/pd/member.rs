@@ -1,0 +1,139 @@
+//! The members of the coordinator, as clients know them.
+
+use std::num::NonZeroU64;
+
+use proto::{etcdserverpb, pdpb};
+use types::StoreId;
+
+use super::relay::Relay;
+
+/// A member of a hosted coordinator has this name, followed by the id of its store.
+pub const NAME_PREFIX: &str = "store-";
+
+/// What is wrong with the description of a member.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MemberError {
+    /// Clients of etcd's protocol leave members without a name out.
+    #[error("the coordinator's member has no name: give it one")]
+    NoName,
+    /// Clients dial the URL as it stands.
+    #[error("client URL {url:?} of the coordinator must be http://host:port or https://host:port")]
+    ClientUrl {
+        /// What was given.
+        url: String,
+    },
+}
+
+/// A member of the coordinator, as clients are told of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    id: NonZeroU64,
+    name: String,
+    client_url: String,
+}
+
+impl Member {
+    /// A member. Clients take the id 0 for "no leader", and dial `client_url`, which is `http://host:port`.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub fn new(id: NonZeroU64, name: &str, client_url: &str) -> Result<Self, MemberError> {
+        if name.is_empty() {
+            return Err(MemberError::NoName);
+        }
+        let address = client_url.strip_prefix("http://").or_else(|| client_url.strip_prefix("https://"));
+        let port = address.and_then(|address| address.rsplit_once(':'));
+        let is_fine =
+            port.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0));
+        if !is_fine {
+            return Err(MemberError::ClientUrl { url: client_url.to_owned() });
+        }
+        Ok(Self { id, name: name.to_owned(), client_url: client_url.to_owned() })
+    }
+
+    /// Its id.
+    pub fn id(&self) -> u64 {
+        self.id.get()
+    }
+
+    /// The member in the protocol of PD.
+    pub fn to_pd(&self) -> pdpb::Member {
+        pdpb::Member {
+            name: self.name.clone(),
+            member_id: self.id(),
+            peer_urls: vec![self.client_url.clone()],
+            client_urls: vec![self.client_url.clone()],
+            binary_version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..pdpb::Member::default()
+        }
+    }
+
+    pub(crate) fn to_etcd(&self) -> etcdserverpb::Member {
+        etcdserverpb::Member {
+            id: self.id(),
+            name: self.name.clone(),
+            peer_ur_ls: vec![self.client_url.clone()],
+            client_ur_ls: vec![self.client_url.clone()],
+            is_learner: false,
+        }
+    }
+}
+
+/// All members of the coordinator.
+pub struct Members {
+    /// The member that leads.
+    pub leader: Member,
+    pub(crate) followers: Vec<Member>,
+    /// The URLs of the seeds.
+    seeds: Vec<String>,
+}
+
+impl Members {
+    pub(crate) fn alone(leader: Member) -> Self {
+        Self { leader, followers: Vec::new(), seeds: Vec::new() }
+    }
+
+    /// The voters of the system region, with this store as their leader.
+    pub(crate) fn of_store(Relay { hosted, security, seeds, .. }: &Relay) -> Option<Self> {
+        let url = |address: &str| format!("{}://{address}", if security.is_encrypted() { "https" } else { "http" });
+        let member = |store: StoreId| {
+            Member::new(NonZeroU64::new(store.0)?, &format!("{NAME_PREFIX}{store}"), &url(&hosted.address_of(store)?))
+                .ok()
+        };
+        let own = hosted.ident()?.store;
+        let membership = hosted.membership_list()?;
+        let followers = membership.voters().filter(|voter| *voter != own).filter_map(member).collect();
+        Some(Self { leader: member(own)?, followers, seeds: seeds.iter().map(|seed| url(seed)).collect() })
+    }
+
+    /// The leader first.
+    pub fn all(&self) -> impl Iterator<Item = &Member> {
+        std::iter::once(&self.leader).chain(&self.followers)
+    }
+
+    /// Clients forget their first addresses, and keep only these. With the seeds they find a cluster whose voters have
+    /// all changed (C9).
+    pub(crate) fn to_pd(&self) -> Vec<pdpb::Member> {
+        let mut members: Vec<_> = self.all().map(Member::to_pd).collect();
+        let others = self.seeds.iter().filter(|seed| self.all().all(|member| member.client_url != **seed));
+        members[0].client_urls.extend(others.cloned());
+        members
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_has_a_name_and_a_url_that_can_be_dialled() {
+        let member = |name, url| Member::new(NonZeroU64::MIN, name, url).map(drop);
+        for url in ["http://127.0.0.1:2379", "https://pd-1.example:2379", "http://[::1]:1"] {
+            assert_eq!(member("pd", url), Ok(()));
+        }
+        for url in ["127.0.0.1:2379", "http://host", "http://:2379", "http://host:0", "http://host:port", ""] {
+            assert_eq!(member("pd", url), Err(MemberError::ClientUrl { url: url.to_owned() }));
+        }
+        assert_eq!(member("", "http://127.0.0.1:2379"), Err(MemberError::NoName));
+    }
+}

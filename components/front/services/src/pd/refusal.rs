@@ -1,0 +1,125 @@
+//! How an error of the coordinator is answered.
+//!
+//! An error in the header is final for the request: clients hand it to their callers. A failed call makes them look for
+//! another member and try again. So what may succeed elsewhere or later fails the call, and the rest is in the header.
+
+use axum::Json;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use coordinator::api::errors::{ErrorClass, classify, header_type};
+use metadata::CoordinatorError;
+use proto::convert::ConvertError;
+use proto::pdpb;
+use proto::pdpb::ErrorType;
+use tonic::{Code, Status};
+
+/// Why a call has no proper answer.
+#[derive(Clone, Debug)]
+pub(super) enum Refusal {
+    /// Said in the answer's header.
+    Header(pdpb::Error),
+    /// The call fails.
+    Call(Status),
+}
+
+impl Refusal {
+    pub(super) fn header(kind: ErrorType, message: impl ToString) -> Self {
+        Self::Header(pdpb::Error { r#type: kind.into(), message: message.to_string() })
+    }
+
+    /// A field of the request is missing or makes no sense.
+    pub(super) fn invalid(message: impl ToString) -> Self {
+        Self::header(ErrorType::InvalidValue, message)
+    }
+}
+
+impl From<CoordinatorError> for Refusal {
+    fn from(error: CoordinatorError) -> Self {
+        match header_type(&error) {
+            Some(kind) => Self::header(kind, with_code(&error)),
+            None => Self::Call(status(&error)),
+        }
+    }
+}
+
+impl From<ConvertError> for Refusal {
+    fn from(error: ConvertError) -> Self {
+        Self::invalid(error)
+    }
+}
+
+/// The message, and the code under which the manual has the remedy.
+fn with_code(error: &CoordinatorError) -> String {
+    format!("{error} ({})", error.code())
+}
+
+/// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
+pub fn failure(request: &HeaderMap, status: &Status) -> Response {
+    if request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return status.clone().into_http();
+    }
+    (http_status(status), Json(status.message())).into_response()
+}
+
+pub(crate) fn http_status(status: &Status) -> StatusCode {
+    match status.code() {
+        Code::NotFound | Code::Unimplemented => StatusCode::NOT_FOUND,
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::OutOfRange => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::FailedPrecondition => StatusCode::CONFLICT,
+        Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// An error as the end of a call, for services whose answers have no header and for streams that cannot go on.
+pub(crate) fn status(error: &CoordinatorError) -> Status {
+    let code = match classify(error).0 {
+        ErrorClass::Unavailable => Code::Unavailable,
+        ErrorClass::ResourceExhausted => Code::ResourceExhausted,
+        ErrorClass::Internal => Code::Internal,
+        ErrorClass::NotFound => Code::NotFound,
+        ErrorClass::InvalidArgument => Code::InvalidArgument,
+        ErrorClass::FailedPrecondition => Code::FailedPrecondition,
+    };
+    Status::new(code, with_code(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    /// Clients look for these very words in a failed call.
+    #[test]
+    fn not_leading_is_unavailable_and_says_so() {
+        match Refusal::from(CoordinatorError::NotLeader) {
+            Refusal::Call(status) => {
+                assert_eq!(status.code(), Code::Unavailable);
+                assert!(status.message().contains("not leader"), "{status}");
+            }
+            Refusal::Header(error) => panic!("{error:?}"),
+        }
+    }
+
+    #[test]
+    fn what_may_go_well_later_fails_the_call() {
+        let retryable = [CoordinatorError::NotLeader, CoordinatorError::Busy { queue: "a test" }];
+        for error in retryable {
+            assert!(error.is_retryable() && matches!(Refusal::from(error), Refusal::Call(_)));
+        }
+    }
+
+    #[test]
+    fn no_error_is_called_ok() {
+        let errors = [CoordinatorError::AlreadyBootstrapped, CoordinatorError::RangeNotCovered];
+        for error in errors {
+            match Refusal::from(error) {
+                Refusal::Header(error) => assert_ne!(error.r#type(), ErrorType::Ok),
+                Refusal::Call(status) => panic!("{status}"),
+            }
+        }
+    }
+}
