@@ -28,24 +28,30 @@ CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 8a7b3ace
 
-.PHONY: help run dashboards build test s3 clients page picture chaos balance kubernetes patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test deb clean setup
+.PHONY: help run dashboards build test test-all s3 clients page picture chaos balance kubernetes patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
 
-# Builds one executable and prints its path.
-executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
-  | sed -nE 's/.*"executable":"([^"]+)".*/\1/p' | tail -n 1
+# Builds what the flags in $(2) select, and prints the path of the executable $(1).
+executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
+  | sed -nE 's,.*"executable":"([^"]+/$(1))".*,\1,p'
 # The program needs neither the simulator nor what embedded stores have between processes.
-ONLY_PROGRAM := --bin raftyard --no-default-features --features cli
-PROGRAM = program=$$($(call executable,$(ONLY_PROGRAM)))
+ONLY_PROGRAM := --package raftyard --bin raftyard --no-default-features --features cli
+# With an example, Cargo counts the dev-dependencies. So the program's crates have the features of the tests, and
+# `make test` does not build them again.
+PROGRAM = program=$$($(call executable,raftyard,$(ONLY_PROGRAM) --package raftyard-features --package raftyard-tools --example run-tests))
 RELEASE_PROGRAM = program=$(if $(BUILT),"$(BUILT)",$$(PGO=$(PGO) scripts/release $(CARGO_FLAGS) $(FEATURES) $(ONLY_PROGRAM) --features s3))
 ARCHIVE = $(RELEASE_PROGRAM); archive=$$(scripts/archive "$$program" "$(DIST_DIR)")
 # Tools and tests select the whole workspace. Their crates then have the same features, and are built once.
-SIMULATOR = simulator=$$($(call executable,--workspace --example raftyard-sim)); "$$simulator"
-RUNNER = runner=$$($(call executable,--workspace --example run-tests)); "$$runner"
-SYSTEM_TESTS = $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test system -- --nocapture --test-threads 1
+SIMULATOR = simulator=$$($(call executable,raftyard-sim,--workspace --example raftyard-sim)); "$$simulator"
+RUNNER = runner=$$($(call executable,run-tests,--workspace --example run-tests))
+BUILD = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --lib --bins --tests --examples --bench '*'
+# Runs the tests with one of these parts in their names, or of those in ARGS: one after the other, the ignored ones too.
+# $(2) is a command that starts the runner.
+long_tests = $(RUNNER); $(2) "$$runner" --long --show-output $(filter --%,$(ARGS)) $(or $(filter-out --%,$(ARGS)),$(1)) \
+  -- $(CARGO_FLAGS) $(FEATURES) --workspace
 
 help: ## show this list
 	@echo 'usage: make TARGET [ARGS="…"]'
-	@sed -nE 's/^([a-z-]+):[^#]*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
+	@sed -nE 's/^([a-z0-9-]+):[^#]*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 
 run: LOAD := --load 100000
 run: ARGS ?= --api txn
@@ -58,7 +64,7 @@ dashboards: setup ## start a playground under load and a Prometheus that watches
 	@$(PROGRAM); exec etc/prometheus/playground.sh "$$program" playground $(ARGS)
 
 build: setup ## build all code: program, tests, examples and benches; target/cargo-timings shows where the time went
-	$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --lib --bins --tests --examples --bench '*' --timings
+	$(BUILD) --timings
 
 # The crate `features` keeps the features of the whole workspace, so one crate's tests need no other build.
 PACKAGE = $(shell sed -n 's/^name = "\(raftyard.*\)"/\1/p' components/*/$(CRATE)/Cargo.toml 2>/dev/null | head -n 1)
@@ -71,8 +77,11 @@ ifneq ($(filter-out engine_rocks embed server raftyard,$(CRATE)),)
 test: export ROCKSDB := none
 endif
 
-test: setup ## run all tests, or those of CRATE=region; ARGS has parts of tests' names, --show-output, --list or --no-run
-	@$(RUNNER) $(ARGS) -- $(CARGO_FLAGS) $(FEATURES) $(if $(CRATE),$(SELECTION),--workspace)
+test: $(if $(CRATE),setup,build) ## run the tests that CI runs, or those of CRATE=region; ARGS has parts of tests' names, --show-output, --list or --no-run
+	@$(RUNNER); "$$runner" $(ARGS) -- $(CARGO_FLAGS) $(FEATURES) $(if $(CRATE),$(SELECTION),--workspace)
+
+test-all: ## run all suites, or those in PARTS="chaos upgrade", go on after a failure, and print one table; takes hours, as root
+	@scripts/test-all $(PARTS)
 
 s3: setup ## lint and test the folders in S3, against a server on loopback; only builds for production have them
 	$(CARGO) clippy $(CARGO_FLAGS) --package raftyard-folders --features s3 --all-targets -- -D warnings
@@ -83,7 +92,7 @@ unless = $(shell $(1) >/dev/null 2>&1 || echo $(2))
 clients: export WANTED = curl $(call unless,python3 -m pip --version,python3-pip) $(call unless,go version,golang-go) \
   $(call unless,javac -version,default-jdk-headless) $(call unless,mvn --version,maven)
 clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java and Rust; skips none
-	RAFTYARD_NO_SKIP=1 $(SYSTEM_TESTS) --include-ignored clients_page:: $(ARGS)
+	@$(call long_tests,system::clients_page::,RAFTYARD_NO_SKIP=1)
 
 page picture: export WANTED := $(if $(CHROMIUM),,chromium) $(if $(shell command -v node),,nodejs)
 page: setup ## test the status page in Chromium, or in the browser at CHROMIUM; leaves pictures in target/page
@@ -94,43 +103,38 @@ picture: setup ## make the README's picture of the status page anew, from twelve
 	@$(PROGRAM); mkdir -p target; RAFTYARD="$$program" node tests/page/picture.mjs target/status-page.png
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
+# Stores come and go, and the other tests with a seed or a large load run once.
+BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: overload:: recovery::) regions_split_and_move \
+  while_stores_are_killed a_transaction_of_100_mb $(addprefix library::,recovery:: backups:: log_backups::) thirty_members
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
 chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh seeds; CHAOS_SEED and CHAOS_NETWORK choose what exactly
-	$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example leader
-	CHAOS_MINUTES=$(if $(CHAOS_NETWORK),$(MINUTES),$$(( $(MINUTES) - $(MINUTES) / 3 ))) $(SYSTEM_TESTS) chaos:: $(ARGS)
-	@# Then stores come and go, and the other tests with a seed or a large load run once; a network is a wish for the test above.
-	$(if $(CHAOS_NETWORK),,$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example member --example bank; \
-	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: hosted:: backups:: embedding:: bank:: regions_split_and_move while_stores_are_killed \
-	    a_transaction_of_100_mb overload:: $(ARGS))
-	$(if $(CHAOS_NETWORK),,$(SYSTEM_TESTS) --ignored recovery::)
-	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- --ignored thirty_members recovery::)
-	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- backups::)
+	@$(call long_tests,system::chaos:: $(if $(CHAOS_NETWORK),,$(BESIDE_CHAOS)),CHAOS_MINUTES=$(MINUTES))
 
 balance: setup ## watch clusters of real processes balance themselves with default settings, for about 20 minutes; ARGS goes to the tests
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
-	BALANCE_IN_FULL=1 $(SYSTEM_TESTS) balance:: $(ARGS)
+	@$(call long_tests,system::balance::,BALANCE_IN_FULL=1)
 
-kubernetes: setup ## run kube-apiserver on the etcd port under faults, and its storage tests; ARGS=apiservers or ARGS=storage for one part
+kubernetes: setup ## run kube-apiserver on the etcd port under faults, and its storage tests; ARGS=kubernetes::apiservers or ARGS=kubernetes::storage for one part
 	@command -v go >/dev/null || { echo 'make kubernetes builds the tests of Kubernetes: install Go 1.26 or newer'; exit 1; }
-	apiserver=$$(scripts/kube-apiserver); KUBE_APISERVER=$$apiserver $(SYSTEM_TESTS) --ignored etcd::kubernetes::$(ARGS)
+	@apiserver=$$(scripts/kube-apiserver); $(call long_tests,system::etcd::kubernetes::,KUBE_APISERVER="$$apiserver")
 
 patroni: export WANTED := patroni $(if $(shell command -v dpkg-query),python3-etcd) $(if $(wildcard /usr/lib/postgresql/*/bin/initdb)$(shell command -v initdb),,postgresql)
 patroni: setup ## let Patroni fail a PostgreSQL over on the etcd port, while servers are killed
-	$(SYSTEM_TESTS) --ignored etcd::patroni::
+	@$(call long_tests,system::etcd::patroni::)
 
 upgrade: FROM ?= $(LAST_RELEASE)
 upgrade: setup ## upgrade a cluster of the last release, or of the commit FROM, process by process under load; builds that version first
-	released=$$(scripts/released $(FROM) $(FEATURES)); \
+	@released=$$(scripts/released $(FROM) $(FEATURES)); \
 	if grep -q "message Absorb" target/released/$(FROM)/proto/raftyard/log.proto; then export RAFTYARD_RELEASED_MERGES=1; fi; \
-	RAFTYARD_RELEASED=$$released $(SYSTEM_TESTS) a_released_version $(ARGS)
+	$(call long_tests,::a_released_version,RAFTYARD_RELEASED="$$released")
 
 power-cuts: CUTS ?= 100
 power-cuts: setup ## cut the power of a cluster's disk CUTS=100 times, and see that all stores start with all data; as root
 	@[ "$$(id -u)" = 0 ] || { echo 'make power-cuts mounts file systems: run it as root'; exit 1; }
 	@command -v mkfs.xfs >/dev/null || apt-get -o DPkg::Lock::Timeout=120 -qq install -y --no-install-recommends xfsprogs
 	@# In a mount namespace of its own: however the test ends, the kernel takes the mounts and their devices back.
-	unshare --mount env POWER_CUTS=$(CUTS) $(SYSTEM_TESTS) power_cuts:: $(ARGS)
+	@$(call long_tests,system::power_cuts::,POWER_CUTS=$(CUTS) unshare --mount)
 
 protocol: GENERATOR = $(CARGO_FLAGS) --package raftyard-proto-generator --features generator --example proto-generator
 protocol: setup ## generate the code of proto/*.proto anew, after a change there
@@ -149,16 +153,21 @@ sim-soak: SEED ?= $(shell date +%s)
 sim-soak: setup ## run simulated clusters under every profile for MINUTES=10, JOBS=2 at a time, from SEED on (now)
 	@$(SIMULATOR) --minutes $(MINUTES) --jobs $(JOBS) --seed $(SEED) --profile all $(ARGS)
 
+hunts: HUNTS := components/testing/sim/tests/hunts.txt
 hunts: setup ## choose anew the seeds that find the planted bugs, after a change of the order of events
-	@$(SIMULATOR) --hunts components/testing/sim/tests/hunts.txt --jobs $$(nproc)
+	@$(SIMULATOR) --hunts "$(HUNTS)" --jobs $$(nproc)
 
-lint: setup ## check formatting and lints; changes nothing
+lint: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
+lint: setup ## check formatting and lints, in the build of the tests; changes nothing
 	cargo fmt --all --check
-	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets -- -D warnings
+	@clippy-driver --version >/dev/null || { echo 'clippy is missing: rustup component add clippy'; exit 1; }
+	$(BUILD)
+	@# Cargo keeps the warnings of each crate, and repeats them.
+	@messages=$$($(BUILD) --quiet --message-format json); \
+	! grep -q '"reason":"compiler-message"' <<<"$$messages" || { echo 'make lint fails for the warnings above'; exit 1; }
 
 verify: lint s3 ## the same, and check S3, documentation, layers and dependencies
-	@# With an example, the dependencies have the features of the tests, and clippy has checked them already.
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --example run-tests --no-deps --document-private-items
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --no-deps --document-private-items
 	$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test tools
 	@if ! command -v cargo-deny >/dev/null; then \
 	  echo 'skipped: cargo-deny is not installed (cargo install --locked cargo-deny)'; \
@@ -173,17 +182,17 @@ fix: setup ## format, and repair what clippy can repair
 	cargo fmt --all
 
 bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_BEFORE (empty for none); ARGS goes to the benches
-	@# The bench belongs to the package of the program, which the profile leaves unoptimised.
 	@$(if $(filter --list,$(ARGS)),,export RAFTYARD_BENCH_BEFORE=$${RAFTYARD_BENCH_BEFORE-$$(scripts/released $(LAST_RELEASE) $(FEATURES) \
 	  || echo 'the bench goes on without the last release' >&2)};) \
-	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --config profile.dev.package.raftyard.opt-level=2 --workspace --bench '*' -- $(ARGS)
+	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile measure --workspace --bench '*' -- $(ARGS)
 
 # For `.ci/run`, with ARGS=--check or ARGS=--record. The bench is that of `make build`, so nothing is built again.
 counts: export WANTED := valgrind
 counts: setup
 	@case $$(scripts/rocksdb) in *-conda/lib) rocksdb=conda-forge;; *-compiled/lib) rocksdb=compiled;; *) rocksdb=other;; esac; \
-	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $(ALLOCATOR)" \
-	  $(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --workspace --bench '*' -- instructions $(ARGS)
+	origin=$(if $(FEATURES),$$([ ! -d "$${CARGO_TARGET_DIR:-target}/jemalloc" ] || echo "Debian's ")); \
+	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $${origin}$(ALLOCATOR)" \
+	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench instructions $(ARGS)
 
 release dist dist-test deb: RELEASE := yes
 # Such a program must run on other machines.
@@ -201,6 +210,9 @@ dist-test: $(if $(BUILT),,setup) ## make that archive, and follow docs/install.m
 	@WANTED=debootstrap scripts/setup
 	@$(ARCHIVE); tests/dist.sh "$$archive"
 
+install-test: setup ## install the program and embed the library as docs/install.md tells, each from an empty directory
+	PROFILE=dev tests/install.sh $(or $(ARGS),rocksdb path git embed)
+
 deb: DEB_DIR ?= target
 deb: $(if $(BUILT),,setup) ## make a Debian package of the program for production in DEB_DIR=target
 	@$(RELEASE_PROGRAM); etc/debian/build "$$program" $(DEB_DIR)
@@ -208,8 +220,9 @@ deb: $(if $(BUILT),,setup) ## make a Debian package of the program for productio
 clean: ## remove everything that was built, RocksDB included
 	cargo clean
 
+# Debian's jemalloc only shortens a first build.
 setup:
-	@scripts/setup
+	@OPTIONAL=$(if $(FEATURES),$(if $(RELEASE)$(wildcard $(or $(CARGO_TARGET_DIR),target)/debug),,libjemalloc-dev)) scripts/setup
 	@[ "$${ROCKSDB:-}" = none ] || scripts/rocksdb --tell >/dev/null
 	@[ -d "$${CARGO_TARGET_DIR:-target}/$(if $(RELEASE),release,debug)" ] || \
-	  echo 'Rust: a first build; on two cores the program takes about 8 minutes, the tests 9 more, and a release longer' >&2
+	  echo 'Rust: a first build; on two cores the program takes about 6 minutes, the tests 5 more, and a release longer' >&2

@@ -196,17 +196,16 @@ fn a_store_that_fails_tells_its_program() {
 }
 
 #[test]
-#[ignore = "a_failure_without_a_logger_is_on_standard_error runs it, as a program of its own"]
-fn fails_without_a_logger() {
-    let data = tempfile::tempdir().unwrap();
-    let store = Store::open(lone(data.path())).unwrap();
-    lose_disk(&store, data.path());
-}
-
-#[test]
 fn a_failure_without_a_logger_is_on_standard_error() {
+    const IN_CHILD: &str = "FAIL_WITHOUT_A_LOGGER";
+    if std::env::var_os(IN_CHILD).is_some() {
+        let data = tempfile::tempdir().unwrap();
+        lose_disk(&Store::open(lone(data.path())).unwrap(), data.path());
+        return;
+    }
     let mut program = Command::new(std::env::current_exe().unwrap());
-    let output = program.args(["--exact", "public_api::fails_without_a_logger", "--ignored"]).output().unwrap();
+    program.args(["--exact", "public_api::a_failure_without_a_logger_is_on_standard_error"]);
+    let output = program.env(IN_CHILD, "1").output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     let line = said.lines().find(|line| line.starts_with("raftyard: [FATAL]"));
     assert!(line.is_some_and(|line| line.contains("RY-ENGINE-001")), "{said}");

@@ -8,16 +8,12 @@ use super::plan;
 use crate::client_go::program::Program;
 use crate::support::foreign;
 use crate::support::process::DIFFERS;
-use crate::support::settings::is_skipped;
 
 /// The program's keys are `key/0` and so on.
 const KEYS: u64 = 8;
 
 /// `None` if the rounds are skipped.
 pub fn program() -> Option<Program> {
-    if is_skipped() {
-        return None;
-    }
     Program::build_and_test("./etcd", "client_go_etcd")
 }
 

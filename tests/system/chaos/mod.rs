@@ -51,7 +51,7 @@ use crate::support::history;
 use crate::support::ledger::Ledger;
 use crate::support::load::Load;
 use crate::support::process::Process;
-use crate::support::settings::{is_skipped, minutes, seed};
+use crate::support::settings::{minutes, seed};
 use crate::support::timestamps::Timestamps;
 use crate::support::wait::until;
 use crate::support::{ClusterShape, run_within};
@@ -70,10 +70,8 @@ fn behind_proxies() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn in_namespaces() {
-    if is_skipped() {
-        return;
-    }
     on_own_thread(|| rounds("namespaces", || Ok(Box::new(Namespaces::enter(STORES)?)), round));
 }
 
@@ -84,10 +82,8 @@ fn transactions_behind_proxies() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn transactions_in_namespaces() {
-    if is_skipped() {
-        return;
-    }
     let Some(program) = Program::build() else { return };
     on_own_thread(move || {
         let round = async |seed, network| transactions::round(&program, seed, network).await;
@@ -96,12 +92,14 @@ fn transactions_in_namespaces() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn etcd_behind_proxies() {
     let Some(program) = etcd::program() else { return };
     rounds("proxies", proxies, async |seed, network| etcd::round(&program, seed, network).await);
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn etcd_in_namespaces() {
     let Some(program) = etcd::program() else { return };
     on_own_thread(move || {
@@ -128,14 +126,17 @@ fn on_own_thread(test: impl FnOnce() + Send + 'static) {
 /// For how long a test in this network may begin rounds. `None` if another network is wanted.
 fn share_of_time(network: &str) -> Option<Duration> {
     // Raw requests, transactions and etcd's client run in each network. The log backup and the election run only behind
-    // proxies.
-    let tests = match env::var("CHAOS_NETWORK").ok().as_deref() {
-        None => 8,
-        Some(only) if only != network => return None,
+    // proxies. Unless a network is named, the exchange of stores takes four more shares.
+    let shares = match env::var("CHAOS_NETWORK").ok().as_deref() {
+        None => 12,
+        Some(only) if only != network => {
+            println!("skipped: CHAOS_NETWORK asks for {only}");
+            return None;
+        }
         Some("proxies") => 5,
         Some(_) => 3,
     };
-    Some(Duration::from_secs(minutes() * 60 / tests))
+    Some(Duration::from_secs(minutes() * 60 / shares))
 }
 
 /// One round, or as many as begin before the time that was asked for is over, each in a fresh network.

@@ -15,7 +15,7 @@ use crate::support::lookups::Lookups;
 use crate::support::placement::Placement;
 use crate::support::process::{DIFFERS, Process};
 use crate::support::secured::Secured;
-use crate::support::settings::{is_skipped, seed};
+use crate::support::settings::seed;
 use crate::support::{Cluster, ClusterShape};
 
 /// How much the memory of a store may grow by a transaction of 100 MB, when its engines keep little.
@@ -51,10 +51,8 @@ fn timestamps_over_the_kill_of_the_coordinator() {
 
 /// Splits and moves in every way that clients and people have, under a load, over the kill of one of four stores.
 #[test]
+#[ignore = "make chaos runs it"]
 fn regions_split_and_move_over_the_kill_of_a_store() {
-    if is_skipped() {
-        return;
-    }
     let Some(program) = Program::build() else { return };
     support::run(async {
         // Operators go on with the next report of their region.
@@ -111,10 +109,8 @@ fn followers_serve_transactions() {
 
 /// No store holds a whole transaction in its memory.
 #[test]
+#[ignore = "make chaos runs it"]
 fn a_transaction_of_100_mb_commits_with_bounded_memory() {
-    if is_skipped() {
-        return;
-    }
     let Some(program) = Program::build() else { return };
     support::run(async {
         // The engines' memory has bounds of its own. Small ones leave the requests' memory to be seen.

@@ -14,7 +14,7 @@ use types::seed::Rng;
 
 use super::turns::{Fault, in_turn};
 use crate::support::load::Load;
-use crate::support::settings::{is_skipped, seed};
+use crate::support::settings::seed;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, foreign, history, run};
 use crate::{client_go, client_java};
@@ -39,10 +39,8 @@ fn under_both_faults(shape: &ClusterShape, load: impl AsyncFn(&mut Cluster, Faul
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn raw_requests_of_tikv_client() {
-    if is_skipped() {
-        return;
-    }
     under_both_faults(&ClusterShape::default(), async |cluster, fault| {
         let ours = cluster.raw_client_that_writes_once().await;
         let load = Load::start_on_moving_regions(&[cluster.tikv_client().await], 4, &ours);
@@ -56,10 +54,8 @@ fn raw_requests_of_tikv_client() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn transactions_of_tikv_client() {
-    if is_skipped() {
-        return;
-    }
     under_both_faults(&ClusterShape::default().transactional(), async |cluster, fault| {
         let (mut tellers, is_over) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
         for number in 0..3 {
@@ -141,19 +137,17 @@ fn loads_of_a_program(command: impl Fn(&[String], &str) -> Command) {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn both_loads_of_client_go() {
-    if !is_skipped()
-        && let Some(program) = client_go::program::Program::build()
-    {
+    if let Some(program) = client_go::program::Program::build() {
         loads_of_a_program(|endpoints, mode| program.command(endpoints, mode));
     }
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn both_loads_of_client_java() {
-    if !is_skipped()
-        && let Some(program) = client_java::program::Program::build()
-    {
+    if let Some(program) = client_java::program::Program::build() {
         loads_of_a_program(|endpoints, mode| program.command(endpoints, mode));
     }
 }

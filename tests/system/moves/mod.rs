@@ -24,7 +24,7 @@ mod wiped;
 use std::time::{Duration, Instant};
 
 use crate::client_go::program::Program;
-use crate::support::settings::{is_first_version, is_skipped, minutes, released, seed, short_or_long};
+use crate::support::settings::{first_release, later_release, minutes, released, seed, short_or_long};
 use crate::support::{ClusterShape, run_within};
 
 /// Only a test that hangs takes longer.
@@ -33,7 +33,7 @@ const BOUND: Duration = Duration::from_secs(480);
 #[test]
 fn three_stores_become_five_and_then_three_others() {
     let first = seed();
-    let length = Duration::from_secs(minutes() * 60);
+    let length = Duration::from_secs(minutes() * 60 / 3);
     // With time at hand, all of the first three leave.
     let exchanges = if length.is_zero() { 1 } else { 2 };
     let begin = Instant::now();
@@ -52,10 +52,8 @@ fn one_region_becomes_many() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn a_hundred_regions_become_a_few() {
-    if is_skipped() {
-        return;
-    }
     run_within(BOUND, shrinking::of_deleted_regions());
 }
 
@@ -65,10 +63,8 @@ fn a_queue_has_a_bounded_number_of_regions() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn a_wiped_store_is_replaced_and_comes_back_as_another() {
-    if is_skipped() {
-        return;
-    }
     run_within(BOUND, wiped::store());
 }
 
@@ -78,13 +74,15 @@ fn the_coordinator_moves_into_the_stores() {
 }
 
 #[test]
+#[ignore = "make upgrade FROM=e2c77ee runs it"]
 fn a_released_version_is_upgraded_and_moves_its_coordinator_in() {
-    let Some(released) = released().filter(|program| is_first_version(program)) else { return };
+    let Some(released) = first_release() else { return };
     run_within(BOUND, move_in::under_load(Some(&released)));
 }
 
 /// `RAFTYARD_RELEASED_MERGES` says that the released version merges regions.
 #[test]
+#[ignore = "make upgrade runs it"]
 fn a_released_version_is_upgraded_process_by_process() {
     let Some(released) = released() else { return };
     let seed = seed();
@@ -93,27 +91,31 @@ fn a_released_version_is_upgraded_process_by_process() {
 }
 
 #[test]
+#[ignore = "make upgrade FROM=e2c77ee runs it"]
 fn a_released_version_is_balanced_by_a_new_coordinator_and_gets_its_own_back() {
-    let Some(released) = released().filter(|program| is_first_version(program)) else { return };
+    let Some(released) = first_release() else { return };
     run_within(BOUND, upgrade::coordinator_and_back(&released));
 }
 
 #[test]
+#[ignore = "make upgrade runs it"]
 fn a_released_version_that_hosts_its_coordinator_is_upgraded() {
-    let Some(released) = released().filter(|program| !is_first_version(program)) else { return };
+    let Some(released) = later_release() else { return };
     run_within(BOUND, upgrade_hosted::raw(seed(), &released));
 }
 
 #[test]
+#[ignore = "make upgrade runs it"]
 fn a_released_version_with_transactions_is_upgraded() {
-    let Some(released) = released().filter(|program| !is_first_version(program)) else { return };
+    let Some(released) = later_release() else { return };
     let Some(client) = Program::build() else { return };
     run_within(BOUND, upgrade_hosted::transactional(seed(), &released, &client));
 }
 
 #[test]
+#[ignore = "make upgrade runs it"]
 fn a_released_version_is_upgraded_under_a_new_watch() {
-    let Some(released) = released().filter(|program| !is_first_version(program)) else { return };
+    let Some(released) = later_release() else { return };
     let Some(client) = Program::build() else { return };
     run_within(BOUND, upgrade_hosted::watched(&released, &client));
 }

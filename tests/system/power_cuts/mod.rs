@@ -2,7 +2,7 @@
 //! while, as the power's end at that moment would leave it. On each copy the cluster must start, and have every write
 //! that was acknowledged by then.
 //!
-//! `make power-cuts` runs this. It needs root, for mounts, and a file system that copies files at once (XFS,
+//! POWER_CUTS is not set. It needs root, for mounts, and a file system that copies files at once (XFS,
 //! `mkfs.xfs`).
 
 mod disk;
@@ -35,6 +35,7 @@ const COMPARED: u64 = 50;
 const BOUND: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "make power-cuts runs it"]
 fn a_power_cut_takes_nothing_that_was_acknowledged() {
     let Ok(cuts) = std::env::var("POWER_CUTS") else { return println!("skipped: `make power-cuts` runs this") };
     let cuts: usize = cuts.parse().unwrap_or_else(|error| panic!("POWER_CUTS is {cuts:?}: {error}"));

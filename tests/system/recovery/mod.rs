@@ -13,7 +13,7 @@ mod released;
 mod three_of_five;
 mod two_of_three;
 
-use crate::support::settings::{is_first_version, released};
+use crate::support::settings::first_release;
 use crate::support::{ClusterShape, run};
 
 #[test]
@@ -70,7 +70,8 @@ fn a_banned_disk_is_recovered_alone_and_backed_up() {
 }
 
 #[test]
+#[ignore = "make upgrade FROM=e2c77ee runs it"]
 fn a_released_version_stops_a_recovery_and_refuses_its_traces() {
-    let Some(program) = released().filter(|program| is_first_version(program)) else { return };
+    let Some(program) = first_release() else { return };
     run(released::is_upgraded_first(&program));
 }

@@ -20,14 +20,6 @@ pub fn is_long() -> bool {
     number("CHAOS_MINUTES").is_some()
 }
 
-/// For a test that only `make chaos` has the time for. Says so if the test is skipped.
-pub fn is_skipped() -> bool {
-    if !is_long() {
-        println!("skipped: `make chaos` runs this");
-    }
-    !is_long()
-}
-
 /// The first figure for `make test`, and the second one for `make chaos`.
 pub fn short_or_long<T>(short: T, long: T) -> T {
     if is_long() { long } else { short }
@@ -46,6 +38,25 @@ pub fn released() -> Option<PathBuf> {
         println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
     }
     released.map(PathBuf::from)
+}
+
+/// The released program, if it is of version 0.1.
+pub fn first_release() -> Option<PathBuf> {
+    release_if(is_first_version, "version 0.1")
+}
+
+/// The released program, if it is newer than version 0.1.
+pub fn later_release() -> Option<PathBuf> {
+    release_if(|program| !is_first_version(program), "version 0.2 or newer")
+}
+
+fn release_if(fits: fn(&Path) -> bool, wanted: &str) -> Option<PathBuf> {
+    let program = released()?;
+    if !fits(&program) {
+        println!("skipped: this test begins with {wanted}");
+        return None;
+    }
+    Some(program)
 }
 
 /// Whether a released program is of version 0.1, which has no hosted coordinator, schedulers, transactions, backups or

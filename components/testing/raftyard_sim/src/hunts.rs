@@ -63,8 +63,12 @@ fn seed_of(hunt: &Hunt, old: Option<u64>) -> Result<u64, Missed> {
     for seed in old.into_iter().chain(1..=MOST_SEEDS) {
         match hunt.run(seed..seed.saturating_add(1)) {
             Err(Missed::NotFound { .. }) => {}
-            Err(missed @ Missed::WrongReason { .. }) => wrong_reason = Some(missed),
-            outcome => return outcome.map(|found| found.seed),
+            Err(missed @ Missed::WrongReason { .. }) => {
+                hunt.run_without_bug(seed)?;
+                wrong_reason = Some(missed);
+            }
+            Err(missed) => return Err(missed),
+            Ok(_) => return hunt.run_without_bug(seed).map(|()| seed),
         }
     }
     Err(wrong_reason.unwrap_or(Missed::NotFound { bug: hunt.bug, seeds: 1..MOST_SEEDS + 1 }))

@@ -1,5 +1,5 @@
-//! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds; and the finding seed
-//! passes without it.
+//! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds. `make hunts`
+//! also checks that the finding seed passes without the bug.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,6 +13,9 @@ fn hunt(bug: &str) {
     let seeds = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hunts.txt")).unwrap();
     let first = hunt.seed_in(&seeds).expect("`make hunts` gives a new bug its seed");
     match hunt.run(first..first + SEEDS) {
+        Ok(found) if found.seed != first => {
+            println!("stale: seed {first} has lost its bug, and seed {} finds it: run `make hunts`", found.seed);
+        }
         Ok(found) => println!("{bug} was found by seed {}: {}", found.seed, found.what),
         Err(missed) => panic!("{missed}; `make hunts` looks for other seeds"),
     }

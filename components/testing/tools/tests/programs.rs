@@ -91,9 +91,35 @@ fn features(selection: &[&str]) -> BTreeSet<String> {
 fn the_crate_features_asks_for_all_features_of_the_workspace() {
     let (whole, alone) = (features(&["--workspace"]), features(&["--package", "raftyard-features"]));
     assert!(alone.len() > 100, "cargo tree reported almost no packages");
-    let other: Vec<&String> = alone.difference(&whole).collect();
+    // `make run` builds the root without the simulator.
+    let other: Vec<&String> = alone.difference(&whole).filter(|line| !line.starts_with("raftyard ")).collect();
     assert!(
         other.is_empty(),
         "add the new dev-dependency to components/testing/features; these would be built twice: {other:#?}"
     );
+}
+
+#[test]
+fn cargo_install_finds_one_program() {
+    let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();
+    let programs = metadata.packages.iter().flat_map(|package| &package.targets).filter(|target| target.is_bin());
+    assert_eq!(Vec::from_iter(programs.map(|program| &program.name)), ["raftyard"]);
+}
+
+/// A crate at level "s" takes the generic code that its dependencies have compiled already.
+#[test]
+fn no_optimised_crate_stands_on_one_at_level_0() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let names = manifest.lines().filter_map(|line| line.strip_suffix(".opt-level = 0"));
+    let as_in_tree = |name: &str| match name.trim_matches('"').split_once('@') {
+        Some((name, version)) => format!("{name} v{version}."),
+        None => format!("{name} "),
+    };
+    let at_level_0: Vec<String> = names.map(as_in_tree).collect();
+    assert!(at_level_0.contains(&as_in_tree("raftyard-server")), "the profile was not understood");
+    for top in ["raftyard-services", "raftyard-transport", "raftyard-embed", "raftyard-simulator"] {
+        let mut below = features(&["--package", top, "--edges", "normal,no-proc-macro"]);
+        below.retain(|line| at_level_0.iter().any(|name| line.starts_with(name)));
+        assert!(below.is_empty(), "{top} would take unoptimised code from {below:?}");
+    }
 }

@@ -38,7 +38,7 @@ fn promtool_accepts_every_metric() {
     {
         Ok(promtool) => promtool,
         Err(error) => {
-            println!("SKIPPED: promtool cannot be run ({error}); install prometheus to check the metrics' names");
+            println!("skipped: promtool cannot be run ({error}); install prometheus to check the metrics' names");
             return;
         }
     };

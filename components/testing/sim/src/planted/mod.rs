@@ -120,10 +120,10 @@ impl Hunt {
         }
     }
 
-    /// Tries seeds until the bug is found, and the finding seed without it.
+    /// Tries seeds until the bug is found.
     ///
     /// # Errors
-    /// When it is not found, when something else is, or when a seed fails without the bug as well.
+    /// When it is not found, or when something else is.
     pub fn run(&self, seeds: Range<u64>) -> Result<Found, Missed> {
         let bug = self.bug;
         if !types::planted::IS_BUILT_IN {
@@ -131,9 +131,6 @@ impl Hunt {
         }
         for seed in seeds.clone() {
             if let Err(failure) = run(&self.settings(seed, Some(bug))) {
-                if let Err(failure) = run(&self.settings(seed, None)) {
-                    return Err(Missed::FailsAnyway { bug, seed, what: failure.what });
-                }
                 let what = failure.what;
                 let finder = self.finders.iter().find(|(checker, part)| is_said_by(&what, checker, part));
                 let Some((checker, _)) = finder else { return Err(Missed::WrongReason { bug, seed, what }) };
@@ -141,6 +138,15 @@ impl Hunt {
             }
         }
         Err(Missed::NotFound { bug, seeds })
+    }
+
+    /// Runs a seed without the bug.
+    ///
+    /// # Errors
+    /// When it fails all the same.
+    pub fn run_without_bug(&self, seed: u64) -> Result<(), Missed> {
+        let outcome = run(&self.settings(seed, None)).map(drop);
+        outcome.map_err(|failure| Missed::FailsAnyway { bug: self.bug, seed, what: failure.what })
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::Lane;
 
-/// Longer than the bound that any test sets itself.
+/// Longer than the bound that any test of `make test` sets itself.
 const TIMEOUT_SECONDS: &str = "900";
 /// How `timeout` ends when the time is over.
 const TIMED_OUT: i32 = 124;
@@ -26,7 +26,7 @@ pub(super) struct Job {
 pub(super) struct Outcome {
     pub(super) name: String,
     pub(super) lane: Lane,
-    /// The tests that passed and those that are ignored, or why the job failed.
+    /// The tests that passed and those that did not run, or why the job failed.
     pub(super) verdict: Result<Counts, String>,
     pub(super) output: String,
     pub(super) elapsed: Duration,
@@ -37,10 +37,16 @@ pub(super) struct Outcome {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Counts {
     pub(super) passed: u64,
-    pub(super) ignored: u64,
+    pub(super) skipped: u64,
 }
 
 impl Job {
+    /// The same test in the lane of long tests. It runs even if it has the attribute `ignore`.
+    pub(super) fn into_long(mut self) -> Self {
+        self.command.push("--include-ignored".to_owned());
+        Self { lane: Lane::Long, ..self }
+    }
+
     pub(super) fn run(self) -> Outcome {
         let began = Instant::now();
         let (verdict, output, cpu) = match self.execute() {
@@ -53,9 +59,11 @@ impl Job {
     fn execute(&self) -> io::Result<(ExitStatus, String, Duration)> {
         // A file and no pipe: a process that a failed test leaves behind would keep a pipe open.
         let mut file = tempfile::tempfile()?;
+        // Zero is no bound.
+        let timeout = if self.lane == Lane::Long { "0" } else { TIMEOUT_SECONDS };
         let child = Command::new("nice")
             .args(["-n", if self.lane == Lane::Computing { LOW_PRIORITY } else { "0" }])
-            .args(["timeout", "--foreground", "--kill-after=10", TIMEOUT_SECONDS])
+            .args(["timeout", "--foreground", "--kill-after=10", timeout])
             .args(&self.command)
             .current_dir(&self.directory)
             .stdin(Stdio::null())
@@ -101,7 +109,16 @@ fn verdict(status: ExitStatus, output: &str) -> Result<Counts, String> {
     }
     let parts = || summaries.iter().flat_map(|summary| summary.split(';'));
     let count = |word: &str| parts().filter_map(|part| part.strip_suffix(word)?.trim().parse::<u64>().ok()).sum();
-    Ok(Counts { passed: count("passed"), ignored: count("ignored") })
+    // The harness cannot skip a test that has begun. Such a test says why it stops, and returns.
+    let stopped = u64::from(remarks(output, "skipped: ").next().is_some());
+    Ok(Counts { passed: u64::saturating_sub(count("passed"), stopped), skipped: count("ignored") + stopped })
+}
+
+/// The rest of each line of a test's output that begins with `mark`.
+pub(super) fn remarks<'a>(output: &'a str, mark: &'a str) -> impl Iterator<Item = &'a str> {
+    // On one thread, the harness begins the first line with the test's name.
+    let behind_name = |line: &'a str| Some(line.strip_prefix("test ")?.split_once(" ... ")?.1);
+    output.lines().filter_map(move |line| behind_name(line).unwrap_or(line).strip_prefix(mark))
 }
 
 #[cfg(test)]
@@ -111,10 +128,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_test_that_stops_for_a_lack_has_not_passed() {
+        for (line, skipped) in [("skipped: no Go", 1), ("test a::b ... skipped: no Go", 1), ("keys skipped: 3", 0)] {
+            let output = format!("{line}\ntest result: ok. 1 passed; 0 failed; 0 ignored");
+            assert_eq!(verdict(ExitStatus::default(), &output), Ok(Counts { passed: 1 - skipped, skipped }), "{line}");
+        }
+    }
+
+    #[test]
     fn a_job_passes_only_with_a_summary_and_success() {
         let run = |script: &str| Job::script(Lane::Threads, script).run().verdict;
         let summary = "echo 'test result: ok. 2 passed; 0 failed; 1 ignored; 0 measured; 7 filtered out'";
-        assert_eq!(run(&format!("{summary}; {summary}")), Ok(Counts { passed: 4, ignored: 2 }));
+        assert_eq!(run(&format!("{summary}; {summary}")), Ok(Counts { passed: 4, skipped: 2 }));
         assert!(run("exit 0").unwrap_err().contains("before the test harness"));
         assert!(run(&format!("{summary}; exit 1")).unwrap_err().contains("exit status: 1"));
         assert!(run(&format!("{summary}; kill -9 $$")).is_err());

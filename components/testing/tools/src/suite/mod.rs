@@ -18,7 +18,8 @@ use std::sync::mpsc::channel;
 use job::Job;
 use report::Report;
 
-const USAGE: &str = "usage: run-tests [--no-run | --list] [--show-output] [PART_OF_A_NAME]… -- FLAGS_OF_CARGO_TEST…";
+const USAGE: &str =
+    "usage: run-tests [--no-run | --list] [--long] [--show-output] [PART_OF_A_NAME]… -- FLAGS_OF_CARGO_TEST…";
 
 /// Tests of one lane share the lane's workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,15 +30,26 @@ enum Lane {
     Threads,
     /// Tests that no delay can disturb. They have a low priority, and take the time that the other lanes leave.
     Computing,
+    /// The tests of `make chaos` and its like. Each has the machine to itself, and bounds its own time.
+    Long,
 }
 
 impl Lane {
+    /// How many workers go on with clusters when this lane has ended.
+    fn helpers(self) -> usize {
+        match self {
+            Self::Computing => 2,
+            Self::Threads => 1,
+            Self::Processes | Self::Long => 0,
+        }
+    }
+
     fn workers(self, cores: usize) -> usize {
         match self {
             // Each cluster reserves gigabytes of disk.
             Self::Processes => cores.min(4),
-            Self::Threads => cores.div_ceil(2),
-            Self::Computing => cores,
+            Self::Threads | Self::Computing => cores,
+            Self::Long => 1,
         }
     }
 }
@@ -46,6 +58,7 @@ impl Lane {
 struct Options {
     no_run: bool,
     list: bool,
+    long: bool,
     show_output: bool,
     /// A test runs when its name contains one of these, or when there are none.
     filters: Vec<String>,
@@ -58,6 +71,7 @@ impl Options {
         for argument in arguments.by_ref().take_while(|argument| argument != "--") {
             match argument.as_str() {
                 "--no-run" => options.no_run = true,
+                "--long" => options.long = true,
                 "--list" => options.list = true,
                 "--show-output" => options.show_output = true,
                 flag if flag.starts_with('-') => return Err(io::Error::other(format!("{flag} is unknown\n{USAGE}"))),
@@ -89,8 +103,12 @@ pub fn main() -> ExitCode {
 fn test(options: &Options) -> io::Result<bool> {
     let mut jobs = programs::build(&options.cargo_flags)?;
     jobs.retain(|job| options.selects(job));
-    if jobs.is_empty() {
-        return Err(io::Error::other(format!("no test has {:?} in its name; --list shows the names", options.filters)));
+    // Each part must match: a renamed test would leave its suite in silence.
+    if let Some(part) = options.filters.iter().find(|part| !jobs.iter().any(|job| job.name.contains(*part))) {
+        return Err(io::Error::other(format!("no test has {part:?} in its name; --list shows the names")));
+    }
+    if options.long {
+        jobs = jobs.into_iter().map(Job::into_long).collect();
     }
     if options.list {
         jobs.iter().for_each(|job| println!("{}", job.name));
@@ -115,8 +133,8 @@ fn run(jobs: Vec<Job>, show_output: bool) -> Report {
     std::thread::scope(|scope| {
         for (lane, queue) in &queues {
             for worker in 0..lane.workers(cores) {
-                // The clusters take longest, and leave CPU time unused once all computing has ended.
-                let helps = *lane == Lane::Computing && worker < 2;
+                // The clusters take longest, and leave CPU time unused once the other lanes have ended.
+                let helps = worker < lane.helpers();
                 let later = queues.iter().filter(move |(other, _)| helps && *other == Lane::Processes);
                 let jobs = std::iter::once(queue).chain(later.map(|(_, queue)| queue)).flat_map(|queue| {
                     std::iter::from_fn(|| queue.lock().expect("no worker panics with the lock").next())

@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use super::Lane;
-use super::job::{Counts, Outcome};
+use super::job::{Counts, Outcome, remarks};
 
 /// How many of the slowest tests are named.
 const SLOWEST: usize = 10;
@@ -31,7 +31,7 @@ impl Report {
     /// Takes an outcome, and returns the lines to print now.
     pub(super) fn add(&mut self, outcome: Outcome) -> String {
         let word = match &outcome.verdict {
-            Ok(Counts { passed: 0, ignored: 1.. }) => "ignored",
+            Ok(Counts { passed: 0, skipped: 1.. }) => "skipped",
             Ok(_) => "ok",
             Err(_) => "FAILED",
         };
@@ -59,6 +59,14 @@ impl fmt::Display for Report {
             let cpu: Duration = tests().map(|outcome| outcome.cpu).sum();
             writeln!(out, "lane {lane:?}: {} tests in {} s, CPU {} s", tests().count(), end.as_secs(), cpu.as_secs())?;
         }
+        let mut programs: BTreeMap<&str, Duration> = BTreeMap::new();
+        for Outcome { name, cpu, .. } in &self.outcomes {
+            *programs.entry(name.split("::").next().unwrap_or(name)).or_default() += *cpu;
+        }
+        let mut programs = Vec::from_iter(programs);
+        programs.sort_by_key(|(_, cpu)| Reverse(*cpu));
+        let programs: Vec<String> = programs.iter().map(|(name, cpu)| format!("{name} {}", cpu.as_secs())).collect();
+        writeln!(out, "\nCPU seconds of each program: {}", programs.join(", "))?;
         writeln!(out, "\nthe slowest tests:")?;
         let mut slowest: Vec<&Outcome> = self.outcomes.iter().collect();
         slowest.sort_by_key(|outcome| Reverse(outcome.elapsed));
@@ -69,13 +77,15 @@ impl fmt::Display for Report {
         let mut sum = Counts::default();
         let mut failed = 0;
         for Outcome { name, verdict, output, .. } in &self.outcomes {
-            // A test says so when this machine lacks a program or a right that the test needs.
-            for line in output.lines().filter(|line| line.contains("skipped: ")) {
-                writeln!(out, "{name}: {line}")?;
+            for reason in remarks(output, "skipped: ").chain(remarks(output, "ignored, ")) {
+                writeln!(out, "{name}: skipped: {reason}")?;
+            }
+            for note in remarks(output, "stale: ") {
+                writeln!(out, "{name}: {note}")?;
             }
             match verdict {
                 Ok(counts) => {
-                    sum = Counts { passed: sum.passed + counts.passed, ignored: sum.ignored + counts.ignored }
+                    sum = Counts { passed: sum.passed + counts.passed, skipped: sum.skipped + counts.skipped }
                 }
                 Err(why) => {
                     failed += 1;
@@ -87,13 +97,8 @@ impl fmt::Display for Report {
                 }
             }
         }
-        let word = if failed == 0 { "ok" } else { "FAILED" };
-        let seconds = self.began.elapsed().as_secs_f64();
-        let Counts { passed, ignored } = sum;
-        writeln!(
-            out,
-            "test result: {word}. {passed} passed; {failed} failed; {ignored} ignored; finished in {seconds:.2}s"
-        )
+        writeln!(out, "finished in {} s", self.began.elapsed().as_secs())?;
+        writeln!(out, "tests: {} passed, {failed} failed, {} skipped", sum.passed, sum.skipped)
     }
 }
 
@@ -105,9 +110,12 @@ mod tests {
     fn the_summary_names_the_slowest_the_skipped_and_the_failed() {
         let mut report = Report::new(false);
         for number in 0..12 {
-            let verdict = if number == 1 { Err("crashed".to_owned()) } else { Ok(Counts { passed: 1, ignored: 0 }) };
-            let output =
-                if number == 0 { "skipped: no Go\n" } else { "some output\npanicked at\nthe cause\n" }.to_owned();
+            let (verdict, output) = match number {
+                0 => (Ok(Counts { passed: 0, skipped: 1 }), "skipped: no Go\n"),
+                1 => (Err("crashed".to_owned()), "some output\npanicked at\nthe cause\n"),
+                _ => (Ok(Counts { passed: 1, skipped: 0 }), "some output\nstale: a seed\n"),
+            };
+            let output = output.to_owned();
             let name = format!("t{number}");
             let elapsed = Duration::from_secs(number);
             let lines = report.add(Outcome { name, lane: Lane::Threads, verdict, output, elapsed, cpu: elapsed });
@@ -118,7 +126,13 @@ mod tests {
             summary.lines().filter_map(|line| line.strip_prefix("  ")?.split(':').next()).collect();
         assert_eq!(slowest, ["t11", "t10", "t9", "t8", "t7", "t6", "t5", "t4", "t3", "t2"]);
         let failure = "FAILED: t1 crashed\n| panicked at\n| the cause\n";
-        for line in ["t0: skipped: no Go", failure, "test result: FAILED. 11 passed; 1 failed"] {
+        for line in [
+            "t0: skipped: no Go",
+            "t2: a seed",
+            failure,
+            "program: t11 11, t10 10",
+            "tests: 10 passed, 1 failed, 1 skipped",
+        ] {
             assert!(summary.contains(line), "{summary}");
         }
     }
