@@ -153,7 +153,7 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
     }
 }
 
-/// [`submit`] for a person's command, which may follow a transfer at once. A new leader reports before its followers
+/// `submit` for a person's command, which may follow a transfer at once. A new leader reports before its followers
 /// have answered, so they count as pending until its next report. A refusal for their health is final only after that
 /// report.
 pub async fn submit_with_retry(
