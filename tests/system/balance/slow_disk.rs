@@ -12,6 +12,9 @@ use crate::support::process::Process;
 use crate::support::{Cluster, foreign};
 
 const REGIONS: u32 = 12;
+/// A disk is slow from 250 ms on, and by default a store falls silent after 300 ms (P8). Elections could then take all
+/// of its leaders before the scheduler does. With these ticks it falls silent after 1.2 s.
+const ELECTION_TICKS: u32 = 40;
 const WITHIN: Duration = Duration::from_secs(180);
 /// A store must be good for this time before it is trusted again. No setting shortens it, so the short form ends
 /// earlier.
@@ -25,7 +28,8 @@ pub async fn loses_its_leaders(form: Form, program: Program) {
         Some(0) => library.load_into(process).variable("SLOW_DISK", switch.to_str().unwrap()),
         _ => process,
     };
-    let cluster = Cluster::start_placed(form.shape(even_cuts(REGIONS)), place).await;
+    let shape = form.shape(even_cuts(REGIONS)).setting("RAFTSTORE__ELECTION_TICKS", ELECTION_TICKS);
+    let cluster = Cluster::start_placed(shape, place).await;
     let placement = form.placement(&cluster).await;
     let (stores, slow) = (placement.ids(&cluster.stores).await, placement.id(&cluster.stores[0]).await);
     println!("with good disks: {}", bands::reached(&placement, &stores).await);
@@ -37,7 +41,6 @@ pub async fn loses_its_leaders(form: Form, program: Program) {
         let leads_nothing = async || {
             let shares = Shares::of(&placement.routes().await?, &stores);
             assert_eq!(shares.replicas[&slow], REGIONS, "{shares}");
-            // Elections may take leaders from a slow store too, but only for a moment.
             let evicted = placement.begun_by("slow").await;
             if shares.leaders[&slow] == 0 && evicted > 0 {
                 Ok(shares)
