@@ -115,6 +115,23 @@ impl Member {
         self.patroni = Some(Program::run(command, ""));
     }
 
+    async fn patronictl(&self, arguments: &[&str]) -> Result<String, String> {
+        let mut command = Command::new("patronictl");
+        command.args(["--config-file", "patroni.yml"]).args(arguments).current_dir(self.dir.path());
+        output_of(command).await
+    }
+
+    /// PostgreSQL serves up to a second before its Patroni knows that.
+    async fn await_running(&self) {
+        until("Patroni sees its PostgreSQL run", async || {
+            let list = self.patronictl(&["list", "--format", "tsv"]).await?;
+            // Newer versions call a running replica "streaming".
+            let runs = |line: &str| line.contains("running") || line.contains("streaming");
+            if list.lines().filter(|line| line.contains(self.name)).any(runs) { Ok(()) } else { Err(list) }
+        })
+        .await;
+    }
+
     /// Like a crash of the machine: Patroni cannot give its lease back, and PostgreSQL writes no checkpoint.
     fn kill(&mut self) {
         let Some(patroni) = self.patroni.take() else { return };
@@ -175,10 +192,7 @@ async fn await_renewal(etcd: &Endpoint, lease: &Value) {
 async fn change_setting(members: [&Member; 2], megabytes: usize) {
     let value = format!("{megabytes}MB");
     until("patronictl stores a setting", async || {
-        let mut command = Command::new("patronictl");
-        command.args(["--config-file", "patroni.yml", "edit-config", "--force", "--quiet"]);
-        command.args(["--pg", &format!("work_mem={value}")]).current_dir(members[0].dir.path());
-        output_of(command).await
+        members[0].patronictl(&["edit-config", "--force", "--quiet", "--pg", &format!("work_mem={value}")]).await
     })
     .await;
     for member in members {
@@ -202,6 +216,8 @@ async fn fail_over(fronts: &mut Fronts, anna: &mut Member, ben: &mut Member) {
     ben.start();
     anna.database.query("create table words (word text); insert into words values ('first')").await.unwrap();
     ben.database.await_rows("first").await;
+    // Before the first change of a setting: Patroni never applies one that comes while its PostgreSQL starts.
+    ben.await_running().await;
     let leader = leader_key(&ports[0]).await;
     assert_eq!(leader["value"], base64(anna.name));
 
