@@ -40,6 +40,11 @@ fn every_operation_works_at_every_store() {
     Scenario::new(3).stores(5).split_keys(["g", "p", "w"]).run(play).unwrap();
 }
 
+#[test]
+fn regions_with_room_for_one_key_are_seen_to_serve() {
+    Scenario::new(1).split_keys(["\0", "m", "m\0"]).run(|cluster| cluster.serve()).unwrap();
+}
+
 /// Programs that write at all stores while everything goes wrong. Returns what happened as a number, and what was
 /// drawn.
 fn turmoil(seed: u64) -> (u64, u64) {

@@ -115,8 +115,8 @@ fn probe_call(world: &World, region: &RegionDescriptor, probe: Probe) -> Option<
     };
     let to = world.nodes.iter().filter(leads).max_by_key(term)?.store;
     let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
-    let family = ColumnFamily::Lock;
-    let key = probe_key(region);
+    // Clients do not use this column family. The start is the only key that each region has.
+    let (family, key) = (ColumnFamily::Lock, region.range.start.clone());
     let request = match probe {
         Probe::Put => Request::Write(apply::build::batch(vec![apply::build::put(family, key, PROBE_VALUE)])),
         Probe::Get => Request::Read(Query::Get { family, key }),
@@ -124,10 +124,4 @@ fn probe_call(world: &World, region: &RegionDescriptor, probe: Probe) -> Option<
         Probe::Done => return None,
     };
     Some(Call::Region { to, header, request, replica_read: false })
-}
-
-/// A key of a region for its probe, in a column family that clients do not use.
-fn probe_key(region: &RegionDescriptor) -> Bytes {
-    let start = &region.range.start;
-    if start.is_empty() { Bytes::from_static(b"!") } else { start.clone() }
 }
