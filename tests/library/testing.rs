@@ -45,6 +45,12 @@ fn regions_with_room_for_one_key_are_seen_to_serve() {
     Scenario::new(1).split_keys(["\0", "m", "m\0"]).run(|cluster| cluster.serve()).unwrap();
 }
 
+#[test]
+fn a_program_can_split_with_each_seed() {
+    let split = |node: Node| async move { node.store().split(["m"]).await };
+    Scenario::new(0).stores(1).run_seeds(0..32, |cluster| cluster.on(ONE, split)).unwrap();
+}
+
 /// Programs that write at all stores while everything goes wrong. Returns what happened as a number, and what was
 /// drawn.
 fn turmoil(seed: u64) -> (u64, u64) {

@@ -85,6 +85,8 @@ fn shape(settings: &Settings, split_keys: Vec<Bytes>, kind: ClusterKind) -> Shap
         Shape::with_split_keys(settings.stores, split_keys, false, &mut Dice::fork(settings.seed, "shape", 0));
     // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
     shape.store.reads.max_inline_keys = 0;
+    // A scenario cannot end a halt, and its programs would get no split.
+    shape.placement.halt_scheduling = false;
     shape.kind = kind;
     shape.feature = settings.feature;
     shape
