@@ -120,7 +120,9 @@ fn a_transaction_of_100_mb_commits_with_bounded_memory() {
             .setting("LOG_ENGINE__BLOCK_CACHE_BYTES", 4 << 20)
             .setting("STATE_ENGINE__MEMTABLE_BYTES", 4 << 20)
             .setting("STATE_ENGINE__BLOCK_CACHE_BYTES", 4 << 20);
-        let mut cluster = Cluster::start(shape).await;
+        // Else jemalloc keeps freed pages for ten seconds, and they count as used.
+        let place = |process: Process, _| process.variable("MALLOC_CONF", "dirty_decay_ms:0");
+        let mut cluster = Cluster::start_placed(shape, place).await;
         let before: Vec<_> = cluster.stores.iter().map(Process::peak_memory).collect();
         check(&program, "large", &mut cluster).await;
         for (store, before) in cluster.stores.iter().zip(before) {
