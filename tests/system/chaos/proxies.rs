@@ -28,6 +28,9 @@ use crate::support::process::Process;
 /// How late each piece of a slow party comes. It sends this many pieces of [`PIECE_BYTES`] in a second at most.
 const DELAY: Duration = Duration::from_millis(80);
 const PIECE_BYTES: usize = 16 << 10;
+/// The caller of a dead process is reset after this time. tikv-client 0.4 can hang for ever if the reset comes at the
+/// moment of its first request to the coordinator. Without a proxy, the connection would not open at all.
+const REFUSAL_DELAY: Duration = Duration::from_millis(20);
 
 /// The state of the network, and its only lock.
 #[derive(Default)]
@@ -144,7 +147,11 @@ impl Proxy {
         let before = resets.borrow().resets(parties);
         // A killed process looks to the caller as it does without a proxy.
         caller.set_zero_linger()?;
-        let mut target = TcpStream::connect(&self.target).await?;
+        let target = TcpStream::connect(&self.target).await;
+        if target.is_err() {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+        let mut target = target?;
         target.set_zero_linger()?;
         caller.set_nodelay(true)?;
         target.set_nodelay(true)?;
