@@ -114,13 +114,19 @@ pub async fn is_refused(cluster: &mut Cluster, place: usize) {
     println!("{}", store.log_of_this_start().lines().last().unwrap());
 }
 
-/// Adds empty stores, and waits until all regions have their replicas.
+/// Adds empty stores, and waits until all regions have their replicas. A hosted coordinator must have been recovered.
 pub async fn heal(cluster: &mut Cluster, stores: usize) {
+    let is_hosted = cluster.shape.is_hosted;
+    add_stores(cluster, stores, is_hosted).await;
+}
+
+/// The same for any coordinator. One that has kept its quorum knows all stores, and may give small ids.
+pub async fn add_stores(cluster: &mut Cluster, stores: usize, is_coordinator_recovered: bool) {
     Placement::of(cluster).await.configure(json!({ "halt-scheduling": false })).await;
     for _ in 0..stores {
         let place = cluster.add_store().await;
         let id = cluster.store_id(place).await;
-        assert!(!cluster.shape.is_hosted || id > BLOCK, "a lost store may have the id {id} (C16)");
+        assert!(!is_coordinator_recovered || id > BLOCK, "a lost store may have the id {id} (C16)");
     }
     cluster.healthy().await;
     cluster.assert_no_panic();

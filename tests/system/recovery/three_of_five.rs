@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use client::RawClient;
 use serde_json::json;
 
-use super::disaster::{Failed, ONE_OF_EACH_REGION, heal, is_refused, row, until_gone, write};
+use super::disaster::{Failed, ONE_OF_EACH_REGION, add_stores, is_refused, row, until_gone, write};
 use crate::support::placement::Placement;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape};
@@ -71,7 +71,8 @@ pub async fn stores(shape: ClusterShape) {
         assert_eq!(client.get(key).await.unwrap().unwrap(), expected, "{key}");
     }
     is_refused(&mut cluster, 2).await;
-    heal(&mut cluster, 1).await;
+    // By chance, both survivors may be voters of a hosted coordinator.
+    add_stores(&mut cluster, 1, said.lines().any(|line| line.starts_with("coordinator "))).await;
 }
 
 /// Writes to the first region until the end. Gives the number of writes, and the longest time between two of them.
