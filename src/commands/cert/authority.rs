@@ -11,7 +11,7 @@ use std::time::Duration;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    date_time_ymd,
+    PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use types::range::HexKey;
 
@@ -39,7 +39,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn new(now: u64) -> Result<Self, CertError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let end = now + LIFE_DAYS * DAY_SECONDS;
         let certificates = valid_in(own_fields(&key), now..end).self_signed(&key)?.pem();
         Ok(Self { key, certificates, end })
@@ -93,7 +93,7 @@ impl Authority {
             Holder::Client => (vec![ClientAuth], format!("for the client {name}")),
         };
         fields.extended_key_usages = usages;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = valid_in(fields, valid).signed_by(&key, &Issuer::new(own_fields(&self.key), &self.key))?;
         let [certificate_file, key_file] = holder.files();
         Ok([

@@ -43,6 +43,8 @@ fn later_certificates_come_from_the_same_authority_and_end_before_it() {
     let now = now();
     cert(&home, now, &["create", "10.0.0.1:20160,DB1.example.com", "*.pods.local"]).unwrap();
     let first = open(&home, &home, Holder::Server);
+    let key = rcgen::KeyPair::from_pem(&fs::read_to_string(&Holder::Server.paths(&home)[2]).unwrap()).unwrap();
+    assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256, "some clients take no other curve");
     for address in ["10.0.0.1:1", "db1.example.com:1", "a.pods.local:1", "localhost:1", "127.0.0.1:1", "[::1]:1"] {
         first.for_server(address).unwrap();
     }
