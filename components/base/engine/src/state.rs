@@ -191,6 +191,9 @@ pub struct IterRange {
     pub range: KeyRange,
     /// Whether only keys are asked for, so that the engine may skip reading values. Values are empty then.
     pub key_only: bool,
+    /// Whether the values that lie outside of the tables may come empty (D20). The other ones show what a move has
+    /// read.
+    pub skip_blobs: bool,
     /// Whether blocks that are read should stay out of the cache (long scans).
     pub skip_cache: bool,
     /// Most entries that one move passes over because they were deleted or overwritten: beyond, it fails with

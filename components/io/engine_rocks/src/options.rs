@@ -116,6 +116,8 @@ pub(crate) fn compression_type(compression: Compression) -> DBCompressionType {
 
 /// What RocksDB warns of at each file that it takes in, though nothing is wrong.
 const IDLE_WARNING: &str = "Tail prefetch size";
+/// An ingest that must flush first begins again, and RocksDB warns of the first try.
+const INGEST_WARNING: &str = "File ingestion handle destroyed";
 
 /// RocksDB's warnings and errors go to our log instead of a file of its own.
 pub(crate) fn info_logger(logger: Logger) -> InfoLogger {
@@ -123,7 +125,9 @@ pub(crate) fn info_logger(logger: Logger) -> InfoLogger {
         let message = message.trim_end();
         match level {
             LogLevel::Debug | LogLevel::Info | LogLevel::Header => slog::debug!(logger, "{message}"),
-            LogLevel::Warn if message.contains(IDLE_WARNING) => slog::debug!(logger, "{message}"),
+            LogLevel::Warn if message.contains(IDLE_WARNING) || message.contains(INGEST_WARNING) => {
+                slog::debug!(logger, "{message}")
+            }
             LogLevel::Warn => slog::warn!(logger, "{message}"),
             LogLevel::Error | LogLevel::Fatal => slog::error!(logger, "{message}"),
         }

@@ -164,3 +164,56 @@ fn each_range_has_the_size_of_its_own_blobs() {
     let cuts = split_keys(&state, &range("c", "d"), MIB, usize::MAX).unwrap();
     assert!((2..=4).contains(&cuts.len()), "all of these pointers lie in one block: {cuts:?}");
 }
+
+/// The bytes that this thread has read from files.
+fn read_bytes() -> u64 {
+    std::fs::read_to_string("/proc/thread-self/io").unwrap().split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+#[test]
+fn values_of_unequal_sizes_are_weighed_and_listed_without_a_read_of_each() {
+    for period in [2, 20] {
+        let directory = TempDir::new().unwrap();
+        let state = open(directory.path());
+        let size = |number: u64| if number % period == 1 { MIB / 2 } else { 5000 * (number % 3) };
+        let count = 64 * period;
+        batch(&state, |batch| {
+            (0..count).for_each(|number| batch.put(DATA, format!("{number:04}"), noise(number, size(number) as usize)))
+        });
+        state.flush().unwrap();
+        let all: u64 = (0..count).map(size).sum();
+
+        let before = read_bytes();
+        let snapshot = state.snapshot();
+        let mut keys = snapshot.iter(DATA, IterRange { key_only: true, ..IterRange::default() }).unwrap();
+        assert!(keys.seek_to_first().unwrap() && (1..count).all(|_| keys.next().unwrap()));
+        assert!(read_bytes() - before < MIB / 2);
+        let found = state.approximate_bytes(&KeyRange::all()).unwrap();
+        assert!(found.abs_diff(all) < all / 10, "{found} of {all}");
+        assert!(read_bytes() - before < all / 3, "{} bytes are read", read_bytes() - before);
+    }
+}
+
+#[test]
+fn a_range_delete_counts_with_the_blobs_that_it_hides() {
+    let directory = TempDir::new().unwrap();
+    let state = open(directory.path());
+    fill(&state, "a", 0..90, VALUE_BYTES);
+    fill(&state, "b", 0..10, VALUE_BYTES);
+    state.compact(&KeyRange::all());
+    batch(&state, |batch| batch.delete_range(DATA, range("a", "b")));
+    state.flush().unwrap();
+    let deleted = state.approximate_deletions(&KeyRange::all()).unwrap();
+    assert!((85..95).contains(&deleted), "{deleted}");
+}
+
+#[test]
+fn a_header_that_compresses_does_not_hide_its_value() {
+    let directory = TempDir::new().unwrap();
+    let state = open(directory.path());
+    let value = |number| [&[b'h'; 35_000][..], &noise(number, MIB as usize)[..]].concat();
+    batch(&state, |batch| (0..8).for_each(|number| batch.put(DATA, format!("{number}"), value(number))));
+    state.flush().unwrap();
+    let found = state.approximate_bytes(&KeyRange::all()).unwrap();
+    assert!((7 * MIB..9 * MIB).contains(&found), "{found}");
+}

@@ -126,7 +126,11 @@ impl Scanner {
         slice: &mut Slice,
         visit: &mut impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, ReadError>,
     ) -> Result<End, ReadError> {
-        let mut iter = region.data.iter(self.family.into(), IterRange { range, ..self.options.clone() })?;
+        // A value in a table is read together with its key, so it counts against the slice also if it is not wanted
+        // (V8).
+        let key_only = self.options.key_only;
+        let options = IterRange { range, key_only: false, skip_blobs: key_only, ..self.options.clone() };
+        let mut iter = region.data.iter(self.family.into(), options)?;
         let mut last: Option<Vec<u8>> = None;
         let mut found = if self.reverse { iter.seek_to_last() } else { iter.seek_to_first() };
         loop {
@@ -146,7 +150,7 @@ impl Scanner {
             position.clear();
             position.extend_from_slice(key);
             self.taken += 1;
-            if visit(key, value)?.is_break() {
+            if visit(key, if key_only { &[] } else { value })?.is_break() {
                 return Ok(End::Scan);
             }
             if self.taken == self.limit {

@@ -259,7 +259,7 @@ fn has_keys(
 ) -> Result<bool, StoreError> {
     let mut missing = count;
     for &family in families {
-        let keys = IterRange { skip_cache: true, ..IterRange::new(range.clone()) };
+        let keys = IterRange { skip_blobs: true, skip_cache: true, ..IterRange::new(range.clone()) };
         let mut iter = state.iter(family.into(), keys)?;
         let mut is_valid = missing > 0 && iter.seek_to_first()?;
         while is_valid {

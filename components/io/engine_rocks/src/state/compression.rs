@@ -4,12 +4,12 @@
 //! CPU to find that out, and LZ4 a tenth of that time. The samples come from all tables, because a compaction rewrites
 //! old data too.
 
-use engine::{Family, IterRange};
+use engine::Family;
 use rocksdb::{DB, LiveFile};
 use slog::{Logger, info, warn};
 
 use super::family;
-use super::iterator::read_options;
+use super::options::total_order;
 use crate::config::{Compression, StateEngineConfig};
 
 /// Samples are taken again when flushes and compactions have written so many small memtables.
@@ -67,8 +67,10 @@ impl Compressions {
 
 /// About the bytes of a block that begins at a key. `None` where no key is found.
 fn sample(db: &DB, of: Family, start: &[u8], block_bytes: usize) -> Option<Vec<u8>> {
-    let range = IterRange { skip_cache: true, max_dead: MAX_DEAD, ..IterRange::default() };
-    let mut iter = db.raw_iterator_cf_opt(family(db, of), read_options(&range));
+    let mut options = total_order();
+    options.fill_cache(false);
+    options.set_max_skippable_internal_keys(MAX_DEAD);
+    let mut iter = db.raw_iterator_cf_opt(family(db, of), options);
     let mut block = Vec::new();
     let mut last_key = Vec::new();
     iter.seek(start);

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{Family, IngestFile, Result};
+use engine::{Family, IngestFile, IterRange, Result};
 use parking_lot::Mutex;
 use rocksdb::{DB, LiveFile, Range, ReadTier, properties};
 use types::{ColumnFamily, KeyRange};
 
+use super::raw::{Move, RawIterator};
 use super::{FAMILIES, blobs, family, options, present, read_error};
 use crate::config::StateEngineConfig;
 use crate::error::Engine;
@@ -95,13 +96,43 @@ pub(super) fn approximate_keys(db: &DB, list: &FileList, range: &KeyRange) -> Re
     Ok(keys)
 }
 
-/// About how many tombstones a range has in the files of all user column families.
+/// About how many keys of a range are deleted in the files of all user column families.
 pub(super) fn approximate_deletions(db: &DB, list: &FileList, range: &KeyRange) -> Result<u64> {
     let in_range = |file: &LiveFile| {
         let of = ColumnFamily::ALL.into_iter().find(|of| file.column_family_name == of.name())?;
         Some(share(db, of.into(), file, range, file.num_deletions))
     };
-    Ok(list.get(db)?.iter().filter(|file| file.num_deletions > 0).filter_map(in_range).sum())
+    let files = list.get(db)?;
+    let tombstones: u64 = files.iter().filter(|file| file.num_deletions > 0).filter_map(in_range).sum();
+    Ok(tombstones.max(hidden_pointers(db, &files, range)?))
+}
+
+/// About how many entries of a range lie below range tombstones, in the family with blob files. RocksDB would not
+/// compact those by itself (D20).
+fn hidden_pointers(db: &DB, files: &[LiveFile], range: &KeyRange) -> Result<u64> {
+    let of = blobs::FAMILY;
+    let overlaps = |file: &&LiveFile| {
+        let bounds = file.start_key.as_ref().zip(file.end_key.as_ref());
+        file.column_family_name == of.name()
+            && bounds.is_some_and(|(first, last)| range.is_below_end(first) && range.start[..] <= last[..])
+    };
+    if !files.iter().filter(overlaps).any(|file| file.num_deletions > 0) || blobs::BlobFiles::of(db).count == 0 {
+        return Ok(0);
+    }
+    let sums =
+        db.property_value_cf(family(db, of), rocksdb::properties::AGGREGATED_TABLE_PROPERTIES).map_err(read_error)?;
+    if sums.is_none_or(|sums| sums.contains("# range deletions=0;")) {
+        return Ok(0);
+    }
+    let mut hidden: u64 = files.iter().filter(overlaps).map(|file| share(db, of, file, range, file.num_entries)).sum();
+    let keys = IterRange { key_only: true, skip_cache: true, ..IterRange::new(range.clone()) };
+    let mut living = RawIterator::new(db, family(db, of), keys);
+    let mut is_on_key = living.go(Move::First)?;
+    while is_on_key && hidden > 0 {
+        hidden -= 1;
+        is_on_key = living.go(Move::Next)?;
+    }
+    Ok(hidden)
 }
 
 /// How many of a file's entries lie in a range, when they lie evenly between its keys.

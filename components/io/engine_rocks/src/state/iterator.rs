@@ -1,29 +1,10 @@
 //! Iterators over one column family.
 
-use std::ptr::NonNull;
+use engine::{Result, StateIterator};
 
-use engine::{EngineError, IterRange, Result, StateIterator};
-use rocksdb::perf::PerfMetric;
-use rocksdb::{DBRawIterator, ErrorKind, ReadOptions};
-
-use super::{options, read_error};
-use crate::perf;
-
-/// How an iterator over the range reads.
-pub(super) fn read_options(range: &IterRange) -> ReadOptions {
-    let mut options = if range.is_one_row { ReadOptions::default() } else { options::total_order() };
-    let (start, end) = (&range.range.start, range.range.end_bound());
-    if !start.is_empty() {
-        options.set_iterate_lower_bound(&start[..]);
-    }
-    if let Some(end) = end {
-        // RocksDB does not say what reversed bounds mean: an empty range begins and ends at one key.
-        options.set_iterate_upper_bound(end.max(&start[..]));
-    }
-    options.fill_cache(!range.skip_cache);
-    options.set_max_skippable_internal_keys(range.max_dead);
-    options
-}
+use super::options;
+use super::raw::{Move, RawIterator};
+use crate::perf::{self, Counter};
 
 /// The iterator of a column family that the database lacks.
 pub(super) struct NoKeys;
@@ -62,98 +43,62 @@ impl StateIterator for NoKeys {
     }
 }
 
-/// RocksDB's iterator behind the engine's trait. RocksDB keeps it within its bounds.
+/// RocksDB's iterator behind the engine's trait.
 pub(super) struct RocksIterator<'a> {
-    /// The key on which `iter` stands, because each question to RocksDB costs two calls. Valid only until `iter` moves.
-    key: Option<NonNull<[u8]>>,
-    iter: DBRawIterator<'a>,
-    key_only: bool,
+    pub(super) key_only: bool,
+    pub(super) iter: RawIterator<'a>,
 }
 
-// SAFETY: `iter` is `Send`, and `key` points only to memory that `iter` keeps.
-unsafe impl Send for RocksIterator<'_> {}
-
-impl<'a> RocksIterator<'a> {
-    pub(super) fn new(iter: DBRawIterator<'a>, key_only: bool) -> Self {
-        Self { key: None, iter, key_only }
-    }
-
-    /// The one place that moves `iter`. RocksDB stops both at an end and at an error; only its status tells which.
-    fn go(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
-        self.key = None;
-        step(&mut self.iter);
-        self.key = self.iter.key().map(NonNull::from);
-        if self.key.is_some() {
-            return Ok(true);
-        }
-        self.iter.status().map(|()| false).map_err(|error| match error.kind() {
-            // Nothing else that is asked for here can leave a read incomplete.
-            ErrorKind::Incomplete => EngineError::Unfinished,
-            _ => read_error(error),
-        })
-    }
-
+impl RocksIterator<'_> {
     /// Moves backwards. A move over [many dead entries](options::MEMTABLE_DEAD_ENTRIES) of memtables is repeated
     /// forwards, so that RocksDB sees them, and flushes the memtable.
-    fn go_back(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
-        let mut steps_in_memtables = 0;
-        let is_placed =
-            self.go(|iter| steps_in_memtables = perf::count(PerfMetric::PrevOnMemtableCount, || step(iter)))?;
+    fn go_back(&mut self, to: Move<'_>) -> Result<bool> {
+        let (is_placed, steps_in_memtables) = perf::count(Counter::StepsBackInMemtables, || self.iter.go(to));
         if steps_in_memtables < u64::from(options::MEMTABLE_DEAD_ENTRIES) {
-            return Ok(is_placed);
+            return is_placed;
         }
-        if !is_placed {
-            // The backward move has its result already.
-            let _ = self.go(DBRawIterator::seek_to_first);
+        // The backward move has its result already, so the forward moves may fail.
+        if !is_placed? {
+            let _ = self.iter.go(Move::First);
             return Ok(false);
         }
         let key = self.key().to_vec();
-        self.go(|iter| {
-            iter.next();
-            iter.seek(&key);
-        })
+        let _ = self.iter.go(Move::Next);
+        self.iter.go(Move::AtOrAfter(&key))
     }
 }
 
-const ON_KEY: &str = "the iterator stands on a key";
-
 impl StateIterator for RocksIterator<'_> {
     fn seek_to_first(&mut self) -> Result<bool> {
-        self.go(DBRawIterator::seek_to_first)
+        self.iter.go(Move::First)
     }
 
     fn seek_to_last(&mut self) -> Result<bool> {
-        self.go_back(DBRawIterator::seek_to_last)
+        self.go_back(Move::Last)
     }
 
     fn seek(&mut self, key: &[u8]) -> Result<bool> {
-        self.go(|iter| iter.seek(key))
+        self.iter.go(Move::AtOrAfter(key))
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {
-        self.go_back(|iter| iter.seek_for_prev(key))
+        self.go_back(Move::AtOrBefore(key))
     }
 
     fn next(&mut self) -> Result<bool> {
-        assert!(self.key.is_some(), "{ON_KEY}");
-        self.go(DBRawIterator::next)
+        self.iter.go(Move::Next)
     }
 
     fn prev(&mut self) -> Result<bool> {
-        assert!(self.key.is_some(), "{ON_KEY}");
-        self.go_back(DBRawIterator::prev)
+        self.go_back(Move::Previous)
     }
 
     fn key(&self) -> &[u8] {
-        // SAFETY: RocksDB keeps the key until the iterator moves. A move needs `&mut self`, and replaces the pointer.
-        unsafe { self.key.expect(ON_KEY).as_ref() }
+        self.iter.key()
     }
 
     fn value(&self) -> &[u8] {
-        if self.key_only {
-            return &[];
-        }
-        self.iter.value().expect(ON_KEY)
+        if self.key_only { &[] } else { self.iter.value() }
     }
 }
 
@@ -161,12 +106,11 @@ impl StateIterator for RocksIterator<'_> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use engine::{Family, StateBatch, StateEngine, StateRead};
+    use engine::{EngineError, Family, IterRange, StateBatch, StateEngine, StateRead};
     use slog::{Discard, Logger, o};
     use types::ColumnFamily;
 
     use super::super::RocksStateEngine;
-    use super::*;
     use crate::config::StateEngineConfig;
 
     #[test]

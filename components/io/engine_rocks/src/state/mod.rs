@@ -10,6 +10,7 @@ mod files;
 mod iterator;
 pub(crate) mod options;
 mod pace;
+mod raw;
 mod reader;
 mod shape;
 mod snapshot;
@@ -33,9 +34,10 @@ use types::{KeyRange, Round};
 use self::blobs::{BlobFiles, Collector};
 use self::compression::Compressions;
 use self::files::FileList;
-use self::iterator::{NoKeys, RocksIterator, read_options};
+use self::iterator::{NoKeys, RocksIterator};
 pub use self::options::Keys;
 use self::pace::Pace;
+use self::raw::RawIterator;
 use self::reader::RocksFileReader;
 use self::shape::Shapes;
 use self::snapshot::SharedSnapshot;
@@ -208,8 +210,7 @@ impl StateRead for RocksStateEngine {
     fn iter(&self, of: Family, range: IterRange) -> Result<Box<dyn StateIterator + '_>> {
         user_read(of);
         let Some(family) = self.db.cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
-        let iter = self.db.raw_iterator_cf_opt(family, read_options(&range));
-        Ok(Box::new(RocksIterator::new(iter, range.key_only)))
+        Ok(Box::new(RocksIterator { key_only: range.key_only, iter: RawIterator::new(&self.db, family, range) }))
     }
 }
 

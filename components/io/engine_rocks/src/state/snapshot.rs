@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use engine::{Family, IterRange, Result, StateIterator, StateRead};
 use parking_lot::Mutex;
-use rocksdb::{ReadOptions, Snapshot};
 
-use super::iterator::{NoKeys, RocksIterator, read_options};
-use super::{read_error, user_read};
+use super::iterator::{NoKeys, RocksIterator};
+use super::raw::RawSnapshot;
+use super::user_read;
 use crate::database::Database;
 
 thread_local! {
@@ -68,47 +68,34 @@ impl SharedSnapshot {
 
 /// Everything as it was at one moment.
 pub(super) struct RocksSnapshot {
-    /// The options of a get. They point to `snapshot`.
-    get_options: ReadOptions,
-    /// Borrows from `db`, although its lifetime says otherwise. Declared before it, so that it is dropped before it.
-    snapshot: Snapshot<'static>,
+    snapshot: RawSnapshot,
     sequence_number: u64,
-    db: Arc<Database>,
 }
 
 impl RocksSnapshot {
     fn new(db: &Arc<Database>) -> Self {
-        let snapshot = db.snapshot();
-        // SAFETY: the reference in the snapshot points to the database inside the `Arc`, whose address does not change.
-        // The clone stored beside it keeps that database alive for as long as this struct lives, and fields are
-        // dropped in the order of their declaration: the snapshot is released before the last handle can close the
-        // database. Nothing hands the `'static` lifetime out: every method borrows from `self`.
-        let snapshot = unsafe { std::mem::transmute::<Snapshot<'_>, Snapshot<'static>>(snapshot) };
-        let mut get_options = ReadOptions::default();
-        get_options.set_snapshot(&snapshot);
-        Self { get_options, sequence_number: snapshot.sequence_number(), snapshot, db: Arc::clone(db) }
+        let snapshot = RawSnapshot::new(db);
+        Self { sequence_number: snapshot.sequence_number(), snapshot }
     }
 
     /// Asks RocksDB, and no counter of ours: a get can see a batch before the call that writes the batch has returned.
     /// An ingested file either raises the number, or is visible in all snapshots.
     fn is_current(&self) -> bool {
-        self.sequence_number == self.db.latest_sequence_number()
+        self.sequence_number == self.snapshot.db().latest_sequence_number()
     }
 }
 
 impl StateRead for RocksSnapshot {
     fn get(&self, of: Family, key: &[u8]) -> Result<Option<Bytes>> {
         user_read(of);
-        let Some(family) = self.db.cf_handle(of.name()) else { return Ok(None) };
-        let value = self.db.get_cf_opt(family, key, &self.get_options).map_err(read_error)?;
-        Ok(value.map(Bytes::from))
+        let Some(family) = self.snapshot.db().cf_handle(of.name()) else { return Ok(None) };
+        self.snapshot.get(family, key)
     }
 
     fn iter(&self, of: Family, range: IterRange) -> Result<Box<dyn StateIterator + '_>> {
         user_read(of);
-        let Some(family) = self.db.cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
-        let iter = self.snapshot.raw_iterator_cf_opt(family, read_options(&range));
-        Ok(Box::new(RocksIterator::new(iter, range.key_only)))
+        let Some(family) = self.snapshot.db().cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
+        Ok(Box::new(RocksIterator { key_only: range.key_only, iter: self.snapshot.iter(family, range) }))
     }
 }
 

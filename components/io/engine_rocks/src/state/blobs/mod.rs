@@ -6,7 +6,6 @@
 //! Reading order: this file, [`collector`], [`pointers`], [`sizes`].
 
 mod collector;
-mod pointers;
 mod sizes;
 
 use engine::Family;
