@@ -14,6 +14,7 @@ mod live;
 mod machine;
 mod parts;
 mod pre_transfer;
+mod slow_disks;
 mod slow_split;
 mod snapshots;
 mod support;

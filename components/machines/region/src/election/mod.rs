@@ -9,14 +9,16 @@
 //! whole backlog. So a peer with a backlog lets others campaign. If a leader transfers the leadership to it, it waits
 //! until the backlog is short, or until the transfer is too old. A leader can avoid that wait by a `pre_transfer`.
 
+mod patience;
 mod pre_transfer;
 mod restraint;
 mod timeouts;
 mod transfer;
 
 use raft::StateRole;
-use types::{PeerId, Term};
+use types::{PeerId, Term, planted};
 
+use self::patience::Patience;
 pub(crate) use self::pre_transfer::PreTransfer;
 use self::restraint::Restraint;
 use self::timeouts::ElectionTimeouts;
@@ -30,6 +32,7 @@ use crate::core::Core;
 pub(crate) struct Election {
     timeouts: ElectionTimeouts,
     restraint: Restraint,
+    patience: Patience,
     /// A transfer that this peer began as leader.
     transfer: Option<Transfer>,
     /// A transfer to this peer, while it waits for apply.
@@ -45,6 +48,7 @@ impl Election {
                 restored.may_have_voted,
                 core.config().election_ticks,
             ),
+            patience: Patience::default(),
             transfer: None,
             pending_transfer: None,
         };
@@ -63,6 +67,18 @@ impl Election {
     pub(crate) fn set_timeout(&mut self, core: &mut Core) {
         let ticks = self.timeouts.at(Term(core.raft().term));
         core.raft_mut().set_randomized_election_timeout(ticks);
+    }
+
+    /// Gives raft a tick. A peer whose term or vote is not durable yet has asked or answered no other peer, so its wait
+    /// has not begun (P10).
+    pub(crate) fn tick_raft(&mut self, core: &mut Core, has_barrier: bool) {
+        if !planted!("election-ignores-disks") {
+            if has_barrier && !core.leads() {
+                return;
+            }
+            self.patience.before_tick(core);
+        }
+        core.node_mut().tick();
     }
 
     /// The members have changed, and so have the voters' slots.

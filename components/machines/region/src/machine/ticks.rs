@@ -114,7 +114,7 @@ impl Region {
             if self.log.has_backlog(&self.core) {
                 self.election.hold_back_campaign(&mut self.core);
             }
-            self.core.node_mut().tick();
+            self.election.tick_raft(&mut self.core, self.log.has_barrier());
         }
     }
 

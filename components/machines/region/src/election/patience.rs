@@ -1,0 +1,62 @@
+//! How long a candidate waits for its votes, and a leader for the answers of a quorum (P10).
+
+use raft::StateRole;
+
+use crate::core::Core;
+
+/// A wait is extended by at most so many election timeouts.
+const MAX_EXTENSIONS: u8 = 7;
+/// After so many election timeouts without a late answer, the next wait is short again.
+const MEMORY_TIMEOUTS: u32 = 60;
+
+/// Each answer waits for its sender's disk, which may take longer than a timeout. So after a wait in vain the next
+/// waits take four timeouts, and then eight.
+#[derive(Debug, Default)]
+pub(super) struct Patience {
+    allowed: u8,
+    /// The extensions of the present wait.
+    used: u8,
+    /// The role at the last tick.
+    role: StateRole,
+    /// The store's tick at which the answers were last late, modulo 2³².
+    late_at: u32,
+}
+
+impl Patience {
+    /// Call it before each tick of raft. Begins raft's timeout anew, if the peer would give up too early.
+    pub(super) fn before_tick(&mut self, core: &mut Core) {
+        let raft = core.raft();
+        if std::mem::replace(&mut self.role, raft.state) != raft.state {
+            self.used = 0;
+        }
+        let is_late = match raft.state {
+            StateRole::Candidate if raft.election_elapsed + 1 >= raft.randomized_election_timeout() => true,
+            StateRole::Leader if raft.election_elapsed + 1 >= raft.election_timeout() => {
+                let active = raft.prs().iter().filter(|(_, progress)| progress.recent_active);
+                !raft.prs().has_quorum(&active.map(|(id, _)| *id).chain([raft.id]).collect())
+            }
+            _ => return,
+        };
+        if is_late && self.extend(core) {
+            core.raft_mut().election_elapsed = 0;
+            // Raft ends a transfer by the same timeout.
+            core.raft_mut().abort_leader_transfer();
+        } else {
+            self.used = 0;
+        }
+    }
+
+    /// Notes that the answers are late. Returns whether the wait goes on.
+    fn extend(&mut self, core: &Core) -> bool {
+        let now = core.neighbours().map_or(0, |neighbours| neighbours.age() as u32);
+        if now.wrapping_sub(std::mem::replace(&mut self.late_at, now)) > core.election_timeouts(MEMORY_TIMEOUTS) {
+            self.allowed = 0;
+        }
+        self.used += 1;
+        let goes_on = self.used <= self.allowed;
+        if !goes_on {
+            self.allowed = (2 * self.allowed + 3).min(MAX_EXTENSIONS);
+        }
+        goes_on
+    }
+}
