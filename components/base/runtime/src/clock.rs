@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use types::Instant;
+use types::{Instant, Uptime};
 
 /// Tells the monotonic time.
 pub trait Clock: Send + Sync + 'static {
     /// This moment. Never before an earlier answer.
     fn now(&self) -> Instant;
 
-    /// This moment by the clock of leases, which goes on while the machine is suspended (P3). Its origin is its own.
-    fn uptime(&self) -> Instant {
-        self.now()
+    /// This moment by the clock of leases, which goes on while the machine is suspended (P3). By default the
+    /// machine has run for a day before the process.
+    fn uptime(&self) -> Uptime {
+        Uptime(self.now().0) + Duration::from_secs(86_400)
     }
 
     /// The time of day on the same machine, as a [`WallClock`] tells it. By default it follows [`now`](Self::now) from
@@ -64,13 +65,13 @@ impl Clock for MonotonicClock {
         Instant::ORIGIN + self.origin.elapsed()
     }
 
-    fn uptime(&self) -> Instant {
+    fn uptime(&self) -> Uptime {
         refuse_in_simulation("the monotonic clock");
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: the call writes only the struct that it is given.
         let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
         assert_eq!(status, 0, "the system has no CLOCK_BOOTTIME");
-        Instant(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
+        Uptime(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
     }
 
     fn wall_ms(&self) -> u64 {
@@ -100,11 +101,6 @@ impl ManualClock {
 impl Clock for ManualClock {
     fn now(&self) -> Instant {
         Instant(self.nanos.load(Ordering::SeqCst))
-    }
-
-    /// The machine has run for a day before the process, so a test fails if the code takes one clock for the other.
-    fn uptime(&self) -> Instant {
-        self.now() + Duration::from_secs(86_400)
     }
 }
 
@@ -180,8 +176,14 @@ impl Drop for SimulationGuard {
     }
 }
 
+/// Whether this thread runs a [simulation](simulate).
+#[inline]
+pub fn is_simulated() -> bool {
+    SIMULATIONS.get() > 0
+}
+
 fn refuse_in_simulation(what: &str) {
-    assert!(SIMULATIONS.get() == 0, "{what} was asked for in a simulation: hand in a clock or a seed");
+    assert!(!is_simulated(), "{what} was asked for in a simulation: hand in a clock or a seed");
 }
 
 #[cfg(test)]

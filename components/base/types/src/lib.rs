@@ -61,6 +61,6 @@ pub use request::{CommandOutput, Growth, RequestHeader, Responder, WriteOutput, 
 pub use split::{NewRegion, NewRegionIds, SplitPlan, SplitRegions};
 pub use store_state::StoreState;
 pub use system::{RecordChanges, Records};
-pub use time::Instant;
+pub use time::{Instant, Uptime};
 pub use timestamp::{SafePoints, Timestamp};
 pub use ttl::Ttl;

@@ -43,3 +43,26 @@ impl fmt::Display for Instant {
         write!(f, "{}.{:06}s", self.0 / 1_000_000_000, self.0 % 1_000_000_000 / 1_000)
     }
 }
+
+/// A moment on the clock of leases, in nanoseconds. That clock goes on while the machine is suspended (P3), and has
+/// another origin than an [`Instant`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Uptime(pub u64);
+
+impl Uptime {
+    /// The clock's origin.
+    pub const ORIGIN: Self = Self(0);
+
+    /// How long after `earlier` this moment is; zero if it is not after it.
+    pub fn since(self, earlier: Self) -> Duration {
+        Instant(self.0).since(Instant(earlier.0))
+    }
+}
+
+impl Add<Duration> for Uptime {
+    type Output = Self;
+
+    fn add(self, duration: Duration) -> Self {
+        Self((Instant(self.0) + duration).0)
+    }
+}

@@ -87,8 +87,8 @@ pub use env::{Engines, Outbox, RegionView, StoreEnv, StoreObserver, StoreState};
 pub use error::StoreError;
 pub use expiry::{Census, TtlState};
 pub use handle::{
-    Backlog, CatchUp, ExpiryStatus, LayerHandle, RegionEvent, RegionWatch, StoreCounts, StoreHandle, Vitals,
-    WeakStoreHandle,
+    Backlog, CatchUp, Contact, ExpiryStatus, LayerHandle, LinkSurvey, RegionEvent, RegionWatch, StoreCounts,
+    StoreHandle, Vitals, WeakStoreHandle,
 };
 pub use lease::Signal;
 pub use peer::RebuildResponder;

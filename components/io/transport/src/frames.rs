@@ -30,7 +30,7 @@ use tonic::{Code, Status};
 use crate::stall::StallDetector;
 
 /// How a connection of ours begins.
-pub(crate) const PREFACE: [u8; 8] = *b"RAFTYARD";
+pub const PREFACE: [u8; 8] = *b"RAFTYARD";
 
 /// Bytes in front of a frame's content.
 const HEAD_BYTES: usize = 9;

@@ -69,6 +69,7 @@ pub use collaborators::{
     AddressResolver, Collaborators, InstanceCheck, InstanceError, Receiver, ResolveError, StoreIdentity,
 };
 pub use config::{Protocols, TransportConfig};
+pub use frames::PREFACE;
 pub use inbound::Inbound;
 pub use local::LocalStore;
 pub use members::{TcpNetwork, TcpOptions};

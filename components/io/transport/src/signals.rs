@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use lease::{
-    Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, PromiseNumber, Question, Readiness, SignalKind,
+    Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_NAMED_STORES, MAX_QUESTIONS, PromiseNumber, Question, Reach,
+    Readiness, SignalKind,
 };
 use proto::transport as wire;
-use types::Instant;
+use types::Uptime;
 
 /// Puts a signal into a batch, in place of an older signal of the same kind.
 pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
     match signal {
-        SignalKind::Heartbeat(LivenessHeartbeat { life, sent, hears_you, needs_you, questions }) => {
+        SignalKind::Heartbeat(LivenessHeartbeat { life, sent, hears_you, needs_you, questions, reach }) => {
             let encode = |Question { region, term, asker, wants_heartbeat }| wire::Question {
                 region_id: region.0,
                 term: term.0,
@@ -19,7 +20,19 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
                 wants_heartbeat,
             };
             let questions = questions.into_iter().map(encode).collect();
-            batch.beat = Some(wire::Beat { life: life.0, sent: sent.0, hears_you, needs_you, questions });
+            let [silent, cut_off] =
+                [reach.silent, reach.cut_off].map(|stores| stores.into_iter().map(|store| store.0).collect());
+            let lacks_coordinator = reach.lacks_coordinator;
+            batch.beat = Some(wire::Beat {
+                life: life.0,
+                sent: sent.0,
+                hears_you,
+                needs_you,
+                questions,
+                silent,
+                cut_off,
+                lacks_coordinator,
+            });
         }
         SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness }) => {
             let encode =
@@ -46,7 +59,10 @@ pub(crate) fn take(batch: &mut wire::Batch) -> impl Iterator<Item = Option<Signa
     batch.beat.take().map(decode_heartbeat).into_iter().chain(batch.echo.take().map(decode_response))
 }
 
-fn decode_heartbeat(wire::Beat { life, sent, hears_you, needs_you, questions }: wire::Beat) -> Option<SignalKind> {
+fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
+    let wire::Beat { life, sent, hears_you, needs_you, questions, silent, cut_off, lacks_coordinator } = beat;
+    let stores = |ids: Vec<u64>| (ids.len() <= MAX_NAMED_STORES).then(|| ids.into_iter().map(Into::into).collect());
+    let reach = Reach { silent: stores(silent)?, lacks_coordinator, cut_off: stores(cut_off)? };
     let decode = |wire::Question { region_id, term, asker, wants_heartbeat }| Question {
         region: region_id.into(),
         term: term.into(),
@@ -56,10 +72,11 @@ fn decode_heartbeat(wire::Beat { life, sent, hears_you, needs_you, questions }: 
     let questions = (questions.len() <= MAX_QUESTIONS).then(|| questions.into_iter().map(decode).collect())?;
     Some(SignalKind::Heartbeat(LivenessHeartbeat {
         life: Life(life),
-        sent: Instant(sent),
+        sent: Uptime(sent),
         hears_you,
         needs_you,
         questions,
+        reach,
     }))
 }
 
@@ -76,7 +93,7 @@ fn decode_response(echo: wire::Echo) -> Option<SignalKind> {
     let readiness = wall_ms.map(|wall_ms| Readiness { wall_ms, is_ttl_on });
     Some(SignalKind::Response(LivenessResponse {
         life: Life(life),
-        sent: Instant(sent),
+        sent: Uptime(sent),
         number,
         lasts,
         denials,
@@ -94,7 +111,7 @@ mod tests {
 
     fn draw(rng: &mut Rng, count: usize) -> [SignalKind; 2] {
         let life = Life(rng.next_u64());
-        let sent = Instant(rng.next_u64());
+        let sent = Uptime(rng.next_u64());
         let region = rng.next_u64().into();
         let term = rng.next_u64().into();
         let asker = rng.next_u64().into();
@@ -105,6 +122,11 @@ mod tests {
         let readiness = rng.one_in(2).then(|| Readiness { wall_ms: rng.next_u64(), is_ttl_on: rng.one_in(2) });
         [
             SignalKind::Heartbeat(LivenessHeartbeat {
+                reach: Reach {
+                    silent: vec![rng.next_u64().into()],
+                    lacks_coordinator: rng.one_in(2),
+                    cut_off: vec![rng.next_u64().into(); 2],
+                },
                 life,
                 sent,
                 hears_you: rng.one_in(2),

@@ -8,7 +8,7 @@ use testkit::wait::eventually;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use transport::{Protocols, TransportConfig};
-use types::Instant;
+use types::Uptime;
 
 use crate::common::{Addresses, Node, hello, instance, message, quick, soon, travelling};
 use crate::frames::{MESSAGE, PURPOSE, Raw, batch, frame, message as framed};
@@ -21,8 +21,9 @@ const FEATURES: u64 = 15;
 
 fn heartbeat(sent: u64) -> Signal {
     let heartbeat = LivenessHeartbeat {
+        reach: lease::Reach::default(),
         life: Life(1),
-        sent: Instant(sent),
+        sent: Uptime(sent),
         hears_you: true,
         needs_you: true,
         questions: Vec::new(),

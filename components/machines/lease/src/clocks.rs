@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::{Instant, StoreId, planted};
+use types::{StoreId, Uptime, planted};
 
 /// A store's own clock counts as right within this distance from the medians. It is more exact than a time that has
 /// travelled.
@@ -15,7 +15,7 @@ pub const TOLERANCE_MS: u64 = 50;
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
     /// The clock of leases.
-    pub uptime: Instant,
+    pub uptime: Uptime,
     /// The time of day, in Unix milliseconds.
     pub wall_ms: u64,
 }
@@ -65,7 +65,7 @@ impl Clocks {
     }
 
     /// Takes the time in the response to a heartbeat that this process has `sent`.
-    pub fn hear(&mut self, from: StoreId, wall_ms: u64, sent: Instant, now: Reading) {
+    pub fn hear(&mut self, from: StoreId, wall_ms: u64, sent: Uptime, now: Reading) {
         let flight = now.uptime.since(sent);
         planted!("late-clock-counts", flight = Duration::ZERO);
         if flight <= self.lifetime {

@@ -14,14 +14,17 @@
 //!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
 //!
-//! Reading order: `promise`, `signal`, `neighbours`, `clocks`. `tests/exhaustive.rs` tries all short schedules.
+//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`. `tests/exhaustive.rs` tries all short
+//! schedules.
 
 mod clocks;
 mod neighbours;
 mod promise;
+mod reach;
 mod signal;
 
 pub use clocks::{Clocks, Reading, TOLERANCE_MS, Time};
 pub use neighbours::{Neighbours, Presence, Timing};
 pub use promise::{Life, Promise, PromiseNumber, Support};
+pub use reach::{MAX_NAMED_STORES, Reach};
 pub use signal::{Denial, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Readiness, Signal, SignalKind};

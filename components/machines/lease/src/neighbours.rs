@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use types::{Instant, RegionId, StoreId, planted};
+use types::{RegionId, StoreId, Uptime, planted};
 
 use crate::promise::{Life, Promise, PromiseNumber, Support};
+use crate::reach::Reach;
 use crate::signal::{LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
 
 /// All times of the protocol follow from two settings.
@@ -62,8 +63,9 @@ struct Neighbour {
     needs_us: bool,
     takes_no_heartbeats: bool,
     /// The newest support, with the time of the heartbeat that renewed it last.
-    support: Option<(Arc<Support>, Instant)>,
+    support: Option<(Arc<Support>, Uptime)>,
     questions: BTreeMap<RegionId, Question>,
+    reach: Reach,
     /// The state that the regions were woken for last.
     reported: (Presence, Option<PromiseNumber>, Option<PromiseNumber>),
 }
@@ -78,6 +80,8 @@ pub struct Neighbours {
     numbers: AtomicU64,
     /// Renewing and ending a promise happen under this lock (P2).
     stores: Mutex<BTreeMap<StoreId, Neighbour>>,
+    /// What this store's heartbeats tell.
+    reach: Mutex<Reach>,
 }
 
 impl Neighbours {
@@ -93,6 +97,7 @@ impl Neighbours {
             ticks: AtomicU64::new(0),
             numbers,
             stores: Mutex::default(),
+            reach: Mutex::default(),
         }
     }
 
@@ -144,7 +149,7 @@ impl Neighbours {
     }
 
     /// The heartbeats to send now. `needed` are the other stores on which the regions of this store have members.
-    pub fn heartbeats(&self, needed: &BTreeSet<StoreId>, now: Instant) -> Vec<(StoreId, LivenessHeartbeat)> {
+    pub fn heartbeats(&self, needed: &BTreeSet<StoreId>, now: Uptime) -> Vec<(StoreId, LivenessHeartbeat)> {
         let mut stores = self.stores.lock();
         stores.retain(|store, neighbour| {
             needed.contains(store) || neighbour.heard_for > 0 || neighbour.promise.is_some()
@@ -157,7 +162,8 @@ impl Neighbours {
             let hears_you = neighbour.heard_for > 0;
             planted!("deaf-store-beats", hears_you = true);
             let questions = std::mem::take(&mut neighbour.questions).into_values().collect();
-            let heartbeat = LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions };
+            let heartbeat =
+                LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions, reach: self.reach() };
             (needs_you || neighbour.needs_us).then_some((*store, heartbeat))
         };
         stores.iter_mut().filter_map(heartbeat).collect()
@@ -178,6 +184,7 @@ impl Neighbours {
         let neighbour = stores.entry(from).or_default();
         (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, heartbeat.needs_you);
         neighbour.heard_at = Some(self.age());
+        neighbour.reach.clone_from(&heartbeat.reach);
         if !heartbeat.hears_you {
             return None;
         }
@@ -202,7 +209,7 @@ impl Neighbours {
     }
 
     /// Takes the answer to a heartbeat (P3).
-    pub fn on_response(&self, from: StoreId, response: &LivenessResponse, now: Instant) {
+    pub fn on_response(&self, from: StoreId, response: &LivenessResponse, now: Uptime) {
         // The time of another process says nothing on this clock.
         if response.life != self.life || response.sent > now {
             return;
@@ -271,6 +278,23 @@ impl Neighbours {
         let stores = self.stores.lock();
         let silent = stores.iter().filter(|(_, neighbour)| self.presence_of(neighbour) == Presence::Silent);
         silent.map(|(store, _)| *store).collect()
+    }
+
+    /// What the heartbeats tell about this store's links.
+    pub fn reach(&self) -> Reach {
+        self.reach.lock().clone()
+    }
+
+    /// Changes that.
+    pub fn set_reach(&self, reach: Reach) {
+        *self.reach.lock() = reach;
+    }
+
+    /// The stores whose presence is [`Presence::Heard`], with what they tell about their links.
+    pub fn heard(&self) -> BTreeMap<StoreId, Reach> {
+        let stores = self.stores.lock();
+        let heard = stores.iter().filter(|(_, neighbour)| self.presence_of(neighbour) == Presence::Heard);
+        heard.map(|(store, neighbour)| (*store, neighbour.reach.clone())).collect()
     }
 
     /// The time since a store's last heartbeat, or less; `None` if this process knows of no heartbeat.

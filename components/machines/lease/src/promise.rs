@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use types::Instant;
+use types::Uptime;
 
 /// A random number that stands for one process of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,16 +47,16 @@ pub struct Support {
 }
 
 impl Support {
-    pub(crate) fn new(number: PromiseNumber, end: Instant) -> Self {
+    pub(crate) fn new(number: PromiseNumber, end: Uptime) -> Self {
         Self { number, end: AtomicU64::new(end.0) }
     }
 
     /// Whether the other store certainly still kept the promise at this moment of this store's clock.
-    pub fn holds(&self, at: Instant) -> bool {
+    pub fn holds(&self, at: Uptime) -> bool {
         at.0 < self.end.load(Ordering::Acquire)
     }
 
-    pub(crate) fn extend(&self, end: Instant) {
+    pub(crate) fn extend(&self, end: Uptime) {
         self.end.fetch_max(end.0, Ordering::AcqRel);
     }
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use types::{Instant, PeerId, RegionId, StoreId, Term};
+use types::{PeerId, RegionId, StoreId, Term, Uptime};
 
 use crate::promise::{Life, PromiseNumber};
+use crate::reach::Reach;
 
 /// Most questions in one heartbeat, and so most denials in one response. A peer whose question does not fit asks again.
 pub const MAX_QUESTIONS: usize = 2048;
@@ -35,13 +36,15 @@ pub struct LivenessHeartbeat {
     /// The sender's process.
     pub life: Life,
     /// The sender's clock before the heartbeat left. The receiver only returns the value.
-    pub sent: Instant,
+    pub sent: Uptime,
     /// Whether a heartbeat of the receiver has arrived lately (P9).
     pub hears_you: bool,
     /// Whether a region of the sender has a member on the receiver. If so, the receiver sends heartbeats too.
     pub needs_you: bool,
     /// Questions of followers about leaders on the receiver.
     pub questions: Vec<Question>,
+    /// The sender's broken links.
+    pub reach: Reach,
 }
 
 /// The answer to a [`LivenessHeartbeat`].
@@ -50,7 +53,7 @@ pub struct LivenessResponse {
     /// The heartbeat's life.
     pub life: Life,
     /// The heartbeat's time.
-    pub sent: Instant,
+    pub sent: Uptime,
     /// The promise.
     pub number: PromiseNumber,
     /// The least time that the promise lasts from now on, by the clock of the promising store.

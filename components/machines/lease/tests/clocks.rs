@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use lease::{Clocks, Reading, TOLERANCE_MS, Time};
 use types::seed::Rng;
-use types::{Instant, StoreId};
+use types::{StoreId, Uptime};
 
 const NOON: u64 = 1_800_000_000_000;
 const YEAR: u64 = 365 * 86_400_000;
 const LIFETIME: Duration = Duration::from_secs(1);
 
 fn reading(uptime_ms: u64, wall_ms: u64) -> Reading {
-    Reading { uptime: Instant(uptime_ms * 1_000_000), wall_ms }
+    Reading { uptime: Uptime(uptime_ms * 1_000_000), wall_ms }
 }
 
 /// The clocks after responses without delay.
 fn heard(own: u64, others: &[u64]) -> Clocks {
     let mut clocks = Clocks::new(LIFETIME);
-    (2..).zip(others).for_each(|(store, wall)| clocks.hear(StoreId(store), *wall, Instant(0), reading(0, own)));
+    (2..).zip(others).for_each(|(store, wall)| clocks.hear(StoreId(store), *wall, Uptime(0), reading(0, own)));
     clocks.update(reading(0, own), true);
     clocks
 }
@@ -67,7 +67,7 @@ fn late_responses_and_one_wrong_clock_end_no_key_early() {
         for store in 1..stores {
             let sent = 10_000 - (rng.below(10_000) >> rng.below(8));
             let answered = sent + rng.below(10_001 - sent);
-            clocks.hear(StoreId(store), wall(store, answered), Instant(sent * 1_000_000), now);
+            clocks.hear(StoreId(store), wall(store, answered), Uptime(sent * 1_000_000), now);
         }
         clocks.update(now, true);
         let Some(time) = clocks.time(now) else { continue };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lease::{Life, LivenessHeartbeat, LivenessResponse, Neighbours, Presence, Promise, Support, Timing};
-use types::{Instant, StoreId};
+use types::{StoreId, Uptime};
 
 const X: StoreId = StoreId(1);
 const Y: StoreId = StoreId(2);
@@ -18,14 +18,14 @@ fn process(life: u64) -> Neighbours {
     Neighbours::new(Life(life << 32), TIMING)
 }
 
-fn heartbeat(from: &Neighbours, to: StoreId, now: Instant) -> LivenessHeartbeat {
+fn heartbeat(from: &Neighbours, to: StoreId, now: Uptime) -> LivenessHeartbeat {
     from.heartbeats(&BTreeSet::from([to]), now).remove(0).1
 }
 
 /// A process of X that hears Y all the time.
 fn asker(life: u64) -> Neighbours {
     let x = process(life);
-    x.on_heartbeat(Y, &LivenessHeartbeat { hears_you: true, ..heartbeat(&process(99), X, Instant::ORIGIN) });
+    x.on_heartbeat(Y, &LivenessHeartbeat { hears_you: true, ..heartbeat(&process(99), X, Uptime::ORIGIN) });
     x
 }
 
@@ -47,7 +47,7 @@ struct World {
     x: Neighbours,
     y: Neighbours,
     /// X's clock, and how far that clock moves between two ticks of Y.
-    now: Instant,
+    now: Uptime,
     tick: Duration,
     heartbeats: Vec<LivenessHeartbeat>,
     responses: VecDeque<LivenessResponse>,
@@ -60,7 +60,7 @@ struct World {
 
 impl World {
     fn new(tick: Duration) -> Self {
-        let (x, y, now) = (asker(1), process(2), Instant::ORIGIN + Duration::from_secs(60));
+        let (x, y, now) = (asker(1), process(2), Uptime::ORIGIN + Duration::from_secs(60));
         let (heartbeats, responses, promises, supports) = Default::default();
         Self { x, y, now, tick, heartbeats, responses, promises, supports, left: [2, 3, 1] }
     }
@@ -90,7 +90,7 @@ impl World {
             Event::RestartX => {
                 self.left[2] = self.left[2].checked_sub(1)?;
                 // The machine has started anew, and so has its clock.
-                (self.x, self.now, self.supports) = (asker(3), Instant::ORIGIN + Duration::from_secs(60), Vec::new());
+                (self.x, self.now, self.supports) = (asker(3), Uptime::ORIGIN + Duration::from_secs(60), Vec::new());
             }
             Event::RestartY => {
                 self.left[2] = self.left[2].checked_sub(1)?;
@@ -103,7 +103,7 @@ impl World {
     }
 
     fn check(&self, schedule: &[Event]) {
-        let shown = Instant(self.now.0 - HIDDEN.as_nanos() as u64 * 9 / 10);
+        let shown = Uptime(self.now.0 - HIDDEN.as_nanos() as u64 * 9 / 10);
         for support in self.supports.iter().filter(|support| support.holds(shown)) {
             let (promise, is_forgotten) =
                 self.promises.iter().find(|(promise, _)| promise.number == support.number).unwrap();
@@ -139,14 +139,14 @@ fn no_support_outlasts_its_promise() {
 #[test]
 fn a_store_that_does_not_hear_gets_no_promise() {
     let (x, y) = (process(1), process(2));
-    assert_eq!(y.on_heartbeat(X, &heartbeat(&x, Y, Instant::ORIGIN)), None);
-    assert!(x.on_heartbeat(Y, &heartbeat(&y, X, Instant::ORIGIN)).is_some());
-    assert!(y.on_heartbeat(X, &heartbeat(&x, Y, Instant::ORIGIN)).is_some());
+    assert_eq!(y.on_heartbeat(X, &heartbeat(&x, Y, Uptime::ORIGIN)), None);
+    assert!(x.on_heartbeat(Y, &heartbeat(&y, X, Uptime::ORIGIN)).is_some());
+    assert!(y.on_heartbeat(X, &heartbeat(&x, Y, Uptime::ORIGIN)).is_some());
     // From here on only the heartbeats of X arrive.
     for _ in 0..20 {
         x.tick();
         y.tick();
-        y.on_heartbeat(X, &heartbeat(&x, Y, Instant::ORIGIN));
+        y.on_heartbeat(X, &heartbeat(&x, Y, Uptime::ORIGIN));
     }
     assert_eq!((y.take_changed()[&X], x.take_changed()[&Y]), (Presence::Silent, Presence::Silent));
 }
@@ -154,7 +154,7 @@ fn a_store_that_does_not_hear_gets_no_promise() {
 #[test]
 fn a_store_that_takes_no_beats_is_never_silent() {
     let x = process(1);
-    heartbeat(&x, Y, Instant::ORIGIN);
+    heartbeat(&x, Y, Uptime::ORIGIN);
     (0..20).for_each(|_| _ = x.tick());
     assert_eq!((x.silence(Y), x.take_changed()[&Y]), (Some(20), Presence::Silent));
     x.set_knows_liveness(Y, false);

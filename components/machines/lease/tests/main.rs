@@ -4,3 +4,4 @@
 
 mod clocks;
 mod exhaustive;
+mod reach;

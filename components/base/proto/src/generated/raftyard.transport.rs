@@ -87,6 +87,14 @@ pub struct Beat {
     /// 2,048 at the most.
     #[prost(message, repeated, tag = "5")]
     pub questions: ::prost::alloc::vec::Vec<Question>,
+    /// The neighbours that the sender does not hear, and those that it finds partly cut off (B11). 64 of each at the most.
+    #[prost(uint64, repeated, tag = "6")]
+    pub silent: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "7")]
+    pub cut_off: ::prost::alloc::vec::Vec<u64>,
+    /// Whether the sender's calls to the coordinator fail.
+    #[prost(bool, tag = "8")]
+    pub lacks_coordinator: bool,
 }
 /// The response to a liveness heartbeat, with the heartbeat's life and time.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use lease::{Clocks, Readiness, Reading, Time, Timing};
 use parking_lot::RwLock;
 use proto::log::{Command, TimedWrite, command};
-use types::{Instant, RequestError, StoreId};
+use types::{RequestError, StoreId, Uptime};
 
 use self::switch::Switch;
 use crate::env::Env;
@@ -65,7 +65,7 @@ impl Expiry {
     }
 
     /// Takes the same from another store, in the response to a heartbeat that this process has `sent`.
-    pub(crate) fn hear(&self, from: StoreId, readiness: Readiness, sent: Instant) {
+    pub(crate) fn hear(&self, from: StoreId, readiness: Readiness, sent: Uptime) {
         self.switch.hear(from, readiness.is_ttl_on);
         if self.switch.is_ready() {
             self.clocks.write().hear(from, readiness.wall_ms, sent, self.reading());

@@ -7,6 +7,7 @@
 mod catch_up;
 mod expiry;
 mod layers;
+mod links;
 mod network;
 mod reads;
 mod records;
@@ -41,6 +42,7 @@ use crate::regions::{RequestKind, Served};
 pub use self::catch_up::{Backlog, CatchUp};
 pub use self::expiry::ExpiryStatus;
 pub use self::layers::LayerHandle;
+pub use self::links::{Contact, LinkSurvey};
 pub use self::vitals::Vitals;
 pub use self::watch::{RegionEvent, RegionWatch};
 pub use crate::env::{Outbox, RegionView, StoreObserver, StoreState};

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use layer::{Cover, CoverChanges};
 use region::{Backing, EndListener, ReadLease};
-use types::{Instant, KeyRange, RegionId};
+use types::{KeyRange, RegionId, Uptime};
 
 use super::Layers;
 use crate::regions::LeaseNotices;
@@ -53,7 +53,7 @@ impl LeaseCover {
         }
     }
 
-    fn check_groups(&mut self, now: Instant, changes: &mut CoverChanges) {
+    fn check_groups(&mut self, now: Uptime, changes: &mut CoverChanges) {
         for group in self.groups.values_mut() {
             let holds = group.sample.is_supported(now);
             if holds != group.holds {
@@ -63,7 +63,7 @@ impl LeaseCover {
         }
     }
 
-    fn add(&mut self, layers: &Layers, read_lease: Arc<ReadLease>, now: Instant, changes: &mut CoverChanges) {
+    fn add(&mut self, layers: &Layers, read_lease: Arc<ReadLease>, now: Uptime, changes: &mut CoverChanges) {
         let region = Arc::clone(&read_lease.range_guard.descriptor);
         let id = region.id;
         let notices = Arc::clone(&self.notices);
@@ -92,6 +92,7 @@ impl Cover for LeaseCover {
             return changes;
         };
         let now = layers.env.clock.uptime();
+        types::planted!("cover-by-wrong-clock", now = Uptime(layers.env.clock.now().0));
         let mut changed = self.notices.take();
         changed.append(&mut self.unseen);
         let newest: Vec<_> = changed.iter().filter_map(|region| layers.regions.table().leased(*region)).collect();

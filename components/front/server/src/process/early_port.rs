@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::http::{StatusCode, Version};
@@ -36,6 +37,8 @@ pub(super) fn serve(
     let listener = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
     let listener = TcpListener::from_std(listener)?;
     let port = Port::new(listener, Bounds::clients(), security.clone(), ConnectionMetrics::default(), logger.clone());
+    // Another store would read an answer in HTTP as a huge frame. It connects again.
+    let port = port.diverting(transport::PREFACE, Arc::new(|_, _| Box::pin(async {})));
     let (end, ended) = oneshot::channel();
     // The stream drops the port at its end. Otherwise a connection that the port still greets would stay open without
     // an answer.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use engine::{ApplyState, Change, DiskUsage, EngineError, Entry};
 use lease::Denial;
 use types::{
-    EndedRegion, Freeze, Instant, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber, RegionDescriptor, RegionId,
-    StoreId, Term,
+    EndedRegion, Freeze, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber, RegionDescriptor, RegionId, StoreId, Term,
+    Uptime,
 };
 
 use super::message::Evidence;
@@ -103,7 +103,7 @@ pub enum LeaseInput {
         /// The number of the question.
         number: u64,
         /// The store's clock after the arrival.
-        at: Instant,
+        at: Uptime,
     },
     /// A client at this store did not find the leader that this peer knows.
     LeaderMissed,

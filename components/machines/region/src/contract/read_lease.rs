@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 
 use lease::Support;
-use types::{Instant, LogIndex, Peer, PeerId, RegionDescriptor, RequestHeader, Term};
+use types::{LogIndex, Peer, PeerId, RegionDescriptor, RequestHeader, Term, Uptime};
 
 /// Hears that a read lease has ended, within the step of the machine that ends it.
 pub type EndListener = Arc<dyn Fn() + Send + Sync>;
@@ -191,13 +191,13 @@ impl ReadLease {
 
     /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds
     /// every write that was acknowledged before the moment.
-    pub fn holds(&self, at: Instant) -> bool {
+    pub fn holds(&self, at: Uptime) -> bool {
         self.is_supported(at) && !self.has_ended()
     }
 
     /// Whether the supports of a quorum held at this moment. The read lease may have ended all the same.
     #[inline]
-    pub fn is_supported(&self, at: Instant) -> bool {
+    pub fn is_supported(&self, at: Uptime) -> bool {
         let counts = |position: usize, peer: &Peer| {
             peer.id == self.leader || self.supports[position].as_ref().is_some_and(|support| support.holds(at))
         };

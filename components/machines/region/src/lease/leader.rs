@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ::lease::{PromiseNumber, Support};
-use types::{Instant, Peer, PeerId, planted, prefetch};
+use types::{Peer, PeerId, Uptime, planted, prefetch};
 
 use crate::contract::{Effect, LeaseEffect, ReadGrant, ReadLease, is_quorum};
 use crate::core::Core;
@@ -88,7 +88,7 @@ impl LeaderLease {
     }
 
     /// Whether the lease held at a moment.
-    pub(crate) fn holds(&self, at: Instant) -> bool {
+    pub(crate) fn holds(&self, at: Uptime) -> bool {
         self.read_lease.as_ref().is_some_and(|read_lease| read_lease.holds(at))
     }
 

@@ -1,7 +1,7 @@
 //! Writes and reads: the checks in their order, and the way into the queues.
 
 use raft::ReadState;
-use types::{Instant, Peer, RequestError};
+use types::{Peer, RequestError, Uptime};
 
 use super::Region;
 use crate::contract::{Answer, Effect, Proposal, Read, RegionError};
@@ -88,7 +88,7 @@ impl Region {
     }
 
     /// A member asks for an index. The question arrived at the store at the moment `at` (V6).
-    pub(super) fn on_index_asked(&mut self, from: Peer, number: u64, at: Instant, effects: &mut Vec<Effect>) {
+    pub(super) fn on_index_asked(&mut self, from: Peer, number: u64, at: Uptime, effects: &mut Vec<Effect>) {
         if self.core.is_member(from.id)
             && self.check_capacity().is_ok()
             && let Some(leader) = &mut self.leader

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use engine::ApplyState;
 use raft::ReadState;
-use types::{Instant, LogIndex, Peer, RequestError, Term, planted};
+use types::{LogIndex, Peer, RequestError, Term, Uptime, planted};
 
 use super::{LeaderRequests, Requests, refuse_reads};
 use crate::contract::{Answer, Effect, GrantResponder, Note, Read, ReadGrant};
@@ -178,7 +178,7 @@ impl Requests {
         lease: &LeaderLease,
         peer: Peer,
         number: u64,
-        at: Instant,
+        at: Uptime,
     ) -> bool {
         let log = &core.raft().raft_log;
         // Readers see an entry as soon as apply has written it. The machine hears of that later.

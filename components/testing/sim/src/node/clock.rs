@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use runtime::clock::{Clock, WallClock};
-use types::Instant;
+use types::{Instant, Uptime};
 
 use crate::observation::true_unix_ms;
 
@@ -27,6 +27,11 @@ impl NodeClock {
         self.uptime.fetch_max(moment.0, Ordering::Relaxed);
     }
 
+    /// How far the waits of the threads have put the clock ahead. Its timers stand still for that time.
+    pub(crate) fn lead(&self) -> Duration {
+        self.now().since(Instant(self.uptime.load(Ordering::Relaxed)))
+    }
+
     /// Lets time pass while an event is handled.
     pub(crate) fn pass(&self, by: Duration) {
         self.nanos.fetch_add(by.as_nanos() as u64, Ordering::Relaxed);
@@ -38,8 +43,9 @@ impl Clock for NodeClock {
         Instant(self.nanos.load(Ordering::Relaxed))
     }
 
-    fn uptime(&self) -> Instant {
-        Instant(self.uptime.load(Ordering::Relaxed))
+    /// As on a real machine, the two clocks have different origins.
+    fn uptime(&self) -> Uptime {
+        Uptime(self.uptime.load(Ordering::Relaxed)) + Duration::from_secs(86_400)
     }
 
     fn wall_ms(&self) -> u64 {

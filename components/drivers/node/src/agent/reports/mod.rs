@@ -7,6 +7,7 @@
 
 mod flows;
 mod health;
+mod links;
 mod recovery;
 mod regions;
 mod sizes;

@@ -20,6 +20,7 @@ use store::{DiskStatus, Served, StoreHandle, StoreState};
 use types::{Instant, RegionId};
 
 use super::flows::{Traffic, interval, queries};
+use super::links::Links;
 use super::recovery;
 use super::slow::SlowScore;
 use super::slowness::Slowness;
@@ -51,6 +52,7 @@ pub(in crate::agent) struct StoreReports {
     latest: TrafficAt,
     slow: SlowScore,
     slowness: Slowness,
+    links: Links,
     /// The flag of the last heartbeat that arrived.
     has_said_slow: bool,
     /// The silent stores in that heartbeat.
@@ -126,6 +128,7 @@ impl StoreReports {
             latest: TrafficAt { unix_s: config.started_unix_s, regions: BTreeMap::new() },
             slow: SlowScore::default(),
             slowness: Slowness::new(now),
+            links: Links::default(),
             has_said_slow: false,
             has_said_silent: Vec::new(),
             started: now,
@@ -155,8 +158,10 @@ impl StoreReports {
 
     /// Whether the coordinator should not wait for the next regular heartbeat.
     fn has_news(&self, store: &StoreHandle) -> bool {
-        self.coordinator == CoordinatorKind::Ours
-            && (self.says_slow() != self.has_said_slow || silent_stores(store) != self.has_said_silent)
+        self.links.needs_contact
+            || self.links.is_cut_off()
+            || self.coordinator == CoordinatorKind::Ours
+                && (self.says_slow() != self.has_said_slow || silent_stores(store) != self.has_said_silent)
     }
 
     /// Begins or sends a heartbeat, if one is due.
@@ -182,7 +187,11 @@ impl StoreReports {
 
     fn sample(&mut self, now: Instant, env: &AgentEnv) {
         let was_slow = self.says_slow();
-        self.may_send_news |= self.slowness.sample(now, || env.store.take_longest_wait());
+        let is_new_second = self.slowness.sample(now, || env.store.take_longest_wait());
+        if is_new_second {
+            self.may_send_news = true;
+            self.links.sample(now, env);
+        }
         match (was_slow, self.says_slow()) {
             (false, true) => warn!(env.logger, "this store is slow: its writes wait long for the log or for apply"),
             (true, false) => info!(env.logger, "this store is no longer slow"),
@@ -205,6 +214,7 @@ impl StoreReports {
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
         (self.stage, self.may_send_news) = (ReportCall::Sent(stats.clone()), false);
+        self.links.note_call(now);
         out.push(Output::call(Caller::StoreReports, Call::StoreHeartbeat { stats, recovery: None }));
     }
 
@@ -214,6 +224,7 @@ impl StoreReports {
             Answer::StoreHeartbeat(answer) => answer,
             other => other.unexpected(),
         });
+        self.links.note_outcome(outcome.as_ref().err().is_none_or(|error| error.kind != CallErrorKind::Unreachable));
         match (std::mem::replace(&mut self.stage, ReportCall::Idle), outcome) {
             (ReportCall::Sent(stats), Ok(answer)) => {
                 self.coordinator =
@@ -325,7 +336,8 @@ impl StoreReports {
             applying_snap_count: snapshots.applying,
             start_time: self.config.started_unix_s as u32,
             // The store replays its logs: new work would wait for that.
-            is_busy: state == StoreState::Starting,
+            // Every coordinator keeps leaders away from a busy store.
+            is_busy: state == StoreState::Starting || self.links.is_cut_off(),
             is_apply_busy: state == StoreState::Starting,
             is_stopping: state == StoreState::Stopping,
             slow_score: self.slow.get(),

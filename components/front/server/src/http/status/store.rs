@@ -153,6 +153,9 @@ impl StatusSource for StoreStatus {
             StoreState::Serving if self.store.is_removed() => {
                 "the store was removed from the cluster: stop it".to_owned()
             }
+            StoreState::Serving if self.store.is_cut_from_coordinator() => {
+                "the coordinator answers other stores, and not this one: check the network between the two".to_owned()
+            }
             StoreState::Serving if self.store.is_cut_off() => {
                 "no region of the store has a leader: most of the other stores are away".to_owned()
             }
