@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use routes::{Route, Seek};
+use routes::{Caller, Next, Route, Seek, Tries};
+use types::backoff::Backoff;
 use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, RequestHeader, StoreId, Term};
 
 use crate::contract::{Call, Layer};
 use crate::executor::{BoxFuture, Executor, timeout_at};
-use crate::retry::{Pauses, Retry};
 use crate::shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
 
-const PAUSES: Pauses = Pauses::growing_ms(4, 200);
-/// No try begins with less time: it would turn a certain refusal into an unknown outcome.
-const LAST_TRY: Duration = Duration::from_millis(200);
+/// The bounds of the first pause between two tries, and of all pauses.
+const FIRST_PAUSE: Duration = Duration::from_millis(4);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 const LATE: RequestError = RequestError::Undetermined { reason: "the answer did not come in time" };
 
 /// An answer from another part of the cluster. Every error but `Undetermined` promises that the request had no effect.
@@ -133,7 +133,7 @@ impl<L: Layer> Host<L> {
         to: Target,
         build: &(dyn Fn(&RegionDescriptor) -> Option<L::Request> + Send + Sync),
     ) -> Result<(Arc<RegionDescriptor>, Option<L::Answer>), RequestError> {
-        let mut retry = None;
+        let mut tries = None;
         let mut needs_leader = false;
         loop {
             let route = self.route(&to).await?;
@@ -143,7 +143,13 @@ impl<L: Layer> Host<L> {
             let peer = replica.unwrap_or(route.peer);
             let header = RequestHeader { peer_id: Some(peer.id), ..route.header() };
             let call = Call { header, deadline: Some(to.deadline), is_background: to.is_background, request };
-            match self.before(to.deadline, self.links.send(peer.store_id, call)).await.unwrap_or(Err(LATE)) {
+            let sent = self.now();
+            let awaiting = self
+                .cache
+                .awaiting(&route, || if peer == route.peer { self.now().since(sent) } else { Duration::ZERO });
+            let outcome = self.before(to.deadline, self.links.send(peer.store_id, call)).await.unwrap_or(Err(LATE));
+            awaiting.end();
+            match outcome {
                 // A replica's answer says nothing about the route to the leader.
                 Ok(answer) if replica.is_some() => return Ok((route.region, Some(answer))),
                 Err(_) if replica.is_some() => needs_leader = true,
@@ -153,7 +159,7 @@ impl<L: Layer> Host<L> {
                 }
                 Err(error) => {
                     self.cache.write().correct(&route, &error);
-                    self.pause(&mut retry, &to, error).await?;
+                    self.pause(&mut tries, &to, error).await?;
                 }
             }
         }
@@ -219,7 +225,7 @@ impl<L: Layer> Host<L> {
     }
 
     async fn route(&self, to: &Target) -> Result<Route, RequestError> {
-        let mut retry = None;
+        let mut tries = None;
         loop {
             if let Some(route) = self.cache.find(to.seek()) {
                 return Ok(route);
@@ -232,26 +238,23 @@ impl<L: Layer> Host<L> {
             if let Some((route, _)) = self.cache.fill(to.seek(), located) {
                 return Ok(route);
             }
-            self.pause(&mut retry, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
+            self.pause(&mut tries, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
                 .await?;
         }
     }
 
-    /// Waits before the next try, or gives the error back if there is none. The first refusal has no pause: most often
-    /// it names the way.
-    async fn pause<'a>(
-        &'a self,
-        retry: &mut Option<Retry<'a>>,
-        to: &Target,
-        error: RequestError,
-    ) -> Result<(), RequestError> {
-        let is_first = retry.is_none();
-        let now = self.now();
-        let last_try = now + to.deadline.since(now + LAST_TRY);
-        let retry = retry.get_or_insert_with(|| Retry::until(&*self.executor, PAUSES, last_try));
-        if retry.left().is_zero() || !error.is_retryable() || matches!(error, RequestError::DiskFull { .. }) {
-            return Err(error);
+    /// Waits before the next try, or gives the error back if there is none.
+    async fn pause(&self, tries: &mut Option<Tries>, to: &Target, error: RequestError) -> Result<(), RequestError> {
+        let left = to.deadline.since(self.now());
+        let backoff = || Backoff::new(FIRST_PAUSE, LONGEST_PAUSE, self.executor.seed());
+        match tries
+            .get_or_insert_with(|| Tries::new(Caller::Layer, left, false, backoff()))
+            .after((&error).into(), left)
+        {
+            Next::Again => {}
+            Next::Pause(time) => self.sleep(time).await,
+            Next::Stop => return Err(error),
         }
-        if is_first { Ok(()) } else { retry.pause_or(error).await }
+        Ok(())
     }
 }

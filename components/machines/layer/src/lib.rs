@@ -40,5 +40,5 @@ pub use host::{Host, Led, Links, Reply, Space, Target};
 pub use local::{Cover, CoverChanges, Local, Room, Tap};
 pub use retry::{Pauses, Retry};
 pub use sandbox::Sandbox;
-pub use shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
+pub use shared_cache::{Awaiting, LOCATE_TIMEOUT, SharedRegionCache};
 pub use turn::{Alarm, Caller, Cursor, ReadError, Turn, Waker};

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use types::Instant;
+use routes::Seek;
 use types::backoff::Backoff;
+use types::{Instant, Peer, PeerId, RegionDescriptor, StoreId};
 
-use crate::{BoxFuture, Executor, Pauses, Retry, in_parallel, strict_timeout, timeout_at};
+use crate::{BoxFuture, Executor, Pauses, Retry, SharedRegionCache, in_parallel, strict_timeout, timeout_at};
 
 const MS: Duration = Duration::from_millis(1);
 const SEED: u64 = 7;
@@ -117,4 +118,18 @@ fn a_job_is_taken_only_when_it_can_start() {
     assert_eq!(block_on(in_parallel(3, jobs()).try_collect::<()>()), Err(1));
     assert_eq!(taken.swap(0, Ordering::Relaxed), 4, "the first error ends the work");
     assert_eq!(block_on(in_parallel(3, jobs()).count()), 9);
+}
+
+#[test]
+fn a_call_that_is_dropped_after_a_long_wait_moves_the_route_on() {
+    let cache = SharedRegionCache::default();
+    let peers = Vec::from([1, 2].map(|id| Peer::voter(PeerId(id), StoreId(id))));
+    let route =
+        cache.write().learn(RegionDescriptor { peers, ..RegionDescriptor::default() }, None).expect("it has voters");
+    let store = || cache.find(Seek::At(&bytes::Bytes::new())).map(|route| route.peer.store_id);
+    drop(cache.awaiting(&route, || 10 * MS));
+    cache.awaiting(&route, || 1000 * MS).end();
+    assert_eq!(store(), Some(StoreId(1)));
+    drop(cache.awaiting(&route, || 1000 * MS));
+    assert_eq!(store(), Some(StoreId(2)));
 }

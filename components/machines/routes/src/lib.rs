@@ -2,6 +2,7 @@
 //!
 //! - A [`Seek`] says which region a request wants.
 //! - A [`RegionCache`] remembers regions, and the peer to ask for each of them.
+//! - [`Tries`] decides whether a failed request is sent again.
 //! - A [`RangeWalk`] goes through a range of keys, region by region and page by page, in either direction.
 //!
 //! Invariants:
@@ -13,12 +14,14 @@
 //! This crate must never send a request, wait, or take a lock. Its callers ask the stores and the coordinator, and tell
 //! it the results.
 //!
-//! Reading order: `seek`, `cache`, `walk`.
+//! Reading order: `seek`, `cache`, `tries`, `walk`.
 
 mod cache;
 mod seek;
+mod tries;
 mod walk;
 
 pub use cache::{RegionCache, Route};
 pub use seek::Seek;
+pub use tries::{Caller, Miss, Next, Tries};
 pub use walk::RangeWalk;

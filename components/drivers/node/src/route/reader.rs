@@ -198,7 +198,8 @@ async fn next_piece(
 async fn share_thread() {
     thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
     let reads = READS.replace(READS.get().wrapping_add(1));
-    if reads == u8::MAX {
+    // The count outlasts a simulated run, and must not change the next one.
+    if reads == u8::MAX || runtime::clock::is_simulated() {
         yield_thread().await;
     }
 }

@@ -12,8 +12,9 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use layer::{LOCATE_TIMEOUT, SharedRegionCache};
 use proto::log::{Command, command};
-use routes::{Route, Seek};
+use routes::{Caller, Miss, Next, Route, Seek, Tries};
 use store::{Query, ReadResponder, RegionView, StoreHandle, StoreState};
+use types::backoff::Backoff;
 use types::{Instant, RegionDescriptor, RequestError, Responder};
 
 use super::timers::{RESOLUTION, Timers};
@@ -22,11 +23,9 @@ use crate::members::{Coordination, MemberStatus, Network, Sealed};
 use crate::serve::request::{RegionRequest, RegionResponder, RegionResponse, execute_call};
 use crate::serve::{Call, Request, serve};
 
-/// How long a request waits before it is tried again.
-const PAUSE: Duration = Duration::from_millis(10);
-
-/// How long a request is tried again while disks are full. By then a store has freed all the space that it can.
-const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The bounds of the first pause between two tries, and of all pauses. Most tries only look at the store's own table.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 
 /// Knows the way to every region's leader.
 #[derive(Clone)]
@@ -64,13 +63,7 @@ enum Source {
     Cache,
 }
 
-/// How one try ended, when it brought no answer.
-enum Miss {
-    /// It had no effect: another try may.
-    Again(RequestError),
-    /// It is over.
-    Over(Error),
-}
+const LATE: RequestError = RequestError::Undetermined { reason: "the answer did not come in time" };
 
 impl Routing {
     pub(crate) fn deadline(&self) -> Instant {
@@ -151,8 +144,11 @@ impl Routing {
         leader_can_serve: bool,
         ask: impl Fn(&Route, Responder<Result<T, RequestError>>) -> Result<(), Error>,
     ) -> Result<(Arc<RegionDescriptor>, T), Error> {
-        let full_until = deadline.min(self.timers.now() + FULL_DISK_TIMEOUT);
+        let began = self.timers.now();
+        let backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE, began.0);
+        let mut tries = Tries::new(Caller::Member, deadline.since(began), unknown != OnUnknown::Report, backoff);
         let mut asks_replica = self.replica_read;
+        let mut open_change = None;
         loop {
             if let Some(refusal) = self.status.refusal() {
                 return Err(refusal);
@@ -182,10 +178,10 @@ impl Routing {
                         let _ = sender.send(answer);
                     });
                     let outcome = match ask(&route, responder) {
-                        Ok(()) => self.answer(receiver, deadline, unknown).await,
+                        Ok(()) => self.answer(&route, receiver, deadline).await,
                         // A merge may have removed the border that the request crosses.
                         Err(_) if source == Source::Cache => {
-                            Err(Miss::Again(RequestError::RegionNotFound { region: route.region.id }))
+                            Err(RequestError::RegionNotFound { region: route.region.id })
                         }
                         Err(error) => return Err(error),
                     };
@@ -194,31 +190,48 @@ impl Routing {
                     }
                     match outcome {
                         Ok(answer) => return Ok((route.region, answer)),
-                        Err(Miss::Over(error)) => return Err(error),
-                        Err(Miss::Again(refusal)) => refusal,
+                        Err(refusal) => refusal,
                     }
                 }
                 Err(refusal) => refusal,
             };
-            if let Some(region) = region {
+            if let Some(region) = region.filter(|_| Miss::from(&refusal) != Miss::Final) {
                 // This store's peer may sleep, and not know that its leader is gone.
                 self.store.miss_leader(region);
             }
-            if matches!(self.store.state(), StoreState::Failed | StoreState::Stopped) {
-                let closed = RequestError::ServerIsBusy { reason: "this member is closed" };
-                let refusal = if refusal.is_retryable() { closed } else { refusal };
-                return Err(self.status.failure().map_or(Error::Refused(refusal), Error::Stopped));
+            if unknown == OnUnknown::RetryChange && matches!(refusal, RequestError::Undetermined { .. }) {
+                open_change = Some(refusal.clone());
             }
-            if let RequestError::DiskFull { stores, .. } = &refusal
-                && self.timers.now() + PAUSE >= full_until
-            {
-                return Err(Error::DiskFull { stores: stores.clone() });
+            match tries.after((&refusal).into(), deadline.since(self.timers.now())) {
+                // A timeout promises that no try had an effect.
+                Next::Stop if refusal.is_retryable() => {
+                    return Err(self.last_error(open_change.unwrap_or(refusal), unknown));
+                }
+                Next::Stop => return Err(self.last_error(refusal, unknown)),
+                _ if matches!(self.store.state(), StoreState::Failed | StoreState::Stopped) => {
+                    let closed = RequestError::ServerIsBusy { reason: "this member is closed" };
+                    let refusal = if refusal.is_retryable() { closed } else { refusal };
+                    return Err(self.status.failure().map_or(Error::Refused(refusal), Error::Stopped));
+                }
+                Next::Again => {}
+                // An error here means that the store is gone; the next try says so.
+                Next::Pause(time) => drop(self.timers.sleep_until(self.timers.now() + time).await),
             }
-            if self.timers.now() + PAUSE >= deadline {
-                return Err(Error::TimedOut { last: self.status.wait().unwrap_or_else(|| refusal.to_string()) });
+        }
+    }
+
+    /// The error of an operation whose last try has ended so.
+    fn last_error(&self, error: RequestError, unknown: OnUnknown) -> Error {
+        match error {
+            RequestError::DiskFull { stores, .. } => Error::DiskFull { stores },
+            RequestError::Undetermined { reason } if unknown == OnUnknown::RetryRead => {
+                Error::TimedOut { last: reason.to_owned() }
             }
-            // An error here means that the store is gone; the next try says so.
-            let _ = self.timers.sleep_until(self.timers.now() + PAUSE).await;
+            RequestError::Undetermined { reason } => Error::Undetermined(reason.to_owned()),
+            _ if error.is_retryable() => {
+                Error::TimedOut { last: self.status.wait().unwrap_or_else(|| error.to_string()) }
+            }
+            _ => Error::Refused(error),
         }
     }
 
@@ -243,12 +256,12 @@ impl Routing {
     }
 
     /// Tells the cache how a try on one of its routes has ended.
-    fn learn(&self, route: &Route, miss: Option<&Miss>) {
-        match miss {
-            None | Some(Miss::Over(Error::Refused(_))) => self.distant.served(route),
+    fn learn(&self, route: &Route, error: Option<&RequestError>) {
+        match error.filter(|error| Miss::from(*error) != Miss::Final) {
+            None => self.distant.served(route),
             // A network says "busy" of a store that it cannot reach.
-            Some(Miss::Over(_) | Miss::Again(RequestError::ServerIsBusy { .. })) => self.distant.write().failed(route),
-            Some(Miss::Again(refusal)) => self.distant.write().correct(route, refusal),
+            Some(RequestError::ServerIsBusy { .. }) => self.distant.write().failed(route),
+            Some(error) => self.distant.write().correct(route, error),
         }
     }
 
@@ -266,24 +279,15 @@ impl Routing {
 
     async fn answer<T>(
         &self,
+        route: &Route,
         receiver: oneshot::Receiver<Result<T, RequestError>>,
         deadline: Instant,
-        unknown: OnUnknown,
-    ) -> Result<T, Miss> {
-        let lost = "the answer did not come in time".to_owned();
-        match select(receiver, self.timers.sleep_until(deadline + RESOLUTION)).await {
-            Either::Left((Ok(Ok(answer)), _)) => Ok(answer),
-            Either::Left((Ok(Err(RequestError::Undetermined { reason })), _)) if unknown == OnUnknown::Report => {
-                Err(Miss::Over(Error::Undetermined(reason.to_owned())))
-            }
-            Either::Left((Ok(Err(error @ RequestError::Undetermined { .. })), _)) => Err(Miss::Again(error)),
-            Either::Left((Ok(Err(error)), _)) if error.is_retryable() => Err(Miss::Again(error)),
-            Either::Left((Ok(Err(error)), _)) => Err(Miss::Over(Error::Refused(error))),
-            Either::Left((Err(_), _)) | Either::Right(_) => Err(Miss::Over(match unknown {
-                OnUnknown::RetryRead => Error::TimedOut { last: lost },
-                OnUnknown::RetryChange | OnUnknown::Report => Error::Undetermined(lost),
-            })),
-        }
+    ) -> Result<T, RequestError> {
+        let sent = self.timers.now();
+        let awaiting = self.distant.awaiting(route, || self.timers.now().since(sent));
+        let answered = select(receiver, self.timers.sleep_until(deadline + RESOLUTION)).await;
+        awaiting.end();
+        if let Either::Left((Ok(answer), _)) = answered { answer } else { Err(LATE) }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
+use routes::{Caller, Miss, Next, Tries};
 use tokio::time::Instant;
 use types::backoff::Backoff;
 
@@ -27,30 +28,22 @@ pub(crate) enum Failure {
 /// One call's attempts.
 pub(crate) struct Attempts {
     kind: Kind,
-    repeat_unknown_writes: bool,
     deadline: Instant,
-    /// No attempt is repeated later. The deadline would cut it off, and turn a clear refusal into an unknown outcome.
-    last_attempt: Instant,
-    backoff: Backoff,
-    /// Whether the last failure was a redirection. Two in a row wait: stores that point at each other would
-    /// otherwise be asked without end.
-    redirected: bool,
+    tries: Tries,
     /// The first failure that left a write's outcome open. It outweighs all that follow.
     unknown: Option<String>,
 }
 
 impl Attempts {
     pub(crate) fn new(kind: Kind, config: &ClientConfig) -> Self {
-        let deadline = Instant::now() + config.request_timeout;
-        Self {
-            kind,
-            repeat_unknown_writes: config.repeat_unknown_writes,
-            deadline,
-            last_attempt: deadline - config.request_timeout / 10,
-            backoff: Backoff::new(config.backoff_min, config.backoff_max, RandomState::new().hash_one(0)),
-            redirected: false,
-            unknown: None,
-        }
+        let is_repeatable = match kind {
+            Kind::Read => true,
+            Kind::Write => config.repeat_unknown_writes,
+            Kind::Swap => false,
+        };
+        let backoff = Backoff::new(config.backoff_min, config.backoff_max, RandomState::new().hash_one(0));
+        let tries = Tries::new(Caller::RawClient, config.request_timeout, is_repeatable, backoff);
+        Self { kind, deadline: Instant::now() + config.request_timeout, tries, unknown: None }
     }
 
     pub(crate) fn deadline(&self) -> Instant {
@@ -59,45 +52,24 @@ impl Attempts {
 
     /// Waits until the request may be sent again, or says how the call ends.
     pub(crate) async fn after(&mut self, failure: Failure) -> Result<(), ClientError> {
-        let was_redirected = std::mem::replace(&mut self.redirected, matches!(failure, Failure::Redirected(_)));
-        let cause = match failure {
-            Failure::Fatal(error) => return Err(self.end(error)),
-            Failure::Redirected(_) if !was_redirected && Instant::now() < self.last_attempt => return Ok(()),
-            Failure::Redirected(cause) | Failure::NotServed(cause) => cause,
-            Failure::DiskFull(cause) => return self.pause(|| ClientError::DiskFull { cause }).await,
-            Failure::Unknown(cause) => self.unknown(cause)?,
-        };
-        self.pause(|| ClientError::TimedOut { cause }).await
-    }
-
-    /// Waits before the next attempt; ends the call where there is no time for one.
-    async fn pause(&mut self, too_late: impl FnOnce() -> ClientError) -> Result<(), ClientError> {
-        let next = Instant::now() + self.backoff.pause();
-        if next >= self.last_attempt {
-            return Err(self.end(too_late()));
-        }
-        tokio::time::sleep_until(next).await;
-        Ok(())
-    }
-
-    /// An attempt of unknown outcome: harmless for a read, never repeated for a swap.
-    fn unknown(&mut self, cause: String) -> Result<String, ClientError> {
-        match self.kind {
-            Kind::Read => Ok(cause),
-            Kind::Write if self.repeat_unknown_writes => {
-                self.unknown.get_or_insert_with(|| cause.clone());
-                Ok(cause)
+        let (miss, error) = match failure {
+            Failure::Fatal(error) => (Miss::Final, error),
+            Failure::Redirected(cause) => (Miss::Redirected, ClientError::TimedOut { cause }),
+            Failure::NotServed(cause) => (Miss::Refused, ClientError::TimedOut { cause }),
+            Failure::DiskFull(cause) => (Miss::DiskFull, ClientError::DiskFull { cause }),
+            Failure::Unknown(cause) => {
+                if !matches!(self.kind, Kind::Read) {
+                    self.unknown.get_or_insert_with(|| cause.clone());
+                }
+                (Miss::Unknown, ClientError::TimedOut { cause })
             }
-            Kind::Write | Kind::Swap => Err(ClientError::Undetermined { cause }),
+        };
+        match self.tries.after(miss, self.deadline - Instant::now()) {
+            Next::Again => {}
+            Next::Pause(time) => tokio::time::sleep(time).await,
+            Next::Stop => return Err(self.unknown.clone().map_or(error, |cause| ClientError::Undetermined { cause })),
         }
-    }
-
-    /// The error that ends the call.
-    fn end(&self, error: ClientError) -> ClientError {
-        match &self.unknown {
-            Some(cause) => ClientError::Undetermined { cause: cause.clone() },
-            None => error,
-        }
+        Ok(())
     }
 }
 
@@ -148,7 +120,7 @@ mod tests {
     async fn a_write_that_full_disks_refuse_to_the_end_says_so() {
         let mut write = retry(Kind::Write, false);
         assert!(write.after(Failure::DiskFull(String::new())).await.is_ok(), "there may be free space soon");
-        write.backoff = Backoff::new(Duration::from_secs(3600), Duration::from_secs(3600), 1);
+        write.deadline = Instant::now();
         let ended = write.after(Failure::DiskFull("of stores 1, 2".to_owned())).await;
         assert!(matches!(ended, Err(ClientError::DiskFull { .. })), "{ended:?}");
     }
@@ -160,15 +132,16 @@ mod tests {
         let config = ClientConfig { request_timeout, backoff_min: pause, backoff_max: pause, ..Default::default() };
         let mut write = Attempts::new(Kind::Write, &config);
         let passed = request_timeout - Duration::from_secs(60);
-        (write.deadline, write.last_attempt) = (write.deadline - passed, write.last_attempt - passed);
+        write.deadline -= passed;
         let ended = write.after(Failure::DiskFull("of store 1".to_owned())).await;
         assert!(matches!(ended, Err(ClientError::DiskFull { .. })), "{ended:?}");
     }
 
     #[tokio::test]
     async fn the_second_redirection_in_a_row_waits() {
-        let mut retry = retry(Kind::Read, true);
-        retry.backoff = Backoff::new(Duration::from_secs(3600), Duration::from_secs(3600), 1);
+        let hour = Duration::from_secs(3600);
+        let mut retry =
+            Attempts::new(Kind::Read, &ClientConfig { backoff_min: hour, backoff_max: hour, ..Default::default() });
         let redirected = || Failure::Redirected("not leader".to_owned());
         assert!(retry.after(redirected()).await.is_ok(), "the first does not wait");
         let ended = retry.after(redirected()).await;

@@ -90,12 +90,16 @@ impl Router {
             let reason = format!("it has {size} bytes, more than the bound of {}", self.config.max_request_bytes);
             return Err(Failure::Fatal(ClientError::Refused { reason }));
         }
-        let limit = (Instant::now() + self.config.attempt_timeout).min(deadline);
+        let began = Instant::now();
+        let limit = (began + self.config.attempt_timeout).min(deadline);
         let finding = timeout_at(deadline, self.stores.get(route.peer.store_id));
         let store = finding.await.unwrap_or_else(|_| Err(Failure::NotServed("the store was not found in time".into())));
         let store = store.inspect_err(|_| self.regions.write().failed(route))?;
         call.set_context(self.context(route));
-        let mut answer = store.send(call, limit).await.map_err(|error| self.not_answered(route, &store, error))?;
+        let awaiting = self.regions.awaiting(route, || began.elapsed());
+        let answer = store.send(call, limit).await;
+        awaiting.end();
+        let mut answer = answer.map_err(|error| self.not_answered(route, &store, error))?;
         if let Some(error) = C::take_region_error(&mut answer) {
             return Err(self.region_error(route, &store, *error));
         }
