@@ -19,7 +19,8 @@ pub struct WatchArgs {
     /// Begin with a line for each existing key. In a raw cluster, these lines follow each rescan.
     #[arg(long)]
     pub snapshot: bool,
-    /// Begin with the changes after this timestamp, such as the `commit` of an earlier line.
+    /// Begin with the changes after this timestamp, such as the `resolved` of --marks. The `commit` of a line would
+    /// skip the other lines of its transaction.
     #[arg(long, value_name = "TIMESTAMP", conflicts_with = "snapshot")]
     pub after: Option<u64>,
     /// End when all commits up to the start of the command are shown.
@@ -46,7 +47,7 @@ pub struct WatchArgs {
 
 /// The command moves its hold every few seconds.
 fn hold_time(text: &str) -> Result<Duration, &'static str> {
-    let time = types::units::duration(text).filter(|time| time.as_secs() >= 10);
+    let time = types::units::retention(text).filter(|time| time.as_secs() >= 10);
     time.ok_or("give at least ten seconds, with a unit, such as 30m or 72h")
 }
 

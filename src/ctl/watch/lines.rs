@@ -3,7 +3,10 @@
 use std::fs::File;
 use std::future::pending;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use backup::json_member;
 use proto::feed::notice::Kind;
@@ -24,13 +27,26 @@ pub struct Lines {
     mark: Option<u64>,
     is_file: bool,
     has_unsynced: bool,
+    /// Set whenever the output has taken some lines.
+    pub has_moved: Arc<AtomicBool>,
 }
 
 impl Lines {
     pub fn new(keys: Notation, has_marks: bool) -> io::Result<Self> {
-        let out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let mut out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         let is_file = out.metadata()?.is_file();
-        Ok(Self { out, notation: keys.of_files(), mark: has_marks.then_some(0), is_file, has_unsynced: false })
+        // A full disk may have cut the last run's line. The repeat of that line must not become a part of it.
+        if is_file && ends_within_a_line(&out)? {
+            out.write_all(b"\n")?;
+        }
+        Ok(Self {
+            out,
+            notation: keys.of_files(),
+            mark: has_marks.then_some(0),
+            is_file,
+            has_unsynced: false,
+            has_moved: Arc::default(),
+        })
     }
 
     pub fn write(&mut self, response: &WatchResponse) -> io::Result<()> {
@@ -41,10 +57,12 @@ impl Lines {
         for line in response.changes.iter().map(|change| line(change, self.notation)).chain(mark) {
             if piece.len() + line.len() > PIECE_BYTES {
                 self.out.write_all(&std::mem::take(&mut piece))?;
+                self.has_moved.store(true, Ordering::Relaxed);
             }
             piece.extend(line);
             self.has_unsynced = true;
         }
+        self.has_moved.fetch_or(!piece.is_empty(), Ordering::Relaxed);
         self.out.write_all(&piece)
     }
 
@@ -69,6 +87,14 @@ impl Lines {
         let has_unsynced = std::mem::take(&mut self.has_unsynced);
         if self.is_file && has_unsynced { self.out.sync_data() } else { Ok(()) }
     }
+}
+
+/// The shell opens the file only for writing, so this opens it again. A file that cannot be read counts as cut.
+fn ends_within_a_line(out: &File) -> io::Result<bool> {
+    let Some(place) = out.metadata()?.len().checked_sub(1) else { return Ok(false) };
+    let mut last = [0];
+    let read = File::open(format!("/dev/fd/{}", out.as_raw_fd())).and_then(|file| file.read_exact_at(&mut last, place));
+    Ok(read.is_err() || last != *b"\n")
 }
 
 /// Ends when the output is a pipe without a reader. In a quiet range no write would show that.

@@ -14,10 +14,13 @@ mod raw;
 use std::future::pending;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::feed::{FeedError, RemoteWatch};
+use parking_lot::Mutex;
 use proto::feed::watch_request::Start;
 use proto::feed::{WatchRequest, WatchResponse};
 use tokio::signal::unix::{SignalKind, signal};
@@ -37,6 +40,8 @@ use super::{AdminClient, CtlArgs, CtlError, data};
 const SAVE_PAUSE: Duration = Duration::from_millis(50);
 /// The least time between two moves of the hold, each of which is a write of the coordinator.
 const HOLD_PAUSE: Duration = Duration::from_secs(2);
+/// The time between two reads that keep the history.
+const HISTORY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a watch stands still before the command says why.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How often an open cluster is asked for its kind.
@@ -57,7 +62,11 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
     if kind == ClusterKind::Raw {
         return raw::run(args, pd, output, wanted, range).await;
     }
-    tokio::spawn(data::etcd_keys::tell(KeyClient::Txn(client::layer::transactions(pd.clone()))));
+    let client = client::layer::transactions(pd.clone());
+    tokio::spawn(data::etcd_keys::tell(KeyClient::Txn(client.clone())));
+    let lines = Lines::new(output.keys, wanted.marks)?;
+    let written = Arc::default();
+    tokio::spawn(keep_history(client, Arc::clone(&written), Arc::clone(&lines.has_moved)));
     let request = WatchRequest {
         start_key: range.start,
         end_key: range.end,
@@ -67,7 +76,8 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
     };
     let watcher = Watcher {
         watch: RemoteWatch::new(pd, args.pd.clone(), request, began),
-        lines: Lines::new(output.keys, wanted.marks)?,
+        lines,
+        written,
         file,
         wanted,
         unsaved: None,
@@ -76,6 +86,19 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
         next_hold: Instant::now(),
     };
     watcher.run(Trouble::new(args), wanted.once.then_some(began)).await
+}
+
+/// Keeps the history of the written lines while the output takes lines (W14). The server is megabytes ahead of a slow
+/// output, and cannot tell it from one that has stopped.
+async fn keep_history(client: txn::Client, written: Arc<Mutex<Bytes>>, has_moved: Arc<AtomicBool>) {
+    loop {
+        sleep(HISTORY_PAUSE).await;
+        let is_read = has_moved.swap(false, Ordering::Relaxed);
+        let cursor = Cursor::from_bytes(&written.lock());
+        if let Some(cursor) = cursor.ok().filter(|_| is_read) {
+            client.keep_history(&cursor).await;
+        }
+    }
 }
 
 /// A saved cursor wins over the flags, so that a restart needs no other command line.
@@ -115,6 +138,8 @@ async fn wait_for_kind(admin: &AdminClient) -> Result<(ClusterKind, bool), CtlEr
 struct Watcher<'a> {
     watch: RemoteWatch,
     lines: Lines,
+    /// The cursor behind the written lines.
+    written: Arc<Mutex<Bytes>>,
     file: Option<CursorFile>,
     wanted: &'a WatchArgs,
     /// The cursor behind the written lines, until the file has it.
@@ -148,6 +173,7 @@ impl Watcher<'_> {
                         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
                         written => written?,
                     }
+                    *self.written.lock() = response.cursor.clone();
                     self.unsaved = self.file.is_some().then_some(response.cursor);
                     // The first response has no changes. So the file has a cursor before the first line.
                     if Instant::now() >= self.next_save {
@@ -196,6 +222,7 @@ struct Trouble {
     is_told: bool,
     /// Whether all servers so far were of an earlier release.
     is_all_earlier: bool,
+    misses_range_deletes: bool,
 }
 
 impl Trouble {
@@ -207,12 +234,17 @@ impl Trouble {
             since: None,
             is_told: false,
             is_all_earlier: true,
+            misses_range_deletes: false,
         }
     }
 
     /// The response of a try, if it has one. An error ends the command.
     fn judge(&mut self, next: Result<WatchResponse, FeedError>) -> Result<Option<WatchResponse>, FeedError> {
         let Some(response) = self.bear(next)? else { return Ok(None) };
+        if response.misses_range_deletes && !self.misses_range_deletes {
+            self.misses_range_deletes = true;
+            eprintln!("warning: this watch misses range deletes: set txn.range-deletes = \"versions\" at all stores");
+        }
         if !response.stall.is_empty() {
             self.note(&response.stall);
         } else if response.cursor != self.cursor {

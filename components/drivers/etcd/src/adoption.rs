@@ -3,16 +3,18 @@
 
 use bytes::Bytes;
 use txn::{Client, Transaction};
-use types::{KeyRange, StoreId};
+use types::{ClusterId, KeyRange, StoreId, successor};
 
 use crate::context::Context;
-use crate::records::{self, COMPACTED, MEMBERS, OWNER};
+use crate::records::{self, COMPACTED, KEYS, LEASES, MEMBERS, OWNER};
 use crate::revision;
 
 /// The most leases that one transaction revokes.
 const LEASES_AT_A_TIME: usize = 16;
 /// The most fronts in the list.
 const MAX_MEMBERS: usize = 4096;
+/// The keys in one page of the search for leased keys.
+const PAGE_KEYS: usize = 256;
 
 /// One transaction of the adoption. Gives the revision at which the first front began, when no step is left.
 pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
@@ -24,6 +26,12 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
         if let Some(([_, origin], _)) = owner.filter(|([owner, _], _)| *owner == cluster) {
             return Ok(Some(origin));
         }
+        let present = txn.start_ts().map_or(0, revision::of);
+        // The keys are new. Or a recovery has lost the record, and other fronts may serve leases.
+        if record.is_none() {
+            txn.put(OWNER, records::encode_numbers([cluster, present]));
+            return Ok(None);
+        }
         let leases = context.leases.list(None, LEASES_AT_A_TIME).await?;
         if !leases.is_empty() {
             for lease in leases {
@@ -31,15 +39,11 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
             }
             return Ok(None);
         }
-        let present = txn.start_ts().map_or(0, revision::of);
-        if record.is_some() {
-            txn.put(COMPACTED, records::encode_numbers([present]));
-        }
+        txn.put(COMPACTED, records::encode_numbers([present]));
         for (key, _) in txn.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await? {
             txn.delete(key);
         }
-        // Only new keys have no history before this moment.
-        txn.put(OWNER, records::encode_numbers([cluster, if record.is_none() { present } else { 0 }]));
+        txn.put(OWNER, records::encode_numbers([cluster, 0]));
         Ok(None)
     };
     context.client().transact_with(Context::options(), body).await
@@ -67,18 +71,45 @@ pub async fn members(present: &txn::Snapshot) -> Result<Vec<(StoreId, String)>, 
     Ok(present.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await?.into_iter().filter_map(member).collect())
 }
 
+/// Whether the fronts of a cluster take the keys for their own, by the value of [`OWNER`].
+pub fn is_adopted(record: &Bytes, cluster: ClusterId) -> bool {
+    records::decode_numbers(record).is_some_and(|([owner, _], _)| owner == cluster.0 as i64)
+}
+
 /// Has the next front that starts treat the keys as a copy: it revokes all leases, and compacts to the present. For
-/// keys that a restore has written in their own cluster. No front may run. False if no front has ever run here.
+/// keys that a restore or a recovery has changed. No front may run. False if the cluster has nothing of a front.
 ///
 /// # Errors
 /// Those of a transaction. The call may be repeated.
 pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
     let body = |txn: Transaction| async move {
-        let is_used = txn.get(OWNER).await?.is_some();
+        let data = KeyRange::new(KEYS, KeyRange::prefix(LEASES).end);
+        let is_used = txn.get(OWNER).await?.is_some() || !txn.scan(data, 1).await?.is_empty();
         if is_used {
             txn.put(OWNER, []);
         }
         Ok(is_used)
     };
     client.transact(body).await
+}
+
+/// Deletes each key that has a lease. An adoption finds such keys only by the records of their leases, which a restore
+/// or a recovery may have removed. No front may run.
+///
+/// # Errors
+/// Those of a transaction. The call may be repeated.
+pub async fn delete_leased_keys(client: &Client) -> Result<(), txn::Error> {
+    let mut rest = KeyRange::prefix(KEYS);
+    loop {
+        let page = &client.snapshot(client.timestamp().await?).scan(rest.clone(), PAGE_KEYS).await?;
+        let Some((last, _)) = page.last() else { return Ok(()) };
+        rest.start = successor(last);
+        let body = |txn: Transaction| async move {
+            page.iter()
+                .filter(|(key, value)| records::is_leased(key, value))
+                .for_each(|(key, _)| txn.delete(key.clone()));
+            Ok::<_, txn::Error>(())
+        };
+        client.transact(body).await?;
+    }
 }

@@ -129,9 +129,11 @@ impl Context {
         Ok(self.client().snapshot(self.client().timestamp().await?))
     }
 
-    /// The revision of the last Compact.
-    pub async fn compacted(&self, present: &Snapshot) -> Result<i64, txn::Error> {
-        Ok(records::compacted(present.get(COMPACTED).await?))
+    /// A request for a revision below the result is refused as compacted. A small number still means the whole history,
+    /// but a real revision from before the first front is one of another cluster (E9).
+    pub async fn compacted(&self, present: &Snapshot, wanted: i64) -> Result<i64, txn::Error> {
+        let origin = self.origin.clone().now_or_never().and_then(Result::ok).filter(|_| wanted >= revision::LEAST_REAL);
+        Ok(records::compacted(present.get(COMPACTED).await?).max(origin.unwrap_or(i64::MIN)))
     }
 
     /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older

@@ -27,10 +27,10 @@ mod view;
 mod watch;
 mod write;
 
-pub use adoption::reset;
+pub use adoption::{delete_leased_keys, is_adopted, reset};
 pub use context::Config;
 pub use error::Error;
 pub use front::{Front, VERSION};
-pub use records::{MAX_KEY_BYTES, OWNER, PREFIX};
+pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased};
 pub use view::Budget;
 pub use watch::{Memory, WatchStream};

@@ -28,7 +28,7 @@ pub async fn range(
     if request.revision > revision::of(present.snapshot().timestamp()) {
         return Err(Error::FutureRevision.into());
     }
-    if request.revision < context.compacted(present.snapshot()).await? {
+    if request.revision < context.compacted(present.snapshot(), request.revision).await? {
         return Err(Error::Compacted.into());
     }
     let at = context.timestamp_of(request.revision).await?;

@@ -67,6 +67,11 @@ pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
     KeyValue { key: key.slice(KEYS.len()..), create_revision, mod_revision, version, value, lease }
 }
 
+/// Whether a stored pair is a client's key with a lease.
+pub fn is_leased(key: &[u8], value: &Bytes) -> bool {
+    key.starts_with(KEYS) && decode_numbers(value).is_some_and(|([_, _, lease], _)| lease != 0)
+}
+
 /// The format byte, and each number as a varint.
 pub fn encode_numbers<const N: usize>(numbers: [i64; N]) -> Vec<u8> {
     let mut bytes = vec![FORMAT];

@@ -15,6 +15,9 @@ const LOGICAL_BITS: u32 = 12;
 /// Stands for itself and for all larger logical parts of its millisecond. No write of a front has it.
 const LAST_LOGICAL: u32 = (1 << LOGICAL_BITS) - 1;
 
+/// A revision of January 2020. No cluster has given a smaller one.
+pub const LEAST_REAL: i64 = 1 << 40;
+
 /// The revision of a timestamp. A later timestamp never has a smaller one.
 pub fn of(timestamp: Timestamp) -> i64 {
     let Some(elapsed_ms) = timestamp.physical_ms().checked_sub(EPOCH_MS) else { return 0 };
@@ -27,6 +30,11 @@ pub fn timestamp(revision: i64) -> Timestamp {
     let logical = revision as u32 & LAST_LOGICAL;
     let logical = if logical == LAST_LOGICAL { Timestamp::MAX_LOGICAL } else { logical };
     Timestamp::from_parts(EPOCH_MS + (revision >> LOGICAL_BITS), logical)
+}
+
+/// Whether a revision stands for several timestamps. A mark or a restored version may have such a revision.
+pub fn is_shared(revision: i64) -> bool {
+    timestamp(revision).logical() == Timestamp::MAX_LOGICAL
 }
 
 /// An oracle that gives only timestamps with a revision of their own.

@@ -10,9 +10,10 @@ use layer::{BoxFuture, Host};
 use mvcc::Mvcc;
 use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, LockInfo};
 use proto::txn::WaitsRequest;
+use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{KeyRange, SafePoints, Timestamp};
 
-use crate::cluster::ClusterSession;
+use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 use crate::lease_records::Records;
 use crate::oracle::Oracle;
@@ -70,6 +71,11 @@ impl Client {
         Self { cluster: self.cluster.with_lease_records(records) }
     }
 
+    /// The prefix of the records of leases, if this client has leases.
+    pub fn lease_prefix(&self) -> Option<&Bytes> {
+        self.cluster.lease_records().ok().map(|records| records.prefix())
+    }
+
     /// The client's host.
     pub fn host(&self) -> &Host<Mvcc> {
         self.cluster.host()
@@ -87,12 +93,45 @@ impl Client {
         self.cluster.timestamp().await
     }
 
+    /// About the time since a timestamp, without a question to the oracle.
+    pub fn age_of(&self, timestamp: Timestamp) -> Duration {
+        self.cluster.oracle().estimate().map_or(Duration::ZERO, |now| now.since(timestamp))
+    }
+
     /// The cluster's safe points.
     ///
     /// # Errors
     /// When the oracle does not answer within the timeout.
     pub async fn safe_points(&self) -> Result<SafePoints, Error> {
         self.cluster.safe_points().await
+    }
+
+    /// A timestamp just below the cluster's first one, which no other cluster has (W21). Zero in a cluster that release
+    /// 0.3 or an earlier one has made, and under pd-server.
+    ///
+    /// # Errors
+    /// When the oracle does not answer within the timeout.
+    pub async fn birth(&self) -> Result<Timestamp, Error> {
+        Ok(self.cluster.oracle().birth(self.cluster.deadline()).await?)
+    }
+
+    /// A number that rises with each recovery of a part of a range (U4).
+    ///
+    /// # Errors
+    /// When a region does not answer within the timeout.
+    pub async fn recoveries(&self, range: &KeyRange) -> Result<u64, Error> {
+        let cluster = self.cluster.in_background();
+        let mut rest = mvcc::key::encode_range(&range.start, &range.end);
+        let mut version = 0;
+        loop {
+            // Each answer confirms the version of its region.
+            let (region, _) = cluster.call_stored(rest.start, &UndeterminedFlag::default(), WaitsRequest {}).await?;
+            version = version.max(region.epoch.version);
+            rest.start = region.range.end.clone();
+            if rest.start.is_empty() || rest.is_empty() {
+                return Ok(version / RECOVERY_FENCE_STEP);
+            }
+        }
     }
 
     /// The data at a timestamp that the oracle has given (T11). At [`Timestamp::MAX`] each key shows its newest value:

@@ -97,6 +97,10 @@ impl ClusterSession {
         Self { is_background: true, ..self.clone() }
     }
 
+    pub fn in_foreground(&self) -> Self {
+        Self { is_background: false, ..self.clone() }
+    }
+
     pub fn with_lease_records(&self, records: Arc<Records>) -> Self {
         Self { lease_records: Some(records), ..self.clone() }
     }

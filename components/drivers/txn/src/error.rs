@@ -126,6 +126,14 @@ impl Error {
         Self::Aborted { reason: reason.into() }
     }
 
+    /// Fails if the answers of the stores break a rule. Not for an answer that may have committed the caller's writes.
+    pub(crate) fn require(holds: bool, rule: &str) -> Result<(), Self> {
+        if holds {
+            return Ok(());
+        }
+        Err(Self::aborted(format!("an answer breaks the rule that {rule}: report this as a bug")))
+    }
+
     pub(crate) fn invalid(reason: impl Into<String>) -> Self {
         Self::Request(RequestError::Invalid { reason: reason.into() })
     }

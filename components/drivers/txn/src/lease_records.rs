@@ -32,6 +32,7 @@ impl fmt::Display for LeaseId {
 }
 
 /// The records below one prefix, and what this process knows of them.
+#[doc(hidden)]
 pub struct Records {
     prefix: Bytes,
     /// How many leases the reaper of this process counts.
@@ -43,6 +44,10 @@ pub struct Records {
 impl Records {
     pub fn new(prefix: Bytes) -> Self {
         Self { prefix, counted: AtomicUsize::new(0), shared: Mutex::default() }
+    }
+
+    pub fn prefix(&self) -> &Bytes {
+        &self.prefix
     }
 
     pub fn is_record(&self, key: &[u8]) -> bool {
@@ -81,6 +86,17 @@ impl Records {
         self.key(&[b"o/", key])
     }
 
+    /// Those records for all keys of a range.
+    pub fn ownerships(&self, keys: &KeyRange) -> KeyRange {
+        let end = keys.end_bound().map_or_else(|| KeyRange::prefix(self.ownership(&[])).end, |end| self.ownership(end));
+        KeyRange::new(self.ownership(&keys.start), end)
+    }
+
+    /// Whether such a record holds for a value of its key.
+    pub fn owns(record: &[u8], value: &[u8]) -> bool {
+        Ownership::decode(record).is_some_and(|ownership| ownership == Ownership::new(ownership.lease, value))
+    }
+
     /// The queue of a lock. The length keeps the queues of `a` and of `ab` apart.
     pub fn queue(&self, name: &[u8]) -> Bytes {
         self.key(&[b"q/", &(name.len() as u16).to_be_bytes(), name])
@@ -97,7 +113,7 @@ impl Records {
     }
 
     /// Offers the leases of a committed transaction to later ones.
-    pub fn share(&self, leases: Vec<SharedLease>, committed: Timestamp) {
+    pub(crate) fn share(&self, leases: Vec<SharedLease>, committed: Timestamp) {
         let mut shared = self.shared.lock();
         leases.into_iter().for_each(|lease| shared.push_front(SharedLease { committed, ..lease }));
         shared.truncate(MAX_SHARED_LEASES);

@@ -46,7 +46,7 @@ pub use client::{Client, HeldLock};
 pub use consumer::Consumer;
 pub use error::Error;
 pub use gate::{Gate, Refusal};
-pub use lease_records::{LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL};
+pub use lease_records::{LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Records as LeaseRecords};
 pub use leases::{Election, Keeper, Leader, Lease, Leases, Lock, Loss, Observer, Reaper, TimeToLive, Token};
 pub use long_read::LongRead;
 pub use oracle::Oracle;

@@ -1,8 +1,8 @@
 //! The source of timestamps and safe points, and how callers share their questions to it (T17).
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,6 +38,16 @@ pub trait Oracle: Send + Sync + 'static {
     /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays
     /// where it is. A time of zero removes the barrier.
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
+
+    /// The cluster's birth (W21); zero if the cluster has none.
+    fn birth(&self) -> Reply<Timestamp> {
+        Box::pin(std::future::ready(Ok(Timestamp::ZERO)))
+    }
+
+    /// Whether a program chooses the cluster's id, so that only the birth tells two clusters apart.
+    fn has_chosen_id(&self) -> bool {
+        false
+    }
 }
 
 /// An oracle with at most one question of each kind in flight.
@@ -51,6 +61,7 @@ pub struct SharedOracle {
     last_came: AtomicU64,
     /// The timestamp that stale reads share, and when its question began.
     stale: Mutex<Option<(Timestamp, Instant)>>,
+    birth: OnceLock<Timestamp>,
 }
 
 /// The callers that wait for the next question. `None` while no task asks.
@@ -122,8 +133,8 @@ impl Shareable for SafePoints {
 
 impl SharedOracle {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Arc<Self> {
-        let (timestamps, safe_points, last, last_came, stale) = Default::default();
-        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale })
+        let (timestamps, safe_points, last, last_came, stale, birth) = Default::default();
+        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale, birth })
     }
 
     /// A new timestamp, from a question that leaves after this call.
@@ -163,6 +174,20 @@ impl SharedOracle {
     /// See [`Oracle::barrier`].
     pub async fn barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), RequestError> {
         self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
+    }
+
+    /// See [`Oracle::birth`]. Only the first call asks.
+    pub async fn birth(&self, deadline: Instant) -> Result<Timestamp, RequestError> {
+        if let Some(birth) = self.birth.get() {
+            return Ok(*birth);
+        }
+        let birth = self.retry(deadline, &|| self.oracle.birth()).await?;
+        Ok(*self.birth.get_or_init(|| birth))
+    }
+
+    /// See [`Oracle::has_chosen_id`].
+    pub fn has_chosen_id(&self) -> bool {
+        self.oracle.has_chosen_id()
     }
 
     /// The oracle's last answer.

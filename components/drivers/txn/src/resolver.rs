@@ -12,8 +12,8 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use layer::{BoxFuture, Retry};
 use mvcc::Outcome;
 use proto::kvrpcpb::{
-    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, LockInfo, Op, PessimisticRollbackRequest,
-    ResolveLockRequest,
+    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, Context, LockInfo, Op,
+    PessimisticRollbackRequest, ResolveLockRequest,
 };
 use types::Timestamp;
 
@@ -136,8 +136,8 @@ pub struct LockResolver<'a> {
     /// The timestamp of a read; zero for a prewrite.
     reader: Timestamp,
     retry: Retry<'a>,
-    /// Transactions that can commit only above the reader.
-    pushed: Vec<u64>,
+    /// The start timestamps and primary keys of the transactions that can commit only above the reader.
+    pushed: Vec<(u64, Bytes)>,
     /// The first of the locks that were cleared last.
     cleared: Option<(Bytes, u64)>,
 }
@@ -147,9 +147,14 @@ impl<'a> LockResolver<'a> {
         Self { cluster, reader, retry: cluster.retry(), pushed: Vec::new(), cleared: None }
     }
 
-    /// The transactions whose locks the read may pass.
-    pub fn pushed(&self) -> &[u64] {
-        &self.pushed
+    /// Names the transactions whose locks the read may pass, in the context of its next try.
+    pub fn name_pushed(&self, context: &mut Option<Context>) {
+        for (start_ts, primary) in &self.pushed {
+            let context = context.get_or_insert_default();
+            // At the front: the timestamps of a client have no primary keys.
+            context.resolved_locks.insert(0, *start_ts);
+            context.resolved_primaries.insert(0, primary.clone());
+        }
     }
 
     /// The request has made progress, so its next lock gets a whole timeout.
@@ -180,9 +185,10 @@ impl<'a> LockResolver<'a> {
                 return Err(Error::Conflict { key: lock.key });
             }
             let list = if is_pushed { &mut self.pushed } else { &mut blocking };
-            list.push(lock.lock_version);
+            list.push(transaction_of(&lock));
         }
-        let (staying, cleared): (Vec<_>, Vec<_>) = met.iter().partition(|lock| blocking.contains(&lock.lock_version));
+        let (staying, cleared): (Vec<_>, Vec<_>) =
+            met.iter().partition(|lock| blocking.contains(&transaction_of(lock)));
         // A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries
         // would never end.
         let first = cleared.iter().map(|lock| (lock.key.clone(), lock.lock_version)).min();
@@ -196,6 +202,11 @@ impl<'a> LockResolver<'a> {
     }
 }
 
+/// The name of a lock's transaction. Clients choose the start timestamp, so two of them may share it (T14).
+pub fn transaction_of(lock: &LockInfo) -> (u64, Bytes) {
+    (lock.lock_version, lock.primary_lock.clone())
+}
+
 /// Whether a lock has no prewrite yet.
 pub fn is_pessimistic(lock: &LockInfo) -> bool {
     lock.lock_type == Op::PessimisticLock as i32
@@ -206,6 +217,12 @@ pub fn has_expired(lock: &LockInfo, now: Timestamp) -> bool {
     // A store hides the time to live from the prewrite of a pessimistic transaction.
     let ttl = if lock.lock_ttl == 0 { DEFAULT_LOCK_TTL } else { Duration::from_millis(lock.lock_ttl) };
     !now.is_finite() || now.since(Timestamp(lock.lock_version)) > ttl
+}
+
+/// The outcome for a commit timestamp that stores have named.
+fn committed_at(start_ts: Timestamp, commit_ts: Timestamp) -> Result<Outcome, Error> {
+    Error::require(start_ts < commit_ts, "a commit lies above its start")?;
+    Ok(Outcome::Committed(commit_ts))
 }
 
 impl TxnResolver<'_> {
@@ -240,10 +257,11 @@ impl TxnResolver<'_> {
             None if locks.iter().any(|lock| !lock.use_async_commit) => return Ok(None),
             None => locks.iter().map(|lock| Timestamp(lock.min_commit_ts)).fold(floor, Timestamp::max),
         };
+        let outcome = committed_at(self.start_ts, commit_ts)?;
         // A client with an undetermined commit may roll the primary key back at this moment. So that key comes first,
         // and its answer counts.
         match self.cluster.call(self.primary, self.commit(vec![self.primary.clone()], commit_ts)).await?.error {
-            None => Ok(Some(Outcome::Committed(commit_ts))),
+            None => Ok(Some(outcome)),
             Some(_) => self.roll_back().await.map(Some),
         }
     }
@@ -264,7 +282,8 @@ impl TxnResolver<'_> {
             Outcome::Committed(commit_ts) => commit_ts.get(),
             Outcome::RolledBack => 0,
         };
-        ResolveLockRequest { keys, start_version: self.start_ts.get(), commit_version, ..Default::default() }
+        let primary = keys.is_empty().then(|| self.primary.clone());
+        ResolveLockRequest { keys, primary, start_version: self.start_ts.get(), commit_version, ..Default::default() }
     }
 
     /// Commits or rolls back the locks that the transaction still has on these sorted keys. The outcome must be final.
@@ -332,7 +351,7 @@ impl TxnResolver<'_> {
                     return Ok(match (action, response.commit_version) {
                         (Action::TtlExpirePessimisticRollback | Action::LockNotExistDoNothing, _) => Status::Unlocked,
                         (_, 0) => Status::Ended(Outcome::RolledBack),
-                        (_, commit_ts) => Status::Ended(Outcome::Committed(Timestamp(commit_ts))),
+                        (_, commit_ts) => Status::Ended(committed_at(self.start_ts, Timestamp(commit_ts))?),
                     });
                 };
                 let is_async = lock.use_async_commit && !question.force_sync_commit;
@@ -356,5 +375,16 @@ impl TxnResolver<'_> {
             Status::Ended(outcome) => Ok(outcome),
             _ => Err(Error::Locked { key: self.primary.clone(), holder: self.start_ts }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_at_its_start_is_no_outcome() {
+        assert!(committed_at(Timestamp(10), Timestamp(11)).is_ok());
+        assert!(committed_at(Timestamp(10), Timestamp(10)).is_err());
     }
 }

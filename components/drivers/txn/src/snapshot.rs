@@ -185,6 +185,7 @@ impl Snapshot {
             let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
             let Some((response, beyond)) = page.accept(asked, result)? else { continue };
             Error::check(response.error)?;
+            check_page(&response.pairs, &range, direction, self.timestamp)?;
             let candidate = |pair: KvPair| match pair.error {
                 None => Ok((pair.key, Bytes::new())),
                 Some(error) => Error::lock_in(*error).map(|lock| (lock.key, Bytes::new())),
@@ -227,6 +228,7 @@ impl Snapshot {
         loop {
             let request = GetRequest { context: self.context(&resolver), key: key.clone(), version, need_commit_ts };
             let response = self.cluster.call(&key, request).await?;
+            check_visible(response.commit_ts, self.timestamp)?;
             match response.error {
                 None => return Ok((!response.not_found).then_some((response.value, response.commit_ts))),
                 Some(error) => resolver.resolve(vec![Error::lock_in(*error)?]).await?,
@@ -308,6 +310,7 @@ impl Snapshot {
                 let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
                 let Some((response, beyond)) = page.accept(asked, result)? else { continue };
                 Error::check(response.error)?;
+                check_page(&response.pairs, &range, direction, self.timestamp)?;
                 let sizes: Vec<usize> = response.pairs.iter().map(pair_bytes).collect();
                 let (read, locks) = until_lock::<P>(response.pairs, wanted)?;
                 rest = match (locks.first(), read.last().map(P::parts)) {
@@ -330,13 +333,9 @@ impl Snapshot {
 
     /// Tells a store which locks the read may pass, and whether a follower may serve it.
     fn context(&self, resolver: &LockResolver<'_>) -> Option<Context> {
-        let pushed = resolver.pushed();
-        let replica_read = self.is_at_replica;
-        (replica_read || !pushed.is_empty()).then(|| Context {
-            resolved_locks: pushed.to_vec(),
-            replica_read,
-            ..Default::default()
-        })
+        let mut context = self.is_at_replica.then(|| Context { replica_read: true, ..Default::default() });
+        resolver.name_pushed(&mut context);
+        context
     }
 
     fn scan_request(
@@ -352,6 +351,23 @@ impl Snapshot {
         let version = self.timestamp.get();
         ScanRequest { context, start_key, end_key, limit, version, reverse, ..Default::default() }
     }
+}
+
+/// `commit_ts` is zero if the store has named none.
+fn check_visible(commit_ts: u64, at: Timestamp) -> Result<(), Error> {
+    Error::require(commit_ts <= at.get(), "a snapshot shows no later commit")
+}
+
+/// Checks the pairs of a page. The scan goes on behind the last one, so a wrong key makes it skip or repeat others.
+fn check_page(page: &[KvPair], range: &KeyRange, direction: Direction, at: Timestamp) -> Result<(), Error> {
+    let pairs = || page.iter().filter(|pair| pair.error.is_none());
+    let is_ordered = pairs().is_sorted_by(|one, next| match direction {
+        Direction::Forward => one.key < next.key,
+        Direction::Backward => one.key > next.key,
+    });
+    Error::require(is_ordered, "a scan gives its keys once and in order")?;
+    Error::require(pairs().all(|pair| range.contains(&pair.key)), "a scan stays in its range")?;
+    pairs().try_for_each(|pair| check_visible(pair.commit_ts, at))
 }
 
 /// The pairs of a page before its first lock, and all its locks. The pairs behind a lock are read again after it.
@@ -393,5 +409,22 @@ pub(crate) fn through(range: KeyRange, key: &Bytes, direction: Direction) -> Key
     match direction {
         Direction::Forward => KeyRange::new(range.start, successor(key)),
         Direction::Backward => KeyRange::new(key.clone(), range.end),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_that_breaks_a_rule_is_refused() {
+        let range = KeyRange::new(Bytes::from("a"), Bytes::from("m"));
+        let passes = |keys: [&'static str; 2], commit_ts: u64, direction: Direction| {
+            let page = keys.map(|key| KvPair { key: key.into(), commit_ts, ..KvPair::default() });
+            check_page(&page, &range, direction, Timestamp(10)).is_ok()
+        };
+        assert!(passes(["a", "b"], 10, Direction::Forward) && passes(["b", "a"], 0, Direction::Backward));
+        assert!(!passes(["a", "b"], 11, Direction::Forward) && !passes(["a", "b"], 0, Direction::Backward));
+        assert!(!passes(["a", "a"], 0, Direction::Forward) && !passes(["a", "m"], 0, Direction::Forward));
     }
 }

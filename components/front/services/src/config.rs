@@ -47,6 +47,8 @@ pub struct TxnConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RangeDeletes {
+    /// `Versions` in a cluster with a birth (W21), and `Destroy` in an older one.
+    Auto,
     /// It removes all versions and locks at once (T15).
     Destroy,
     /// It deletes each key in a transaction.
@@ -55,6 +57,6 @@ pub enum RangeDeletes {
 
 impl Default for TxnConfig {
     fn default() -> Self {
-        Self { range_deletes: RangeDeletes::Destroy, max_watches: 1024 }
+        Self { range_deletes: RangeDeletes::Auto, max_watches: 1024 }
     }
 }

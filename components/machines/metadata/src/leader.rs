@@ -458,6 +458,9 @@ impl Leader {
             writes: Vec::new(),
             totals: Totals::default(),
         };
+        if bound_ms == 0 && self.meta.cluster.kind != ClusterKind::Raw {
+            meta_update.note_birth(latest);
+        }
         if needs_bound {
             meta_update.set_timestamp_bound(bound);
         }

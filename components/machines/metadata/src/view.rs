@@ -10,7 +10,7 @@ use crate::contract::config::CoordinatorConfig;
 use crate::contract::error::CoordinatorError;
 use crate::contract::pause::Pause;
 use crate::contract::request::Moment;
-use crate::contract::safe_point::Barrier;
+use crate::contract::safe_point::{BIRTH, Barrier, is_log_backup};
 use crate::contract::store_info::{StoreHealth, StoreRecord, StoreView};
 use crate::contract::version::Version;
 use crate::leader::Leader;
@@ -320,6 +320,16 @@ impl<'a> View<'a> {
     /// The barriers that have not expired, by name.
     pub fn barriers(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         self.leader.meta.live_barriers(self.leader.meta.barrier_time_ms(self.at.unix_ms, self.present()))
+    }
+
+    /// The holds of log backups, also the expired ones (K17).
+    pub fn log_backups(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
+        self.leader.meta.barriers.iter().filter(|(name, _)| is_log_backup(name))
+    }
+
+    /// The cluster's birth (W21), or zero.
+    pub fn birth(&self) -> Timestamp {
+        self.leader.meta.barriers.get(BIRTH).map_or(Timestamp::ZERO, |birth| birth.at)
     }
 
     /// The time by the oracle, for the ages of timestamps. It is not given away: another caller may get the same.

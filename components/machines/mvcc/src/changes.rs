@@ -4,10 +4,11 @@ use bytes::Bytes;
 use layer::{Mutation, ReadError, Step, WriteBatch};
 use observe::metrics::txn::CommitMode;
 use types::limits::MAX_BATCH_OPERATIONS;
-use types::{ColumnFamily, Growth, Timestamp, planted};
+use types::{ColumnFamily, Growth, RequestError, Timestamp, planted};
 
 use crate::context::Context;
 use crate::key;
+use crate::limits::check_order;
 use crate::record::{Entry, Kind, Lock, Record};
 use crate::tasks::Outcome;
 
@@ -84,6 +85,8 @@ impl<'a> Changes<'a> {
     }
 
     pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) -> Result<(), ReadError> {
+        // The check of requests does not see a timestamp that the resolver brings from another store.
+        check_order(record.start_ts.0, commit_ts.0).map_err(|reason| RequestError::Invalid { reason })?;
         let stored = key::commit(row, commit_ts);
         if !record.kind.is_data() {
             return self.put_unchanged(row, stored, Entry::Lock { start_ts: record.start_ts, last_change: None });

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use layer::ReadError;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::{Change, Pushed};
-use types::{Timestamp, planted};
+use types::{ColumnFamily, Timestamp, planted};
 
 use crate::errors::lock_info;
-use crate::record::Lock;
+use crate::key;
+use crate::record::{Lock, Record};
 use crate::versions::{Version, Versions, plain};
 
 /// The most locks that one answer names.
@@ -23,8 +24,10 @@ pub const MAX_PAGE_BYTES: usize = 4 << 20;
 /// The largest timestamp at which a lock cannot commit (W4). `None` if the lock holds nothing: its data must still pass
 /// a prewrite. `pushed` is sorted by the start timestamps.
 pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
-    let found = pushed.binary_search_by_key(&lock.start_ts.0, |pushed| pushed.start_ts);
-    let min_commit_ts = lock.min_commit_ts.0.max(found.map_or(0, |at| pushed[at].min_commit_ts));
+    let from = pushed.partition_point(|pushed| pushed.start_ts < lock.start_ts.0);
+    let mut of_start = pushed[from..].iter().take_while(|pushed| pushed.start_ts == lock.start_ts.0);
+    let found = of_start.find(|pushed| pushed.primary.as_ref().is_none_or(|primary| *primary == lock.primary));
+    let min_commit_ts = lock.min_commit_ts.0.max(found.map_or(0, |pushed| pushed.min_commit_ts));
     planted!("push-lasts-for-ever", min_commit_ts = found.map_or(min_commit_ts, |_| u64::MAX));
     let holds = lock.kind.is_data();
     planted!("lock-holds-nothing", holds = false);
@@ -38,13 +41,26 @@ pub fn change_bytes(change: &Change) -> usize {
     size_of::<Change>() + change.key.len() + length(&change.value) + length(&change.previous_value)
 }
 
+impl Version {
+    /// The change without its values.
+    pub(crate) fn bare_change(&self, row: &[u8]) -> Result<Change, ReadError> {
+        let start_ts = self.record.start_ts.0;
+        Ok(Change { key: plain(row)?, start_ts, commit_ts: self.commit_ts.0, ..Change::default() })
+    }
+}
+
 impl Versions<'_> {
+    /// The put or delete with this commit timestamp. A range delete may have removed it (W16).
+    pub(crate) fn at(self, row: &[u8], commit_ts: Timestamp) -> Result<Option<Version>, ReadError> {
+        let Some(stored) = self.0.get(ColumnFamily::Write, &key::commit(row, commit_ts))? else { return Ok(None) };
+        let record = Record::decode(&stored)?;
+        Ok(record.kind.is_data().then_some(Version { commit_ts, record }))
+    }
+
     /// A put or a delete with its value, and on request with the value that it has replaced.
     pub(crate) fn change(self, row: &[u8], version: Version, wants_previous: bool) -> Result<Change, ReadError> {
-        let Version { commit_ts, record } = &version;
-        let mut change =
-            Change { key: plain(row)?, start_ts: record.start_ts.0, commit_ts: commit_ts.0, ..Change::default() };
-        let before = Timestamp(commit_ts.0.saturating_sub(1));
+        let mut change = version.bare_change(row)?;
+        let before = Timestamp(version.commit_ts.0.saturating_sub(1));
         let previous = if wants_previous { self.visible(row, before)? } else { None };
         if let Some(previous) = previous.filter(Version::has_value) {
             change.previous_commit_ts = previous.commit_ts.0;

@@ -97,6 +97,9 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
         Request::Detect(detect) => detect.edge.iter().try_for_each(|edge| check_key(&edge.key)),
         Request::Changes(changes) => {
             require(Timestamp(changes.at_ts).is_finite(), "a watch needs timestamps from the oracle")?;
+            check_keys(changes.versions.iter().map(|version| &version.key), MAX_KEYS_PER_WRITE)?;
+            let is_sorted = changes.versions.is_sorted_by_key(|version| (&version.key, version.commit_ts));
+            require(is_sorted, "the named versions must be sorted by key and commit timestamp")?;
             check_size("pushed transactions in one request", changes.pushed.len(), MAX_PUSHED, "name fewer")
         }
         Request::Scan(_) | Request::ScanLock(_) | Request::Validate(_) | Request::Gc(_) | Request::Waits(_) => Ok(()),
@@ -118,10 +121,15 @@ fn check_start(start_ts: u64, is_file: bool) -> Result<(), String> {
 }
 
 fn check_commit(start_ts: u64, commit_ts: u64) -> Result<(), String> {
+    check_order(start_ts, commit_ts).and_then(|()| check_finite(commit_ts))
+}
+
+/// Checks that a commit lies above its start.
+pub(crate) fn check_order(start_ts: u64, commit_ts: u64) -> Result<(), String> {
     if commit_ts <= start_ts {
         return Err(format!("the commit timestamp {commit_ts} is not above the start timestamp {start_ts}"));
     }
-    check_finite(commit_ts)
+    Ok(())
 }
 
 fn check_size(what: &str, size: usize, limit: usize, remedy: &str) -> Result<(), String> {

@@ -1,8 +1,8 @@
 //! The requests and answers of the layer. Most are TiKV's own messages, so the gRPC service converts nothing.
 //!
 //! Keys in requests and answers are plain. Of a request's `Context` the layer reads only `isolation_level`,
-//! `resolved_locks`, `committed_locks`, `replica_read`, `stale_read`, `request_source` and `resource_group_tag`. The
-//! layer never sets `region_error`.
+//! `resolved_locks`, `resolved_primaries`, `committed_locks`, `replica_read`, `stale_read`, `request_source` and
+//! `resource_group_tag`. The layer never sets `region_error`.
 
 use bytes::Bytes;
 use layer::{Wire, WireError};

@@ -59,19 +59,20 @@ pub struct Lock {
 }
 
 /// The part of a lock that says at which timestamps it can commit.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LockHead {
     kind: Kind,
+    pub(crate) primary: Bytes,
     pub(crate) start_ts: Timestamp,
     min_commit_ts: Timestamp,
 }
 
 impl LockHead {
     /// A lock with nothing but this head.
-    pub(crate) fn to_lock(self) -> Lock {
+    pub(crate) fn to_lock(&self) -> Lock {
         Lock {
             kind: self.kind,
-            primary: Bytes::new(),
+            primary: self.primary.clone(),
             start_ts: self.start_ts,
             ttl_ms: 0,
             for_update_ts: Timestamp::ZERO,
@@ -191,14 +192,16 @@ impl Lock {
         })
     }
 
-    /// The head of a stored lock, without a copy of its keys and its value.
+    /// The head of a stored lock, without a copy of its secondaries and its value.
     pub(crate) fn head(bytes: &[u8]) -> Result<LockHead, DecodeError> {
         let (mut reader, kind) = open("lock", bytes)?;
         let _is_async = reader.u8()?;
         let start_ts = Timestamp(reader.u64()?);
         let _ttl_ms = reader.u64()?;
         let _for_update_ts = reader.u64()?;
-        Ok(LockHead { kind, start_ts, min_commit_ts: Timestamp(reader.u64()?) })
+        let min_commit_ts = Timestamp(reader.u64()?);
+        let _txn_size = reader.u64()?;
+        Ok(LockHead { kind, primary: Bytes::copy_from_slice(reader.bytes()?), start_ts, min_commit_ts })
     }
 
     /// The bytes of the lock's keys and value in memory.

@@ -57,6 +57,9 @@ pub struct GcState {
     pub min_service_gc_safe_point: u64,
     #[serde(rename = "service_gc_safe_points")]
     pub entries: Option<Vec<Barrier>>,
+    /// The holds of log backups that have expired, or that a recovery has ended (K17).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stopped_log_backups: Vec<Barrier>,
 }
 
 impl GcState {

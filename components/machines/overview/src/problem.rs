@@ -234,6 +234,7 @@ pub(crate) fn notices(poll: &Poll) -> Vec<String> {
         .chain(collection::notice(poll))
         .chain(timestamps::notice(poll))
         .chain(watches::notice(poll))
+        .chain(watches::lag(poll))
         .chain(expiry::notice(poll))
         .collect()
 }

@@ -17,6 +17,8 @@ pub struct Watches {
     pub streams: u64,
     /// The streams that stand still, the longest first, and at most a few of them.
     pub stalled: Vec<StalledWatch>,
+    /// The age of the oldest cursor.
+    pub lag_seconds: u64,
 }
 
 /// A watch that waits for a lock, a region or the coordinator.
@@ -34,7 +36,7 @@ pub struct HoldRow {
     pub timestamp: u64,
     /// Of the timestamp.
     pub age_seconds: u64,
-    /// Until the hold expires.
+    /// Until the hold expires. Zero for the expired hold of a log backup.
     pub left_seconds: u64,
 }
 
@@ -48,10 +50,11 @@ impl HoldRow {
                 name: barrier.name.strip_prefix(HOLD_BARRIER)?.to_owned(),
                 timestamp: barrier.safe_point,
                 age_seconds: present_ms.saturating_sub(Timestamp(barrier.safe_point).physical_ms()) / 1000,
-                left_seconds: u64::try_from(barrier.expired_at).ok()?.checked_sub(present_ms / 1000)?,
+                left_seconds: u64::try_from(barrier.expired_at).ok()?.saturating_sub(present_ms / 1000),
             })
         };
-        let mut holds: Vec<Self> = state.entries.iter().flatten().filter_map(hold).collect();
+        let live = state.entries.iter().flatten().filter_map(hold).filter(|hold| hold.left_seconds > 0);
+        let mut holds: Vec<Self> = live.chain(state.stopped_log_backups.iter().filter_map(hold)).collect();
         holds.sort_by_key(|hold| hold.timestamp);
         holds
     }

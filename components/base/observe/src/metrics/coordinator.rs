@@ -198,6 +198,8 @@ metric_set! {
             gauge("pd_txn_safe_point_age_seconds", "Age of the transaction safe point; zero while there is none.");
         pub barriers: IntGauge = gauge("pd_gc_barriers", "Barriers that keep old versions.");
         pub barrier_age: IntGauge = gauge("pd_gc_barrier_age_seconds", "Age of the oldest barrier; zero without one.");
+        pub log_backup_age: IntGauge =
+            gauge("pd_log_backup_age_seconds", "How far the slowest log backup is behind; zero without one.");
         pub ids: IntCounter = counter("pd_id_total", "Ids handed out.");
         pub regions: IntGauge = gauge("pd_regions", "Regions that the coordinator knows.");
         /// Those of them that have a quorum. The process sets it from the health of the cluster.

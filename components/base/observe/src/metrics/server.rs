@@ -103,6 +103,7 @@ metric_set! {
         pub batch_requests: Histogram = sizes("grpc_batch_requests", "Requests per message of a batch stream.");
         pub batch_streams: IntGauge = gauge("grpc_batch_streams", "Batch streams of clients that stand.");
         pub watches: IntGauge = gauge("watch_streams", "Open streams of watches. The bound is txn.max-watches.");
+        pub watch_lag: IntGauge = gauge("watch_lag_seconds", "Age of the oldest cursor of a watch at this server.");
         pub stalled_watches: IntGauge =
             gauge("watch_stalled_streams", "Watches that wait for a lock, a region or the coordinator.");
         pub refused_watches: IntCounter =

@@ -60,10 +60,13 @@ pub struct Context {
     pub cluster_id: u64,
     #[prost(bytes = "bytes", tag = "36")]
     pub trace_id: ::prost::bytes::Bytes,
-    /// Not here, skipped when it comes: 23 trace_context, 28 resource_control_context, 29 request_origin, 38
-    /// keyspace_identity, 34 source_stmt.
     #[prost(uint64, tag = "37")]
     pub trace_control_flags: u64,
+    /// Not here, skipped when it comes: 23 trace_context, 28 resource_control_context, 29 request_origin, 38
+    /// keyspace_identity, 34 source_stmt.
+    /// Not TiKV's: the primary keys of the first `resolved_locks`. Two clients may choose the same start timestamp (T14).
+    #[prost(bytes = "bytes", repeated, tag = "1000")]
+    pub resolved_primaries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KvPair {
@@ -846,6 +849,9 @@ pub struct ResolveLockRequest {
     pub is_async: bool,
     #[prost(bool, tag = "100")]
     pub is_txn_file: bool,
+    /// Not TiKV's: only the locks with this primary key are meant (T14).
+    #[prost(bytes = "bytes", optional, tag = "1000")]
+    pub primary: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveLockResponse {

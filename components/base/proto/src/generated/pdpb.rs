@@ -979,6 +979,9 @@ pub struct GcState {
     pub gc_safe_point: u64,
     #[prost(message, repeated, tag = "5")]
     pub gc_barriers: ::prost::alloc::vec::Vec<GcBarrierInfo>,
+    /// Not PD's, and only together with the barriers: the cluster's birth (W21), or zero.
+    #[prost(uint64, tag = "1000")]
+    pub birth: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdvanceTxnSafePointRequest {

@@ -46,7 +46,7 @@ pub struct WatchResponse {
     /// The changes are pairs of the snapshot.
     #[prost(bool, tag = "4")]
     pub is_snapshot: bool,
-    /// A store has the setting txn.range-deletes = "destroy", so a range delete would not show.
+    /// A store's range deletes destroy their keys, and would not show: see the setting txn.range-deletes.
     #[prost(bool, tag = "5")]
     pub misses_range_deletes: bool,
     /// Why the watch stands still; empty while it goes on.

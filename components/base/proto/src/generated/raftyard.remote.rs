@@ -198,6 +198,9 @@ pub struct SafePoints {
     pub gc: u64,
     #[prost(uint64, tag = "2")]
     pub txn: u64,
+    /// The cluster's birth (W21), or zero.
+    #[prost(uint64, tag = "3")]
+    pub birth: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Barrier {

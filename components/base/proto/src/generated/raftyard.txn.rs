@@ -125,6 +125,12 @@ pub struct ChangesRequest {
     /// The page ends with the change that reaches this size.
     #[prost(uint64, tag = "11")]
     pub max_bytes: u64,
+    /// The next two fields only save work (W15), and release 0.3 ignores them. No value is needed:
+    #[prost(bool, tag = "12")]
+    pub key_only: bool,
+    /// If any are named, no other version is needed. Sorted by key, and then by commit timestamp.
+    #[prost(message, repeated, tag = "13")]
+    pub versions: ::prost::alloc::vec::Vec<Position>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangesResponse {
@@ -168,12 +174,15 @@ pub struct Change {
     pub previous_commit_ts: u64,
 }
 /// A transaction whose primary lock has this `min_commit_ts` (W7).
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pushed {
     #[prost(uint64, tag = "1")]
     pub start_ts: u64,
     #[prost(uint64, tag = "2")]
     pub min_commit_ts: u64,
+    /// Absent from a reader of release 0.3, which means all locks of `start_ts`.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub primary: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// Subscribes a range at a store, and waits for a version there (W11). The call names no region.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -270,6 +279,9 @@ pub struct PollResponse {
     /// Whether this store runs range deletes as transactions, so that watches show them.
     #[prost(bool, tag = "13")]
     pub keeps_range_deletes: bool,
+    /// False from release 0.3, whose cover can outlast its read leases. A reader takes no key from such an answer (W12).
+    #[prost(bool, tag = "14")]
+    pub has_true_cover: bool,
 }
 /// A place in the order of versions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -105,15 +105,18 @@ fn begin(coordinator: &Coordinator, request: Request) -> Result<Pending, Coordin
         Request::Timestamps(count) => {
             call(coordinator, |reply| Timestamps { count, reply }, |last| Response::Timestamp(last.0))
         }
-        Request::SafePoints(_) => {
-            let respond = |SafePoints { gc, txn }| Response::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0 });
-            call(coordinator, |reply| metadata::Request::SafePoints { reply }, respond)
-        }
+        Request::SafePoints(_) => query(coordinator, |view| {
+            let SafePoints { gc, txn } = view.safe_points();
+            Response::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0, birth: view.birth().0 })
+        }),
         Request::AdvanceTxn(to) => {
             call(coordinator, |reply| Change::AdvanceTxnSafePoint { target: Timestamp(to), reply }, done)
         }
         Request::AdvanceGc(to) => {
             call(coordinator, |reply| Change::AdvanceGcSafePoint { target: Timestamp(to), reply }, done)
+        }
+        Request::Barrier(remote::Barrier { name, ttl_ms: 0, .. }) => {
+            call(coordinator, |reply| Change::DeleteBarrier { name, reply }, done)
         }
         Request::Barrier(remote::Barrier { name, timestamp, ttl_ms }) => {
             let name = convert::detached(&name);

@@ -35,6 +35,8 @@ fn show_safe_points(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
     let barriers = || view.iter().flat_map(View::barriers).map(|(_, barrier)| barrier.at);
     metrics.barriers.set(barriers().count() as i64);
     metrics.barrier_age.set(barriers().min().map_or(0, age));
+    let saved = view.iter().flat_map(View::log_backups).map(|(_, hold)| hold.at);
+    metrics.log_backup_age.set(saved.min().map_or(0, age));
 }
 
 fn count_stores(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {

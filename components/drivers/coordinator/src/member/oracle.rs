@@ -56,11 +56,22 @@ impl Oracle for MemberOracle {
 
     fn safe_points(&self) -> Reply<SafePoints> {
         Box::pin(self.call(Request::SafePoints(remote::Nothing {})).map(|response| match response? {
-            Response::SafePoints(remote::SafePoints { gc, txn }) => {
+            Response::SafePoints(remote::SafePoints { gc, txn, .. }) => {
                 Ok(SafePoints { gc: Timestamp(gc), txn: Timestamp(txn) })
             }
             _ => Err(UNEXPECTED_RESPONSE),
         }))
+    }
+
+    fn birth(&self) -> Reply<Timestamp> {
+        Box::pin(self.call(Request::SafePoints(remote::Nothing {})).map(|response| match response? {
+            Response::SafePoints(points) => Ok(Timestamp(points.birth)),
+            _ => Err(UNEXPECTED_RESPONSE),
+        }))
+    }
+
+    fn has_chosen_id(&self) -> bool {
+        true
     }
 
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {

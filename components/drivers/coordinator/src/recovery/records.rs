@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::allocate::ids::blocks_behind;
+use metadata::contract::safe_point::outlasts_its_time;
 use metadata::rebuild::{records_after_loss, timestamp_bound_after_loss};
 use metadata::records::first_records::empty_layout;
 use metadata::records::record::ClusterRecord;
@@ -63,8 +64,12 @@ pub(super) fn renew(
         cluster.kind = survey.kind();
     }
     if cluster.kind != ClusterKind::Raw {
-        // The transaction safe point passes them all (T18).
-        records.retain(|record| !matches!(record, Record::Barrier(..)));
+        // The transaction safe point passes them all (T18). Some are records too, and stay as such (W21, K17).
+        records.retain_mut(|record| {
+            let Record::Barrier(name, barrier) = record else { return true };
+            barrier.expires_unix_ms = 0;
+            outlasts_its_time(name)
+        });
     }
     records.extend(records_after_loss(cluster, bounds, Some(safe_points)));
     records.push(empty_layout());

@@ -108,7 +108,7 @@ async fn read<'a>(hub: &'a Hub, keys: &KeyRange, wants_previous: bool, after: i6
         if bytes > max_bytes.max(LARGE_BYTES) && large_turn.is_none() {
             large_turn = Some(hub.lanes.wait(LANES).await);
         }
-        ring.push(piece);
+        ring.push(piece)?;
     }
     Ok(Read::Events(ring, large_turn))
 }

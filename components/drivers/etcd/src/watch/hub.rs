@@ -43,6 +43,9 @@ struct State {
     /// When the last stream has left.
     left: Instant,
     failure: Option<WatchError>,
+    /// The ring's mark when a version has last come below a mark. A watcher that has begun by then may lack that
+    /// version.
+    broken: i64,
     /// No further stream will come.
     is_closed: bool,
 }
@@ -110,6 +113,11 @@ impl Hub {
         self.state.lock().reader.as_ref().map(|(ring, _)| (ring.floor, ring.mark))
     }
 
+    /// The watchers that have begun at or before this revision may lack an event (W8).
+    pub fn broken(&self) -> i64 {
+        self.state.lock().broken
+    }
+
     /// See [`Ring::read`].
     pub fn read(&self, after: i64) -> Option<Piece> {
         self.state.lock().reader.as_ref()?.0.read(after)
@@ -137,13 +145,21 @@ impl Hub {
     async fn run(self: Arc<Self>) {
         // Each new reader begins at the present. The streams then are behind the ring, and fetch the events in between.
         while let Err(failure) = self.follow().await {
-            self.state.lock().failure = Some(failure);
+            self.note(failure);
             self.context.host().sleep(PAUSE).await;
             let has_ended = self.end_if_unused();
             if has_ended {
                 return;
             }
         }
+    }
+
+    fn note(&self, failure: WatchError) {
+        let mut state = self.state.lock();
+        if let (WatchError::LateVersion { .. }, Some((ring, _))) = (&failure, &state.reader) {
+            state.broken = ring.mark;
+        }
+        state.failure = Some(failure);
     }
 
     async fn follow(&self) -> Result<(), WatchError> {
@@ -160,7 +176,7 @@ impl Hub {
         let mut assembly = Assembly::new(config.max_revision_bytes(), true);
         loop {
             let batch = watch.next().await.expect("a watch ends only after an error")?;
-            self.publish(assembly.take(batch));
+            self.publish(assembly.take(batch))?;
             metrics.watch_delay.set(self.delay().as_secs() as i64);
             let has_ended = self.end_if_unused();
             if has_ended {
@@ -169,7 +185,7 @@ impl Hub {
         }
     }
 
-    fn publish(&self, piece: Piece) {
+    fn publish(&self, piece: Piece) -> Result<(), WatchError> {
         let commits = piece.commits.clone();
         let mut keys: Vec<&[u8]> = commits.iter().flat_map(|commit| &commit.events).map(ring::key).collect();
         keys.sort_unstable();
@@ -181,8 +197,11 @@ impl Hub {
         let mut woken = Vec::new();
         {
             let State { streams, reader, risen, .. } = &mut *self.state.lock();
-            let Some((ring, _)) = reader.as_mut().filter(|(ring, _)| piece.mark > ring.mark) else { return };
-            ring.push(piece);
+            let Some((ring, _)) = reader.as_mut() else { return Ok(()) };
+            if piece.mark <= ring.mark {
+                return ring.check(&piece);
+            }
+            ring.push(piece)?;
             ring.trim(self.context.config.ring_bytes);
             *risen = self.context.host().now();
             self.context.metrics.ring_bytes.set(ring.bytes as i64);
@@ -195,6 +214,7 @@ impl Hub {
             }
         }
         woken.into_iter().for_each(Waker::wake);
+        Ok(())
     }
 
     /// The decision and the end are one step, so a new stream either keeps this reader or starts the next one.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::etcdserverpb::event::EventType;
 use proto::etcdserverpb::{Event, KeyValue};
 use txn::Versioned;
-use txn::watch::{Batch, Change};
+use txn::watch::{Batch, Change, WatchError};
 
 use crate::{records, revision};
 
@@ -41,10 +41,33 @@ impl Ring {
         Self { floor, mark: floor, bytes: 0, commits: VecDeque::new() }
     }
 
-    pub fn push(&mut self, piece: Piece) {
+    /// Checks that the revisions of a piece rise, and lie above the mark (E6). Watchers may have passed any other one.
+    pub fn check(&self, piece: &Piece) -> Result<(), WatchError> {
+        let mut last = self.mark;
+        for commit in &piece.commits {
+            // A mark of the reader may divide a shared revision (E2).
+            let follows = commit.revision > last || commit.revision == last && revision::is_shared(last);
+            if !follows {
+                let first = commit.events.first().map(key).unwrap_or_default();
+                return Err(WatchError::LateVersion {
+                    key: first.to_vec().into(),
+                    commit: revision::timestamp(commit.revision),
+                });
+            }
+            last = commit.revision;
+        }
+        Ok(())
+    }
+
+    /// Takes nothing of a piece that fails the [check](Self::check).
+    pub fn push(&mut self, piece: Piece) -> Result<(), WatchError> {
+        self.check(&piece)?;
+        // The reader has checked that no change lies above the mark of its batch.
+        assert!(piece.commits.last().is_none_or(|last| last.revision <= piece.mark), "E6: a piece ends at its mark");
         self.bytes += piece.commits.iter().map(|commit| commit.bytes).sum::<usize>();
         self.commits.extend(piece.commits);
         self.mark = self.mark.max(piece.mark);
+        Ok(())
     }
 
     /// Drops the oldest revisions until the rest fits.
@@ -139,4 +162,31 @@ pub fn key(event: &Event) -> &[u8] {
 /// About the memory of an event.
 pub fn weight(event: &Event) -> usize {
     event.kv.iter().chain(&event.prev_kv).map(records::weight).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn piece(revisions: &[i64], mark: i64) -> Piece {
+        let commits = revisions.iter().map(|&revision| Arc::new(Commit { revision, events: Vec::new(), bytes: 1 }));
+        Piece { commits: commits.collect(), mark }
+    }
+
+    #[test]
+    fn revisions_rise_and_lie_above_the_mark() {
+        let mut ring = Ring::new(10);
+        for revisions in [[10, 11], [12, 11], [11, 11]] {
+            assert!(matches!(ring.push(piece(&revisions, 20)), Err(WatchError::LateVersion { .. })));
+        }
+        assert_eq!((ring.mark, ring.bytes), (10, 0));
+        assert_eq!(ring.push(piece(&[11, 12], 20)), Ok(()));
+        // A batch inside a revision gives no mark.
+        assert_eq!(ring.push(Piece::default()), Ok(()));
+    }
+
+    #[test]
+    fn a_shared_revision_may_go_on_behind_a_mark() {
+        assert_eq!(Ring::new(4095).push(piece(&[4095, 4096], 4096)), Ok(()));
+    }
 }

@@ -55,6 +55,8 @@ pub struct WatchStream {
     preparing: Option<BoxFuture<'static, Result<Prepared, Error>>>,
     watchers: Watchers,
     next_id: i64,
+    /// The [break](Hub::broken) whose watchers are canceled.
+    broken: i64,
     /// The revisions that progress requests wait for.
     progress: VecDeque<i64>,
     requires_leader: bool,
@@ -66,6 +68,7 @@ impl WatchStream {
     pub(crate) fn new(hub: Arc<Hub>, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> Self {
         Self {
             watchers: Watchers::new(Arc::clone(&hub.context)),
+            broken: hub.broken(),
             hub,
             subscription: None,
             requests: requests.fuse(),
@@ -132,6 +135,7 @@ impl WatchStream {
         if let Some(position) = self.subscription.as_ref().and_then(Subscription::wake) {
             self.watchers.position = position;
         }
+        self.cancel_broken();
         let has_request = self.take_request(task)?;
         let has_followed = self.follow(&mut *memory);
         let has_caught_up = self.catch_up(task, memory);
@@ -178,6 +182,7 @@ impl WatchStream {
         let context = Arc::clone(&self.hub.context);
         let created = WatchResponse { header: context.header(present), created: true, ..Default::default() };
         let start_revision = request.start_revision;
+        let compacted = compacted.max(self.broken + 1);
         match self.admit(request, done) {
             Ok(watch_id) => {
                 self.watchers.ready.push_back(WatchResponse { watch_id, ..created });
@@ -236,6 +241,17 @@ impl WatchStream {
     fn cancel_compacted(&mut self, id: i64, oldest: i64) {
         self.hub.context.metrics.failures[EtcdFailure::Compacted].inc();
         self.watchers.cancel(id, oldest);
+    }
+
+    /// "Compacted" is the one error after which etcd's clients read their keys again.
+    fn cancel_broken(&mut self) {
+        let broken = self.hub.broken();
+        if broken > self.broken {
+            self.broken = broken;
+            Vec::from_iter(self.watchers.all.keys().copied())
+                .into_iter()
+                .for_each(|id| self.cancel_compacted(id, broken + 1));
+        }
     }
 
     /// Gives the joined watchers the ring's next events.
@@ -342,7 +358,7 @@ async fn prepare(context: Arc<Context>, request: WatchCreateRequest) -> Result<P
     if request.start_revision <= 0 {
         return Ok(Prepared::Create { request, present, done: present, compacted: 0 });
     }
-    let compacted = context.compacted(&snapshot).await?;
+    let compacted = context.compacted(&snapshot, request.start_revision).await?;
     let done = (request.start_revision - 1).max(context.ready().await?);
     Ok(Prepared::Create { request, present, done, compacted })
 }

@@ -125,6 +125,7 @@ impl Watchers {
 
     /// Moves the position over events that are not taken together. The joined watchers stay where they were.
     pub fn jump(&mut self, position: i64) {
+        assert!(self.position <= position, "E7: the position of a stream never goes back");
         let joined: Vec<i64> = self.all.keys().filter(|id| !self.behind.contains(id)).copied().collect();
         self.leave_behind(joined, position);
         self.position = position;

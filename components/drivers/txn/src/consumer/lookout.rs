@@ -2,13 +2,14 @@
 //!
 //! Invariant: while there is a watch, each key of the range is in `due`, or its put is still to come from the watch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use layer::BoxFuture;
+use parking_lot::Mutex;
 use types::{ClusterId, Instant, KeyRange, Timestamp};
 
 use crate::client::Client;
@@ -25,6 +26,10 @@ const HEAD_START: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_millis(200);
 /// With so many keys in the range, looks find a key without a watch.
 const MAX_DUE: usize = MAX_SKIPPED;
+/// A key that does not decode is passed for so long. Then it is tried again, because it may have a new value.
+const UNDECODABLE_PAUSE: Duration = Duration::from_secs(10);
+/// The most keys that are passed for that.
+const MAX_UNDECODABLE: usize = 16 << 10;
 
 /// A transaction, and the pair that it has locked.
 pub type Found = (Transaction, (Bytes, Bytes));
@@ -41,6 +46,8 @@ pub struct Source {
     cluster: ClusterId,
     range: KeyRange,
     looks: AtomicU64,
+    /// The keys that have not decoded, and when the last one was met.
+    undecodable: Mutex<(BTreeSet<Bytes>, Instant)>,
 }
 
 #[derive(Default)]
@@ -64,11 +71,29 @@ struct Due {
 
 impl Source {
     pub fn new(client: Client, cluster: ClusterId, range: KeyRange) -> Self {
-        Self { client, cluster, range, looks: AtomicU64::new(0) }
+        Self { client, cluster, range, looks: AtomicU64::new(0), undecodable: Mutex::default() }
     }
 
     pub fn looks(&self) -> u64 {
         self.looks.load(Ordering::Relaxed)
+    }
+
+    /// The next looks pass this key.
+    pub fn note_undecodable(&self, key: &[u8]) {
+        let (keys, met) = &mut *self.undecodable.lock();
+        *met = self.client.host().now();
+        if keys.len() < MAX_UNDECODABLE {
+            keys.insert(Bytes::copy_from_slice(key));
+        }
+    }
+
+    /// The pause counts from the last key. Otherwise the first of many keys would return before the last one is passed.
+    fn undecodable(&self) -> BTreeSet<Bytes> {
+        let (keys, met) = &mut *self.undecodable.lock();
+        if self.client.host().now().since(*met) >= UNDECODABLE_PAUSE {
+            keys.clear();
+        }
+        keys.clone()
     }
 
     /// Locks the first free key in a new transaction.
@@ -77,6 +102,7 @@ impl Source {
             self.looks.fetch_add(1, Ordering::Relaxed);
             let txn = Transaction::new(self.client.cluster().clone(), TxnOptions::default(), None);
             let mut cursor = Cursor::new(txn.clone(), Plan { skips_locked: true, ..Plan::new(self.range.clone()) });
+            cursor.avoided = self.undecodable();
             Ok(match cursor.next().await? {
                 Some(pair) => ControlFlow::Break((txn, pair)),
                 // The scan has read at the start timestamp, so each commit that it has missed lies above (T9).

@@ -52,7 +52,8 @@ impl<K, V> Consumer<K, V> {
     /// [`Error::Undetermined`]. So reserve the key, and revoke the lease in these two cases: the key then comes back.
     ///
     /// # Errors
-    /// Those of `transact`. [`Error::Undecodable`] names a key that stops the queue until you delete it.
+    /// Those of `transact`. [`Error::Undecodable`] names a key that stays in the range. The next calls pass that key,
+    /// and try it again when no such key has come for ten seconds.
     pub fn take<T, F, B>(&self, body: B) -> Pending<impl Future<Output = Result<T, Error>> + use<K, V, T, F, B>>
     where
         B: FnMut(Transaction, K, V) -> F,
@@ -81,7 +82,8 @@ impl<K, V> Consumer<K, V> {
                 // The timeout for conflicts begins after the wait.
                 let mut retry = shared.source.client.cluster().retry();
                 while let Some((txn, pair)) = found {
-                    let result = match codec.pair(pair) {
+                    let result = match codec.pair(pair.clone()).inspect_err(|_| shared.source.note_undecodable(&pair.0))
+                    {
                         Ok((key, value)) => body(txn.clone(), key, value).await,
                         Err(error) => Err(E::from(error)),
                     };

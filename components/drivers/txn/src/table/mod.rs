@@ -32,8 +32,8 @@ use crate::typed::{Codec, IntoRange, TypedRange};
 ///
 /// Tables with different names share no key. All their stored keys begin with the byte 2, so keep plain keys away from
 /// that byte. Each method does what the method of [`Transaction`] with the same name does. A read fails with
-/// [`Error::Undecodable`] if the stored bytes are not of the table's types. A value that cannot be encoded ends the
-/// transaction.
+/// [`Error::Undecodable`] if the stored bytes are not of the table's types. A value that could not be read again ends
+/// the transaction.
 ///
 /// To scan or watch a table, give it, its [`prefix`](Self::prefix) or its [`range`](Self::range) to
 /// [`Transaction::range`] or to the store.
@@ -174,7 +174,7 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 
     fn encode(&self, txn: &Transaction, value: &impl AsValue<V>) -> Result<Vec<u8>, Error> {
-        value::encode(self.name, value).inspect_err(|error| txn.fail(error.clone()))
+        value::encode::<V>(self.name, value).inspect_err(|error| txn.fail(error.clone()))
     }
 
     fn sum(&self, key: &Bytes, old: Option<Bytes>, delta: i64) -> Result<Bytes, Error>
@@ -183,7 +183,7 @@ impl<K: Key, V: Value> Table<K, V> {
     {
         let old: i128 = old.map(|old| self.codec().value(key, old)).transpose()?.map_or(0, V::into);
         match old.checked_add(delta.into()).and_then(|sum| V::try_from(sum).ok()) {
-            Some(sum) => value::encode(self.name, &sum).map(Bytes::from),
+            Some(sum) => value::encode::<V>(self.name, &sum).map(Bytes::from),
             None => Err(Error::CannotAdd {
                 key: format!("{:?} of table {:?}", self.codec().key(key)?, self.name),
                 reason: format!("{old} + {delta} does not fit {}", type_name::<V>()),

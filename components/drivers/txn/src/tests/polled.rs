@@ -26,6 +26,8 @@ pub struct Script {
     pub silent: Option<u64>,
     /// Whether the journal of store 1 is too short.
     pub is_behind: bool,
+    /// The stores answer as those of release 0.3 do.
+    pub is_released: bool,
     pub late: Option<Position>,
     /// The number of writes that the stores have heard of, and a timestamp at or above them.
     news: (usize, u64),
@@ -77,9 +79,16 @@ impl PolledStores {
 
     async fn poll(&self, world: &Arc<WorldState>, store: u64, request: PollRequest) -> PollResponse {
         let closed_ts = world.client().timestamp().await.unwrap().0;
-        let Script { leaders, is_behind, late, .. } = self.0.lock().clone();
+        let Script { leaders, is_behind, late, is_released, .. } = self.0.lock().clone();
         let cover_changed = vec![KeyRange::default()];
-        let mut answer = PollResponse { closed_ts, resolved_ts: closed_ts, cover_changed, late, ..Default::default() };
+        let mut answer = PollResponse {
+            closed_ts,
+            resolved_ts: closed_ts,
+            cover_changed,
+            late,
+            has_true_cover: !is_released,
+            ..Default::default()
+        };
         let ends = leaders.keys().skip(1).copied().chain([""]);
         for ((start, _), end) in leaders.iter().zip(ends).filter(|((_, leader), _)| **leader == store) {
             let range = KeyRange { start_key: Bytes::from(*start), end_key: Bytes::from(end) };

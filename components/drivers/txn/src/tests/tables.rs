@@ -150,7 +150,11 @@ fn a_value_of_another_type_is_an_error_that_names_table_and_key() {
     assert!(error.to_string().starts_with(r#"key ("ann", 2) of table "orders" does not fit"#), "{error}");
     assert_eq!(world.run(Scan::new(&client, ORDERS).all()), Err(error.clone()));
     assert_eq!(world.run(Scan::new(&client, ORDERS).key_only().all()).unwrap().len(), 2);
-    assert_eq!([(); 2].map(|()| changes(&mut world)), [Some(Err(WatchError::Failed(error))), None]);
+    // The put is skipped, and the delete comes without its previous value.
+    world.write(|txn| ORDERS.delete(txn, ("ann", 2))).unwrap();
+    (0..2).for_each(|_| assert_eq!(changes(&mut world), Some(Err(WatchError::Failed(error.clone())))));
+    let rest = changes(&mut world).unwrap().unwrap();
+    assert!(matches!(&rest[..], [only] if only.key.1 == 2 && only.value.is_none() && only.previous.is_none()));
     let wrong_keys = Scan::new(&client, Table::<u64, String>::new("orders")).first();
     assert!(world.run(wrong_keys).unwrap_err().to_string().contains("the key is no u64"));
 }
@@ -178,4 +182,45 @@ fn a_value_that_cannot_be_encoded_ends_the_transaction() {
     let flat = Flat { inner: [("a".to_owned(), 1)].into() };
     let error = World::new(&[]).write(|txn| Table::<(), Flat>::new("flat").put(txn, (), flat)).unwrap_err();
     assert!(error.to_string().contains("table \"flat\" cannot be encoded"), "{error}");
+}
+
+#[test]
+fn a_value_that_could_not_be_read_again_is_not_committed() {
+    #[derive(Serialize, Deserialize)]
+    struct Link {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        title: Option<u8>,
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Tagged {
+        Web { port: u8 },
+    }
+    let mut world = World::new(&[]);
+    let skipped = world.write(|txn| Table::<(), Link>::new("t").put(txn, (), Link { title: None }));
+    let tagged = world.write(|txn| Table::<(), Tagged>::new("t").insert(txn, (), Tagged::Web { port: 1 }));
+    for outcome in [skipped, tagged] {
+        assert!(outcome.unwrap_err().to_string().contains("could not be read again"));
+    }
+    assert_eq!(world.data(), "");
+}
+
+#[test]
+fn a_queue_names_a_bad_value_and_goes_on() {
+    const JOBS: Table<u64, String> = Table::new("jobs");
+    let mut world = World::new(&[]);
+    world.write(|txn| txn.put(JOBS.key(1_u64), [9])).unwrap();
+    world.write(|txn| JOBS.put(txn, 2_u64, "good")).unwrap();
+    let consumer = world.client.consumer(ClusterId(1), JOBS);
+    let take = |world: &mut World| {
+        world.run(consumer.take(async |txn, id, job| {
+            JOBS.delete(&txn, id);
+            Ok(job)
+        }))
+    };
+    assert!(matches!(take(&mut world), Err(Error::Undecodable { .. })));
+    assert_eq!(take(&mut world).unwrap(), "good");
+    assert!(matches!(take(&mut world), Err(Error::Undecodable { .. })), "the key is named again");
+    world.write(|txn| JOBS.put(txn, 1_u64, "mended")).unwrap();
+    assert_eq!(take(&mut world).unwrap(), "mended");
 }

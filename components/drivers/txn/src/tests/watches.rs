@@ -82,6 +82,10 @@ impl World {
     /// Prewrites keys for a client that does nothing more by itself. The first key is the primary.
     fn prewrite(&mut self, keys: &[&str], ttl: Duration, may_be_pushed: bool) -> Timestamp {
         let start = self.present();
+        self.prewrite_at(start, keys, ttl, may_be_pushed)
+    }
+
+    fn prewrite_at(&mut self, start: Timestamp, keys: &[&str], ttl: Duration, may_be_pushed: bool) -> Timestamp {
         for key in keys {
             let mutation =
                 Mutation { op: Op::Put.into(), key: key.to_string().into(), value: "v".into(), ..Default::default() };
@@ -341,10 +345,11 @@ fn an_unavailable_region_stops_the_watch_and_is_named() {
             if matches!(request, Request::Changes(it) if it.start_key == "m") { Fate::Refuse } else { Fate::Serve }
         },
     );
-    for _ in 0..30 {
+    for beat in 0..30 {
         let batch = world.batch(&mut watch);
         assert!(batch.changes.is_empty() && batch.resolved.is_none());
-        assert!(matches!(batch.stall, Some(Stall::Unavailable { key, .. }) if key == "m"));
+        // The other region has answered within the first beat.
+        assert!(beat == 0 || matches!(batch.stall, Some(Stall::Unavailable { key, .. }) if key == "m"));
     }
     world.rule(|_| Fate::Serve);
     assert_eq!(text(&world.changes(&mut watch)), "z=1 a=2");
@@ -598,7 +603,7 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
     let [mut first, mut second, mut third] = [(); 3].map(|()| world.watch(Start::After(start), options.clone()));
     let rounds = |world: &mut World, watch: &mut Watch, changes: usize| {
         let so_far = |world: &World| {
-            world.count(|request| matches!(request, Request::Changes(page) if page.start_key_done_ts == 0))
+            world.count(|request| matches!(request, Request::Changes(page) if page.start_key_done_ts == 0 && page.versions.is_empty()))
         };
         let before = so_far(world);
         (0..changes).for_each(|_| assert_eq!(world.batch(watch).changes.len(), 1));
@@ -609,4 +614,73 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
     world.batches(&mut first);
     world.batches(&mut first);
     assert_eq!(rounds(&mut world, &mut third, 12), 2);
+}
+
+/// W15
+#[test]
+fn a_backlog_of_many_rounds_takes_one_scan_of_its_keys() {
+    let mut world = World::new(&["5"]);
+    let start = world.present();
+    let keys = Vec::from_iter((0..100).map(|number| (number * 37 % 61).to_string()));
+    keys.iter().for_each(|key| world.write(|txn| txn.put(key, [7; 1000])).unwrap());
+    let mut watch =
+        world.watch(Start::After(start), options().limits(Limits { batch_bytes: 1 << 20, catch_up_bytes: 8000 }));
+    let mut changes = Vec::new();
+    while changes.len() < keys.len() {
+        changes.extend(world.batch(&mut watch).changes);
+    }
+    assert!(changes.iter().map(|change| &change.key).eq(&keys));
+    assert!(changes.iter().all(|change| change.value.as_deref() == Some(&[7; 1000])));
+    assert_eq!(
+        world.count(|request| matches!(request, Request::Changes(page) if page.key_only)),
+        2,
+        "one for each region"
+    );
+    assert!(world.count(|request| matches!(request, Request::Changes(page) if page.versions.is_empty())) <= 4);
+}
+
+/// W14
+#[test]
+fn a_steady_consumer_keeps_its_history_through_a_long_round() {
+    let mut world = World::with(&[], crate::GcConfig { life_time: 8 * SECOND, walks: true });
+    let mut watch = world.watch(Start::Now, options().limits(Limits { batch_bytes: 1, ..Limits::default() }));
+    (0..60).for_each(|_| world.put(&["a"], "v"));
+    for _ in 0..60 {
+        assert_eq!(world.batch(&mut watch).changes.len(), 1);
+        world.pass(SECOND);
+    }
+    world.put(&["b"], "v");
+    assert_eq!(text(&world.changes(&mut watch)), "b=v");
+}
+
+/// T14
+#[test]
+fn a_transaction_is_whole_beside_another_one_with_its_start_timestamp() {
+    for (other_ttl, is_watched) in [(SECOND / 1000, true), (60 * SECOND, true), (60 * SECOND, false)] {
+        let mut world = World::new(&["m"]);
+        let mut watch = world.watch(Start::Now, options());
+        let start = world.prewrite(&["a"], other_ttl, true);
+        world.prewrite_at(start, &["b", "c", "x"], 60 * SECOND, true);
+        let commit = world.present();
+        world.commit_key("b", start, commit);
+        world.pass(SECOND);
+        if is_watched {
+            assert_eq!(text(&world.changes(&mut watch)), "b=v c=v x=v");
+        }
+        assert_eq!(world.data(), "b=v c=v x=v");
+    }
+}
+
+/// W12
+#[test]
+fn the_cover_of_a_released_store_is_not_believed() {
+    let mut world = World::new(&[]);
+    let stores = PolledStores::new(&world, &[("", 1)]);
+    let mut watch = world.watch(Start::Now, options());
+    for is_released in [false, true] {
+        stores.0.lock().is_released = is_released;
+        world.put(&["a"], "v");
+        assert_eq!(text(&world.changes(&mut watch)), "a=v");
+        assert_eq!(world.count(|request| matches!(request, Request::Changes(_))) > 0, is_released);
+    }
 }

@@ -79,7 +79,9 @@ impl Commit {
             // Only these two protocols can commit by a prewrite.
             let is_undetermined = undetermined.is_set() && protocol != Protocol::TwoPhase;
             match result {
-                Ok(Prewritten::Committed(commit_ts)) if protocol != Protocol::TwoPhase => return Ok(commit_ts),
+                Ok(Prewritten::Committed(commit_ts)) if protocol != Protocol::TwoPhase => {
+                    return check_computed(owner.start_ts, commit_ts, owner.is_unique().then_some(min_commit_ts));
+                }
                 Ok(Prewritten::Committed(_) | Prewritten::Locked) => break,
                 Ok(Prewritten::Divided) if !is_undetermined => self.protocol = Protocol::Async,
                 Ok(Prewritten::Divided) => return self.settle(Error::Conflict { key: self.keys[0].clone() }).await,
@@ -175,6 +177,16 @@ impl Commit {
     }
 }
 
+/// Checks the timestamp at which prewrites have committed. It lies above the start, and a unique commit has the one
+/// that it has `named` (E1). The writes may be visible, so the error must not promise a failure (T23).
+fn check_computed(start_ts: Timestamp, commit_ts: Timestamp, named: Option<Timestamp>) -> Result<Timestamp, Error> {
+    if start_ts < commit_ts && named.is_none_or(|named| named == commit_ts) {
+        return Ok(commit_ts);
+    }
+    let reason = format!("a store gives transaction {start_ts} the impossible commit timestamp {commit_ts}");
+    Err(Error::Undetermined { reason })
+}
+
 /// Ends the locks of a decided transaction. If that fails, readers and resolve-locks passes resolve them.
 async fn clean_up(owner: Owner, mut keys: Vec<Bytes>, protocol: Protocol, outcome: Outcome) {
     let resolver = owner.resolver();
@@ -186,4 +198,17 @@ async fn clean_up(owner: Owner, mut keys: Vec<Bytes>, protocol: Protocol, outcom
         keys.retain(|key| *key != owner.primary);
     }
     let _ = owner.cluster.call_all::<CommitRequest>(&keys, &|keys| resolver.commit(keys, commit_ts)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_impossible_commit_timestamp_leaves_the_outcome_unknown() {
+        let check = |at: u64, named: Option<u64>| check_computed(Timestamp(10), Timestamp(at), named.map(Timestamp));
+        assert!(check(11, None).is_ok() && check(12, Some(12)).is_ok());
+        assert!(matches!(check(10, None), Err(Error::Undetermined { .. })));
+        assert!(matches!(check(13, Some(12)), Err(Error::Undetermined { .. })));
+    }
 }

@@ -1,6 +1,6 @@
 //! A scan that gives one pair at a time: pages of the snapshot, with the transaction's own keys over them (T32, T34).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use types::{KeyRange, Timestamp};
@@ -44,6 +44,8 @@ pub struct Cursor {
     deletes: usize,
     /// The first keys that a locking scan has skipped because other transactions held them.
     pub skipped: Vec<Bytes>,
+    /// A locking scan treats these keys like those of other transactions.
+    pub avoided: BTreeSet<Bytes>,
 }
 
 /// What lies at the front of the range.
@@ -67,7 +69,17 @@ impl Cursor {
     pub fn new(txn: Transaction, plan: Plan) -> Self {
         let unread = Some(plan.range.clone());
         let size = PageSize::new(FIRST_PAGE_PAIRS);
-        Self { txn, plan, page: VecDeque::new(), unread, read_at: None, size, deletes: 0, skipped: Vec::new() }
+        Self {
+            txn,
+            plan,
+            page: VecDeque::new(),
+            unread,
+            read_at: None,
+            size,
+            deletes: 0,
+            skipped: Vec::new(),
+            avoided: BTreeSet::new(),
+        }
     }
 
     pub async fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
@@ -158,7 +170,7 @@ impl Cursor {
 
     /// A key that gets its lock stays at the front, and the next step finds it among the transaction's own keys.
     async fn try_lock(&mut self, key: Bytes) -> Result<(), Error> {
-        let holder = self.txn.0.lock_if_free(&key).await?;
+        let holder = if self.avoided.contains(&key) { Holder::Other } else { self.txn.0.lock_if_free(&key).await? };
         if holder != Holder::Own {
             self.pass(&key);
         }

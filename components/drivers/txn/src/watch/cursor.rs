@@ -12,10 +12,12 @@ use types::{ClusterId, KeyRange, Timestamp};
 use super::error::WatchError;
 
 const VERSION: u8 = 1;
+/// The version of a cursor with a birth.
+const BIRTH_VERSION: u8 = 2;
 /// A bound of a range may be the successor of the longest key.
 pub(super) const MAX_BOUND_BYTES: usize = mvcc::MAX_KEY_BYTES + 1;
 /// A cursor has at most four keys.
-const MAX_CURSOR_BYTES: usize = 4 * MAX_BOUND_BYTES + 64;
+const MAX_CURSOR_BYTES: usize = 4 * MAX_BOUND_BYTES + 72;
 
 /// Where a watch stands. [`Start::Resume`](super::Start::Resume) goes on from there, at any store of the cluster.
 ///
@@ -23,6 +25,8 @@ const MAX_CURSOR_BYTES: usize = 4 * MAX_BOUND_BYTES + 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     pub(super) cluster: ClusterId,
+    /// The cluster's birth, if a program has chosen the cluster's id; else zero (W21).
+    pub(super) birth: Timestamp,
     pub(super) range: KeyRange,
     pub(super) position: Position,
 }
@@ -106,7 +110,8 @@ impl Position {
         }
     }
 
-    fn point(&self) -> &Point {
+    /// All changes up to this point are done.
+    pub(super) fn point(&self) -> &Point {
         let (Self::At(point) | Self::Scanning(Scan { after: point, .. })) = self;
         point
     }
@@ -137,7 +142,11 @@ impl Cursor {
     /// The cursor's bytes. They have a checksum, and show the watch's range and up to two keys.
     pub fn to_bytes(&self) -> Bytes {
         let Point { commit, keys } = self.position.point();
-        let writer = Writer::record(VERSION).u64(self.cluster.0).bytes(&self.range.start).bytes(&self.range.end);
+        let writer = match self.birth {
+            Timestamp::ZERO => Writer::record(VERSION),
+            birth => Writer::record(BIRTH_VERSION).u64(birth.0),
+        };
+        let writer = writer.u64(self.cluster.0).bytes(&self.range.start).bytes(&self.range.end);
         let writer = match keys {
             Keys::All => writer.u64(commit.0).u8(0),
             Keys::UpTo(key) => writer.u64(commit.0).u8(1).bytes(key),
@@ -165,7 +174,11 @@ impl Cursor {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (_, mut reader) = Reader::open("cursor", VERSION, bytes, checksum)?;
+        let (version, mut reader) = Reader::open("cursor", BIRTH_VERSION, bytes, checksum)?;
+        let birth = if version == BIRTH_VERSION { Timestamp(reader.u64()?) } else { Timestamp::ZERO };
+        if version == BIRTH_VERSION && birth == Timestamp::ZERO {
+            return Err(reader.impossible("birth", 0));
+        }
         let cluster = ClusterId(reader.u64()?);
         let range = KeyRange::new(copied(reader.bytes()?), copied(reader.bytes()?));
         let commit = Timestamp(reader.u64()?);
@@ -187,7 +200,7 @@ impl Cursor {
             other => return Err(reader.impossible("kind of position", other.into())),
         };
         reader.finish()?;
-        Ok(Self { cluster, range, position })
+        Ok(Self { cluster, birth, range, position })
     }
 
     fn makes_sense(&self) -> bool {
@@ -250,7 +263,7 @@ mod tests {
             1 => Position::Scanning(Scan { next_key, next_key_done: commit, ..Scan::window(&range, after, until) }),
             _ => Position::Scanning(Scan { next_key, ..Scan::snapshot(&range, until) }),
         };
-        Cursor { cluster: ClusterId(rng.next_u64()), range, position }
+        Cursor { cluster: ClusterId(rng.next_u64()), birth: Timestamp(rng.below(2) * rng.next_u64()), range, position }
     }
 
     #[test]
@@ -288,7 +301,8 @@ mod tests {
         let after = Point { commit: Timestamp(5), keys: Keys::UpTo("b".into()) };
         let scan =
             Scan { next_key: "c".into(), next_key_done: Timestamp(7), ..Scan::window(&range, after, Timestamp(9)) };
-        let cursor = Cursor { cluster: ClusterId(3), range, position: Position::Scanning(scan) };
+        let cursor =
+            Cursor { cluster: ClusterId(3), birth: Timestamp::ZERO, range, position: Position::Scanning(scan) };
         let text = "0100000000000000030000000161000000017A00000000000000050100000001\
             62010000000000000009000000016300000000000000078921BDEC";
         assert_eq!(cursor.to_string(), text);

@@ -23,7 +23,10 @@ pub enum WatchError {
         oldest: Timestamp,
     },
     /// The cursor comes from another cluster.
-    #[error("the cursor belongs to cluster {cursor}, and this is cluster {cluster}: begin again with a snapshot")]
+    #[error(
+        "the cursor belongs to cluster {cursor}, and this is {} {cluster}: begin again with a snapshot",
+        if .cursor == .cluster { "another cluster with the id" } else { "cluster" }
+    )]
     OtherCluster {
         /// The cursor's cluster.
         cursor: ClusterId,

@@ -7,7 +7,7 @@ use std::task::{Poll, Waker};
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use types::Timestamp;
+use types::{StoreId, Timestamp};
 
 use super::batch::Stall;
 
@@ -34,6 +34,9 @@ struct Shared {
     /// The callers of `reached`, by their timestamps.
     waiters: BTreeMap<Timestamp, Vec<oneshot::Sender<Timestamp>>>,
     misses_range_deletes: bool,
+    destroying_store: Option<StoreId>,
+    /// Whether a page has come since the last look at the stall.
+    has_new_page: bool,
     has_ended: bool,
 }
 
@@ -108,8 +111,29 @@ impl WatchHandle {
     }
 
     /// Takes the setting that a store's answer names.
-    pub(super) fn note_store(&self, keeps_range_deletes: bool) {
-        self.0.lock().misses_range_deletes |= !keeps_range_deletes;
+    pub(super) fn note_store(&self, store: Option<StoreId>, keeps_range_deletes: bool) {
+        if !keeps_range_deletes {
+            let mut shared = self.0.lock();
+            shared.misses_range_deletes = true;
+            shared.destroying_store = store.or(shared.destroying_store);
+        }
+    }
+
+    /// A store whose range deletes the watch [misses](super::Batch::misses_range_deletes), if one is known.
+    #[doc(hidden)]
+    pub fn destroying_store(&self) -> Option<StoreId> {
+        self.0.lock().destroying_store
+    }
+
+    pub(super) fn note_page(&self) {
+        self.0.lock().has_new_page = true;
+    }
+
+    /// The stall for a repeated batch. While pages come, a page without an answer only waits for a worker.
+    pub(super) fn stall_of_beat(&self) -> Option<Stall> {
+        let mut shared = self.0.lock();
+        let has_new_page = std::mem::take(&mut shared.has_new_page);
+        shared.status.stall.clone().filter(|stall| !has_new_page || !matches!(stall, Stall::Unavailable { .. }))
     }
 
     pub(super) fn misses_range_deletes(&self) -> bool {
@@ -119,6 +143,8 @@ impl WatchHandle {
     /// The watch has given out a mark.
     pub(super) fn note_mark(&self, mark: Timestamp) {
         let mut shared = self.0.lock();
+        // The reader has checked what the stores gave.
+        assert!(shared.status.resolved <= Some(mark), "W13: a mark never goes back");
         shared.status.resolved = Some(mark);
         let later = shared.waiters.split_off(&mark.next());
         let due = std::mem::replace(&mut shared.waiters, later);
@@ -136,5 +162,18 @@ impl WatchHandle {
         // After the lock: a waiter that is woken may look at the status.
         drop(shared);
         drop(waiters);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "a mark never goes back")]
+    fn a_mark_never_goes_back() {
+        let handle = WatchHandle::new();
+        handle.note_mark(Timestamp(2));
+        handle.note_mark(Timestamp(1));
     }
 }

@@ -6,8 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use layer::BoxFuture;
-use types::{Instant, Timestamp};
+use proto::kvrpcpb::ScanRequest;
+use types::{Instant, Timestamp, successor};
 
+use super::cursor::Cursor;
 use super::error::WatchError;
 use crate::client::Client;
 use crate::cluster::ClusterSession;
@@ -62,7 +64,24 @@ pub(super) async fn check_history(cluster: &ClusterSession, at: Timestamp) -> Re
     if at < oldest { Err(WatchError::HistoryGone { oldest }) } else { Ok(()) }
 }
 
+/// An empty read at a cursor's timestamp, which the store's barrier then protects (T19). A failure is left to the
+/// watch's next request.
+pub(super) fn keep_history(cluster: &ClusterSession, cursor: &Cursor) -> BoxFuture<'static, ()> {
+    let cluster = cluster.in_foreground();
+    let key = cursor.range.start.clone();
+    let version = cursor.timestamp().get();
+    let scan =
+        ScanRequest { start_key: key.clone(), end_key: successor(&key), version, limit: 0, ..Default::default() };
+    Box::pin(async move { drop(cluster.call(&key, scan).await) })
+}
+
 impl Client {
+    /// Keeps the history of a cursor for another life time, and at most for a day (W14). For a consumer that works on
+    /// changes which its watch has given out long ago.
+    pub fn keep_history(&self, cursor: &Cursor) -> BoxFuture<'static, ()> {
+        keep_history(self.cluster(), cursor)
+    }
+
     /// Sets or moves a hold. A cursor with this [timestamp](super::Cursor::timestamp) or a later one then resumes until
     /// the hold ends.
     ///

@@ -9,12 +9,13 @@ use layer::in_parallel;
 use mvcc::MAX_PUSHED;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::Pushed;
+use types::range::copied;
 use types::{Instant, Timestamp, planted};
 
 use super::batch::Stall;
 use super::handle::WatchHandle;
 use crate::cluster::{ClusterSession, MAX_PARALLEL};
-use crate::resolver::{Cleared, clear_regions};
+use crate::resolver::{Cleared, clear_regions, transaction_of};
 
 /// A lock goes to the resolver when it holds the watch so far behind the present, and again after this time.
 const PATIENCE: Duration = Duration::from_millis(250);
@@ -25,13 +26,15 @@ const PUSH_AGE: Duration = Duration::from_millis(200);
 const MEMORY: Duration = Duration::from_secs(10);
 /// The timeout of the resolver's requests. No round runs meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The most bytes of primary keys that a request names.
+const MAX_PRIMARY_BYTES: usize = 2 << 20;
 
 /// The running transactions that a watch has asked about.
 pub(super) struct Locks {
     cluster: ClusterSession,
     handle: WatchHandle,
-    /// By start timestamp.
-    running: BTreeMap<u64, Running>,
+    /// By start timestamp and primary key.
+    running: BTreeMap<(u64, Bytes), Running>,
 }
 
 struct Running {
@@ -48,7 +51,12 @@ impl Locks {
     /// For the watch's requests, by rising start timestamps.
     pub(super) fn pushed(&self) -> Vec<Pushed> {
         let pushed = self.running.iter().filter(|(_, running)| running.min_commit_ts != 0);
-        pushed.map(|(start_ts, running)| Pushed { start_ts: *start_ts, min_commit_ts: running.min_commit_ts }).collect()
+        let named = |((start_ts, primary), running): (&(u64, Bytes), &Running)| Pushed {
+            start_ts: *start_ts,
+            min_commit_ts: running.min_commit_ts,
+            primary: Some(primary.clone()),
+        };
+        pushed.map(named).collect()
     }
 
     /// Resolves or pushes those of the locks that are due. The oracle has passed `closed`. Returns whether a lock has
@@ -59,7 +67,7 @@ impl Locks {
         self.running.retain(|_, running| asked.since(running.asked) < MEMORY);
         let mut due: BTreeMap<(u64, Bytes), Vec<LockInfo>> = BTreeMap::new();
         for lock in met.into_iter().filter(|lock| self.is_due(lock, estimate, asked)) {
-            due.entry((lock.lock_version, lock.primary_lock.clone())).or_default().push(lock);
+            due.entry(transaction_of(&lock)).or_default().push(lock);
         }
         if due.is_empty() {
             return false;
@@ -81,11 +89,13 @@ impl Locks {
         let results: Vec<_> = in_parallel(MAX_PARALLEL, due.into_values().map(clear)).collect().await;
         let mut has_moved = false;
         for (mut locks, cleared) in results {
-            let LockInfo { key, lock_version, .. } = locks.swap_remove(0);
+            let LockInfo { key, lock_version, primary_lock, .. } = locks.swap_remove(0);
+            // A copy, because a slice would keep a whole page in memory.
+            let transaction = (lock_version, copied(primary_lock));
             let pushed = match cleared {
                 Ok(Cleared::Gone) => {
                     has_moved = true;
-                    self.running.remove(&lock_version);
+                    self.running.remove(&transaction);
                     continue;
                 }
                 Ok(Cleared::Above(min_commit_ts)) => min_commit_ts.0,
@@ -95,18 +105,19 @@ impl Locks {
                     0
                 }
             };
-            let running = self.running.entry(lock_version).or_insert(Running { asked, min_commit_ts: 0 });
+            let running = self.running.entry(transaction).or_insert(Running { asked, min_commit_ts: 0 });
             has_moved |= pushed > running.min_commit_ts;
             *running = Running { asked, min_commit_ts: pushed.max(running.min_commit_ts) };
         }
-        while self.running.len() > MAX_PUSHED {
-            self.running.pop_last();
+        let mut bytes: usize = self.running.keys().map(|(_, primary)| primary.len()).sum();
+        while self.running.len() > MAX_PUSHED || bytes > MAX_PRIMARY_BYTES {
+            bytes -= self.running.pop_last().map_or(0, |((_, primary), _)| primary.len());
         }
         has_moved
     }
 
     fn is_due(&self, lock: &LockInfo, now: Timestamp, moment: Instant) -> bool {
-        let running = self.running.get(&lock.lock_version);
+        let running = self.running.get(&transaction_of(lock));
         let holds_at = lock.lock_version.max(lock.min_commit_ts).max(running.map_or(0, |it| it.min_commit_ts));
         now.since(Timestamp(holds_at)) >= PATIENCE && running.is_none_or(|it| moment.since(it.asked) >= PATIENCE)
     }

@@ -9,9 +9,10 @@
 //! - Nothing runs while no caller reads the watch.
 //!
 //! Reading order: `error`, `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`,
-//! `stores`, `polls`, `reader`, `stream`, `typed`.
+//! `stores`, `polls`, `check`, `reader`, `stream`, `typed`.
 
 mod batch;
+mod check;
 mod cursor;
 mod error;
 mod handle;

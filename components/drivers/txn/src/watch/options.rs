@@ -24,8 +24,8 @@ pub enum Start {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
-    /// By commit timestamp, and then by key. A watch that is far behind reads its range once for each 32 MiB of
-    /// changes.
+    /// By commit timestamp, and then by key. A watch that is far behind reads the keys of its range once for
+    /// each 400,000 changes, or more often if the keys are long.
     #[default]
     Commit,
     /// In *windows*: all changes between two marks, by key. A window reads the range once, however many changes it has.
@@ -51,7 +51,7 @@ pub struct WatchOptions {
     pub slow: bool,
     #[doc(hidden)]
     pub limits: Limits,
-    /// A reader whose round was cut borrows memory for larger rounds here.
+    /// A reader that is far behind borrows memory for its plan here.
     #[doc(hidden)]
     pub spare: Option<Spare>,
 }
@@ -62,7 +62,7 @@ pub struct WatchOptions {
 pub struct Limits {
     /// A batch, a page and the answer to a poll end with the change that reaches this size.
     pub batch_bytes: usize,
-    /// A round keeps the oldest changes of this size (W15).
+    /// The size of a round, and of a plan without a loan (W15).
     pub catch_up_bytes: usize,
 }
 

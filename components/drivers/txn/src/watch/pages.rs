@@ -2,6 +2,7 @@
 //! errors that may pass.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -9,16 +10,16 @@ use bytes::Bytes;
 use futures::{TryStreamExt, stream};
 use layer::{BoxFuture, Pauses, Retry, WireError};
 use parking_lot::Mutex;
-use proto::txn::{Change, ChangesRequest, ChangesResponse, Pushed, WaitsRequest};
+use proto::txn::{Change, ChangesRequest, ChangesResponse, Position, Pushed, WaitsRequest};
 use types::range::copied;
-use types::{KeyRange, StoreId, Timestamp};
+use types::{KeyRange, StoreId, Timestamp, successor};
 
 use super::batch::Stall;
 use super::cursor::Point;
 use super::error::WatchError;
 use super::handle::WatchHandle;
-use super::options::{Order, WatchOptions};
-use super::round::Round;
+use super::options::WatchOptions;
+use super::round::{Purpose, Round};
 use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::error::Error;
 
@@ -104,7 +105,7 @@ impl Pages {
             }
         };
         WatchError::check_history(response.oldest_ts)?;
-        self.handle.note_store(response.keeps_range_deletes);
+        self.handle.note_store(None, response.keeps_range_deletes);
         let inside = response.next_key.clone().map(|key| (key, Timestamp(response.next_key_done_ts)));
         Ok((response, inside.or(beyond.map(|rest| (rest.start, Timestamp::ZERO)))))
     }
@@ -118,12 +119,34 @@ impl Pages {
     ) -> Result<Round, WatchError> {
         let round = Mutex::new(round);
         let parts = stream::try_unfold(Vec::from_iter(ranges.into_iter().rev()), |mut ranges| async {
-            let Some(range) = ranges.pop().filter(|_| !self.is_in_vain(&round.lock())) else { return Ok(None) };
+            let Some(range) = ranges.pop().filter(|_| !round.lock().is_in_vain()) else { return Ok(None) };
             let (part, beyond) = self.first_part(&range).await?;
             ranges.extend(beyond);
             Ok(Some((part, ranges)))
         });
-        parts.try_for_each_concurrent(MAX_PARALLEL, |part| self.fill_part(&round, part, pushed)).await?;
+        parts.try_for_each_concurrent(MAX_PARALLEL, |part| self.fill_part(&round, part, &[], pushed)).await?;
+        let mut round = round.into_inner();
+        round.is_abandoned = round.has_progress() && round.is_in_vain();
+        Ok(round)
+    }
+
+    /// Adds the changes of some versions to a round. The versions are sorted by key, and the round has no others (W15).
+    pub(super) async fn fetch(
+        &self,
+        round: Round,
+        versions: &[Position],
+        pushed: &[Pushed],
+    ) -> Result<Round, WatchError> {
+        let keys = Vec::from_iter(versions.iter().map(|version| version.key.clone()));
+        let stall = |reason| Stall::Unavailable { key: keys.first().cloned().unwrap_or_default(), reason };
+        let key_bytes = |at: usize| keys[at].len();
+        let runs = self.persist(&stall, &|| Box::pin(self.cluster.batches(&keys, &key_bytes))).await?;
+        let round = Mutex::new(round);
+        let fill = |run: Range<usize>| {
+            let part = KeyRange::new(keys[run.start].clone(), successor(&keys[run.end - 1]));
+            self.fill_part(&round, part, &versions[run], pushed)
+        };
+        stream::iter(runs.into_iter().map(Ok)).try_for_each_concurrent(MAX_PARALLEL, fill).await?;
         Ok(round.into_inner())
     }
 
@@ -136,23 +159,26 @@ impl Pages {
         Ok((own.intersect(range), beyond.filter(|rest| !rest.is_empty())))
     }
 
-    /// Whether the reader will drop the round: it has no progress, or a window will replace it.
-    fn is_in_vain(&self, round: &Round) -> bool {
-        !round.has_progress() || round.is_cut && self.options.order == Order::Cheapest
-    }
-
-    async fn fill_part(&self, round: &Mutex<Round>, mut part: KeyRange, pushed: &[Pushed]) -> Result<(), WatchError> {
+    async fn fill_part(
+        &self,
+        round: &Mutex<Round>,
+        mut part: KeyRange,
+        versions: &[Position],
+        pushed: &[Pushed],
+    ) -> Result<(), WatchError> {
         let mut done = Timestamp::ZERO;
         loop {
             let request = {
                 let round = round.lock();
                 // The round would drop later changes, so the store need not send them.
-                self.request(&round.from, round.until.commit, pushed.to_vec())
+                let request = self.request(&round.from, round.until.commit, pushed.to_vec());
+                ChangesRequest { key_only: round.purpose == Purpose::Plan, versions: versions.to_vec(), ..request }
             };
             let (ChangesResponse { resolved_ts, changes, locks, .. }, next) = self.page(&request, &part, done).await?;
+            self.handle.note_page();
             let mut round = round.lock();
             round.add(Point::mark(Timestamp(resolved_ts)), changes.into_iter().map(detached), locks);
-            let Some(next) = next.filter(|_| !self.is_in_vain(&round)) else { return Ok(()) };
+            let Some(next) = next.filter(|_| !round.is_in_vain()) else { return Ok(()) };
             (part.start, done) = next;
         }
     }

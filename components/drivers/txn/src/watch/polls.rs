@@ -27,8 +27,8 @@ const PATIENCE: Duration = Duration::from_millis(50);
 /// The rounds of one watch.
 pub(super) struct Polls {
     pub(super) stores: Stores,
-    /// The next round keeps the oldest changes of this size (W15).
-    pub(super) max_bytes: usize,
+    /// A round keeps the oldest changes of this size (W15).
+    max_bytes: usize,
     host: Host<Mvcc>,
     range: KeyRange,
     options: WatchOptions,
@@ -160,12 +160,16 @@ impl Polls {
             polling.asked.remove(&store);
             let Some(answer) = answer else { continue };
             WatchError::check_history(answer.oldest_ts)?;
-            if let Some(Position { commit_ts, key }) = answer.late {
+            if let Some(Position { commit_ts, key }) = answer.late.clone().filter(|_| answer.has_true_cover) {
                 return Err(WatchError::LateVersion { key, commit: Timestamp(commit_ts) });
             }
-            self.handle.note_store(answer.keeps_range_deletes);
+            self.handle.note_store(Some(store), answer.keeps_range_deletes);
             polling.is_behind |= !answer.behind.is_empty();
             let mut keys = self.stores.cover(store, &answer);
+            if !answer.has_true_cover && !keys.is_empty() {
+                polling.is_behind = true;
+                continue;
+            }
             ranges(&answer.unsure)
                 .chain(ranges(&answer.behind))
                 .for_each(|range| Arc::make_mut(&mut keys).remove(&range));

@@ -8,9 +8,11 @@ use proto::txn::ChangesRequest;
 use types::{Instant, KeyRange, Timestamp, planted};
 
 use super::batch::{Batch, Change};
+use super::check::check_batch;
 use super::cursor::{Cursor, Point, Position, Scan};
 use super::error::WatchError;
 use super::handle::WatchHandle;
+use super::hold::keep_history;
 use super::locks::Locks;
 use super::options::{Order, WatchOptions};
 use super::pages::Pages;
@@ -29,6 +31,12 @@ const IDLE_PAUSE: Duration = Duration::from_millis(750);
 /// The bounds of the time from a try that a lock has stopped to the next try. It doubles.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 const LAST_BACKOFF: Duration = Duration::from_millis(25);
+/// While a reader gives out a round, it keeps its history with a request so often.
+const HISTORY_PERIOD: Duration = Duration::from_millis(500);
+/// After a plan that was too small for its backlog, a reader waits for a loan: so many times as long as the plan has
+/// taken, within a bound. Slow clients may keep all loans.
+const LOAN_WAIT_FACTOR: u32 = 32;
+const MAX_LOAN_WAIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Reader {
     cluster: ClusterSession,
@@ -46,9 +54,19 @@ pub(super) struct Reader {
     mark_due: Instant,
     /// Whether the last batch had no mark. The consumer may need one before it can use the changes.
     owes_mark: bool,
-    /// Whether the last round had more changes than it could keep.
-    was_cut: bool,
-    loan: Option<Loan>,
+    backlog: Option<Backlog>,
+    /// When a request has last kept the cursor's history.
+    history_kept: Instant,
+    /// How long the next plan waits for a loan.
+    loan_wait: Duration,
+}
+
+/// The changes that a reader in the order of commits has listed, and has not read yet (W15).
+struct Backlog {
+    plan: Round,
+    /// So many changes fit a round, if they are like the last ones.
+    count: usize,
+    _loan: Option<Loan>,
 }
 
 /// A round that has got as far as it could.
@@ -84,8 +102,9 @@ impl Reader {
             ready: None,
             last: None,
             owes_mark: false,
-            was_cut: false,
-            loan: None,
+            backlog: None,
+            loan_wait: Duration::ZERO,
+            history_kept: cluster.host().now(),
             backoff: FIRST_BACKOFF,
         }
     }
@@ -93,7 +112,7 @@ impl Reader {
     pub(super) async fn next(&mut self) -> Result<Batch, WatchError> {
         loop {
             let batch = match (self.ready.take(), self.cursor.position.clone()) {
-                (Some(ready), _) => Some(self.give(ready)),
+                (Some(ready), _) => Some(self.give(ready)?),
                 (None, Position::Scanning(scan)) => self.scan(scan).await?,
                 (None, Position::At(from)) => self.follow(from).await.map(|()| None)?,
             };
@@ -113,17 +132,28 @@ impl Reader {
         !batch.changes.is_empty() || is_awaited || self.cluster.host().now() >= self.mark_due
     }
 
-    fn give(&mut self, mut ready: Ready) -> Batch {
+    fn keep_history(&mut self) {
+        let host = self.cluster.host();
+        if host.now().since(self.history_kept) >= HISTORY_PERIOD {
+            self.history_kept = host.now();
+            host.spawn(keep_history(&self.cluster, &self.cursor));
+        }
+    }
+
+    fn give(&mut self, mut ready: Ready) -> Result<Batch, WatchError> {
+        // W14: a slow consumer can take longer than a life time for one round.
+        self.keep_history();
         let (changes, point) = ready.next(self.options.limits.batch_bytes);
         self.ready = Some(ready).filter(|ready| !ready.is_empty());
         self.advance(Position::At(point), changes, Order::Commit)
     }
 
     /// Moves the cursor behind some changes.
-    fn advance(&mut self, to: Position, changes: Vec<proto::txn::Change>, order: Order) -> Batch {
+    fn advance(&mut self, to: Position, changes: Vec<proto::txn::Change>, order: Order) -> Result<Batch, WatchError> {
+        check_batch(&self.cursor.range, &self.cursor.position, &to, &changes)?;
         let from = std::mem::replace(&mut self.cursor.position, to);
         self.handle.set_stall(None);
-        Batch {
+        Ok(Batch {
             changes: changes.into_iter().map(Change::of).collect(),
             resolved: self.cursor.position.mark(),
             cursor: self.cursor.clone(),
@@ -131,7 +161,7 @@ impl Reader {
             is_snapshot: matches!(from, Position::Scanning(Scan { is_snapshot: true, .. })),
             misses_range_deletes: self.handle.misses_range_deletes(),
             stall: None,
-        }
+        })
     }
 
     /// Runs one round when it is due, or begins a window.
@@ -144,14 +174,14 @@ impl Reader {
             Round::new(from.clone(), self.pages.timestamp().await?, 0)
         } else {
             let wanted = if wanted > done && wanted.is_finite() { wanted } else { Timestamp::ZERO };
-            self.polls.max_bytes = self.round_bytes();
-            self.polls.round(&self.pages, from.clone(), wanted, self.locks.pushed()).await?
+            self.round(&from, wanted).await?
         };
+        self.history_kept = self.cluster.host().now();
         let met = self.pages.take_stores();
         if !self.options.slow {
             self.polls.stores.add(met);
         }
-        self.was_cut = round.is_cut;
+
         let needs_window = self.options.order == Order::Key || self.options.order == Order::Cheapest && round.is_cut;
         if round.has_progress() && needs_window {
             self.cursor.position = Position::Scanning(Scan::window(&self.cursor.range, from, round.now));
@@ -165,11 +195,52 @@ impl Reader {
         Ok(())
     }
 
-    /// The bound of the next round. Call it when the changes of the last round are given out: the loan may end here.
-    fn round_bytes(&mut self) -> usize {
-        let spare = self.options.spare.as_ref().filter(|_| self.was_cut);
-        self.loan = spare.and_then(|spare| self.loan.take().or_else(|| spare.lend()));
-        if self.loan.is_some() { CATCH_UP_BYTES } else { self.options.limits.catch_up_bytes }
+    /// The next changes: from the stores' journals, or else by a plan.
+    async fn round(&mut self, from: &Point, wanted: Timestamp) -> Result<Round, WatchError> {
+        let pushed = self.locks.pushed();
+        let max_bytes = self.options.limits.catch_up_bytes;
+        let mut backlog = match self.backlog.take().filter(|backlog| backlog.plan.until > *from) {
+            Some(backlog) => backlog,
+            None => {
+                let loan_wait = std::mem::take(&mut self.loan_wait);
+                let round = self.polls.round(&self.pages, from.clone(), wanted, pushed.clone()).await?;
+                if !round.is_abandoned || self.options.order == Order::Cheapest {
+                    return Ok(round);
+                }
+                let now = round.now;
+                let count = round.fitting_count();
+                // Before the plan takes its memory.
+                drop(round);
+                let loan = self.borrow(loan_wait).await;
+                let began = self.cluster.host().now();
+                let plan = Round::plan(from.clone(), now, if loan.is_some() { CATCH_UP_BYTES } else { max_bytes });
+                let plan = self.pages.fill(plan, vec![self.cursor.range.clone()], &pushed).await?;
+                if !plan.has_progress() {
+                    return Ok(plan);
+                }
+                if plan.is_cut {
+                    self.loan_wait = (self.cluster.host().now().since(began) * LOAN_WAIT_FACTOR).min(MAX_LOAN_WAIT);
+                }
+                Backlog { plan, count, _loan: loan }
+            }
+        };
+        let (round, versions) = backlog.plan.fetch(from.clone(), backlog.count, max_bytes);
+        let round = self.pages.fetch(round, &versions, &pushed).await?;
+        self.backlog = Some(Backlog { count: round.fitting_count(), ..backlog });
+        Ok(round)
+    }
+
+    /// Each plan costs a scan of the range, so small plans would make the cost grow with the square (W18).
+    async fn borrow(&mut self, wait: Duration) -> Option<Loan> {
+        let deadline = self.cluster.host().now() + wait;
+        loop {
+            let loan = self.options.spare.as_ref()?.lend();
+            if loan.is_some() || self.cluster.host().now() >= deadline {
+                return loan;
+            }
+            self.keep_history();
+            self.cluster.host().sleep(BLIND_PAUSE).await;
+        }
     }
 
     /// Waits until a round is due. The watch has all changes up to `done`.
@@ -226,6 +297,6 @@ impl Reader {
             Some((next_key, next_key_done)) => Position::Scanning(Scan { next_key, next_key_done, ..scan }),
             None => Position::At(Point::mark(scan.until)),
         };
-        Ok(Some(self.advance(to, response.changes, Order::Key)))
+        self.advance(to, response.changes, Order::Key).map(Some)
     }
 }

@@ -5,10 +5,24 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mvcc::{MAX_HOLDERS, change_bytes};
 use proto::kvrpcpb::LockInfo;
-use proto::txn::Change;
+use proto::txn::{Change, Position};
 use types::Timestamp;
 
 use super::cursor::{Keys, Point};
+
+/// The memory of a point in a plan, beside its key.
+const POINT_BYTES: usize = 64;
+
+/// What a round is for (W15).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It follows the present. A scan that finds more than the round's bound is given up.
+    Follow,
+    /// It lists the points of a backlog.
+    Plan,
+    /// It reads the changes at the first points of a plan.
+    Fetch,
+}
 
 /// The answers of a round so far. All start at the reader's one position.
 pub(super) struct Round {
@@ -19,11 +33,15 @@ pub(super) struct Round {
     pub(super) now: Timestamp,
     /// Whether the round's own bound has lowered `until`.
     pub(super) is_cut: bool,
+    /// Whether its scan was given up for that, so that its answers do not span the range.
+    pub(super) is_abandoned: bool,
     /// Whether any bound has, so that more changes are ready.
     pub(super) has_more: bool,
     /// Some locks that hold the answers back. Those of the lowest answer come first.
     pub(super) locks: Vec<LockInfo>,
-    changes: BTreeMap<Point, Change>,
+    pub(super) purpose: Purpose,
+    /// A plan has only the points.
+    changes: BTreeMap<Point, Option<Box<Change>>>,
     bytes: usize,
     max_bytes: usize,
 }
@@ -36,12 +54,42 @@ impl Round {
             until,
             now,
             is_cut: false,
+            is_abandoned: false,
             has_more: false,
             locks: Vec::new(),
+            purpose: Purpose::Follow,
             changes: BTreeMap::new(),
             bytes: 0,
             max_bytes,
         }
+    }
+
+    pub(super) fn plan(from: Point, now: Timestamp, max_bytes: usize) -> Self {
+        Self { purpose: Purpose::Plan, ..Self::new(from, now, max_bytes) }
+    }
+
+    /// The round for the first `count` points of this plan behind `from`, and their versions, sorted by key.
+    pub(super) fn fetch(&mut self, from: Point, count: usize, max_bytes: usize) -> (Self, Vec<Position>) {
+        while let Some(done) = self.changes.first_entry().filter(|first| *first.key() <= from) {
+            done.remove();
+        }
+        let last = self.changes.keys().nth(count - 1).filter(|_| self.changes.len() > count);
+        let until = last.unwrap_or(&self.until).clone();
+        let version = |point: &Point| Some(Position { commit_ts: point.commit.0, key: point.key()? });
+        let mut versions: Vec<Position> = self.changes.keys().take(count).filter_map(version).collect();
+        // The sort is stable, so the versions of a key keep their order.
+        versions.sort_by(|left, right| left.key.cmp(&right.key));
+        (Self { until, has_more: true, purpose: Purpose::Fetch, ..Self::new(from, self.now, max_bytes) }, versions)
+    }
+
+    /// How many changes of this round's mean size fill three quarters of its bound.
+    pub(super) fn fitting_count(&self) -> usize {
+        (self.changes.len() * (self.max_bytes / 4 * 3) / self.bytes.max(1)).max(1)
+    }
+
+    /// Whether the reader will drop the round: it has no progress, or a plan or a window will replace it.
+    pub(super) fn is_in_vain(&self) -> bool {
+        !self.has_progress() || self.is_cut && self.purpose == Purpose::Follow
     }
 
     /// Takes an answer that is complete up to a point, for its own keys. Answers may overlap.
@@ -55,7 +103,8 @@ impl Round {
         for change in changes {
             let point = Point::of(&change);
             if self.from < point && point <= self.until && !self.changes.contains_key(&point) {
-                self.bytes += change_bytes(&change);
+                let change = (self.purpose != Purpose::Plan).then(|| Box::new(change));
+                self.bytes += weight(&point, change.as_deref());
                 self.changes.insert(point, change);
             }
             while self.bytes > self.max_bytes
@@ -75,22 +124,32 @@ impl Round {
 
     /// The changes in their order. The answers must span the watch's range.
     pub(super) fn take(&mut self) -> Ready {
+        assert!(!self.is_abandoned, "W12: a round with a gap is never given out");
         // A commit timestamp is divided only if it does not fit by itself.
         let mark = Point::mark(self.until.whole());
         if mark > self.from && self.changes.keys().next().is_some_and(|first| *first < mark) {
             self.lower(mark);
         }
-        Ready { changes: std::mem::take(&mut self.changes).into_values().collect(), until: self.until.clone() }
+        let changes = std::mem::take(&mut self.changes).into_values();
+        Ready {
+            changes: changes.map(|change| *change.expect("no plan is given out")).collect(),
+            until: self.until.clone(),
+        }
     }
 
     fn lower(&mut self, until: Point) {
         if until < self.until {
             while let Some(last) = self.changes.last_entry().filter(|last| *last.key() > until) {
-                self.bytes -= change_bytes(&last.remove());
+                let (point, change) = last.remove_entry();
+                self.bytes -= weight(&point, change.as_deref());
             }
             self.until = until;
         }
     }
+}
+
+fn weight(point: &Point, change: Option<&Change>) -> usize {
+    change.map_or_else(|| POINT_BYTES + point.key().map_or(0, |key| key.len()), change_bytes)
 }
 
 /// The changes of a round that are not given out yet.

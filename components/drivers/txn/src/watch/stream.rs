@@ -66,6 +66,18 @@ impl Client {
         options: WatchOptions,
     ) -> Result<Watch, WatchError> {
         check(cluster, &range, &start)?;
+        let birth = self.birth().await?;
+        let named_birth = if self.cluster().oracle().has_chosen_id() { birth } else { Timestamp::ZERO };
+        match &start {
+            Start::Resume(cursor) if cursor.birth != named_birth => {
+                return Err(WatchError::OtherCluster { cursor: cursor.cluster, cluster });
+            }
+            // Another cluster has given such a timestamp. A small number stands for the whole history.
+            Start::After(after) if *after < birth && after.physical_ms() > 0 => {
+                return Err(WatchError::HistoryGone { oldest: birth });
+            }
+            _ => {}
+        }
         let is_new = matches!(start, Start::Now | Start::Snapshot);
         let mut stores = Stores::new(self.cluster(), range.clone());
         if !options.slow {
@@ -84,7 +96,7 @@ impl Client {
             Start::Resume(cursor) => cursor.position,
         };
         planted!("cursor-without-key", position = Position::At(Point::mark(position.newest())));
-        let cursor = Cursor { cluster, range, position };
+        let cursor = Cursor { cluster, birth: named_birth, range, position };
         let start = cursor.timestamp();
         let renewal = match &options.hold {
             Some(hold) => Some(Renewal::begin(self, hold, start).await?),
@@ -175,7 +187,7 @@ impl Watch {
     fn poll_beat(&mut self, context: &mut Context<'_>) -> Poll<Batch> {
         let Some(repeat) = &self.repeat else { return Poll::Pending };
         ready!(self.beat.get_or_insert_with(|| self.host.sleep(BEAT)).poll_unpin(context));
-        let stall = self.handle.status().stall;
+        let stall = self.handle.stall_of_beat();
         Poll::Ready(Batch { stall, misses_range_deletes: self.handle.misses_range_deletes(), ..repeat.clone() })
     }
 }

@@ -71,6 +71,10 @@ async fn start(transactions: Transactions, store: StoreHandle, pd: PdClient, con
         Walks::On => true,
         Walks::Off => false,
     };
+    // Before the start: the first answer to a watch must tell how range deletes are treated.
+    while transactions.keeps_range_deletes().await.is_err() {
+        sleep(RETRY_PAUSE).await;
+    }
     let life_time = config.life_time();
     transactions.start(txn::GcConfig { life_time, walks }, &logger);
     info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);

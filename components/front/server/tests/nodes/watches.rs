@@ -76,7 +76,7 @@ fn a_stream_resumes_at_another_server_and_its_server_stops_without_it() {
         let (changes, last) = read_to(&mut stream, commit).await;
         assert_eq!(keys(&changes), ["apple", "quince"]);
         assert!(changes.iter().all(|change| change.commit_ts == commit.get() && change.value == Some("1".into())));
-        assert!(last.misses_range_deletes);
+        assert!(!last.misses_range_deletes, "the range deletes of a new cluster leave versions");
         (stream, last.cursor)
     });
     cluster.stores[0].take().unwrap().stop(&mut |_| {}).unwrap();

@@ -1,8 +1,8 @@
-//! The list of a server's streams of watches: their bound, and which of them stand still.
+//! The list of a server's streams of watches: their bound, and which of them stand still or lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use observe::ServerMetrics;
 use overview::watches::{StalledWatch, Watches};
@@ -24,6 +24,14 @@ struct List {
     open: usize,
     last_number: u64,
     stalled: BTreeMap<u64, Stall>,
+    /// The ages of the streams' cursors in seconds, each with the stream's number.
+    lags: BTreeSet<(u64, u64)>,
+}
+
+impl List {
+    fn lag_seconds(&self) -> u64 {
+        self.lags.last().map_or(0, |(seconds, _)| *seconds)
+    }
 }
 
 /// A stream's place in the list, until it is dropped.
@@ -31,6 +39,7 @@ pub(super) struct Place {
     streams: Streams,
     number: u64,
     stalled_since: Option<Instant>,
+    lag_seconds: u64,
     metrics: Arc<ServerMetrics>,
 }
 
@@ -48,7 +57,13 @@ impl Streams {
         list.open += 1;
         list.last_number += 1;
         metrics.watches.inc();
-        Ok(Place { streams: self.clone(), number: list.last_number, stalled_since: None, metrics: Arc::clone(metrics) })
+        Ok(Place {
+            streams: self.clone(),
+            number: list.last_number,
+            stalled_since: None,
+            lag_seconds: 0,
+            metrics: Arc::clone(metrics),
+        })
     }
 
     /// `None` without a stream.
@@ -59,11 +74,20 @@ impl Streams {
         let shown =
             |(since, reason): &Stall| StalledWatch { seconds: since.elapsed().as_secs(), reason: reason.clone() };
         let stalled = stalls.into_iter().take(MAX_SHOWN).map(shown).collect();
-        (list.open > 0).then_some(Watches { streams: list.open as u64, stalled })
+        (list.open > 0).then_some(Watches { streams: list.open as u64, stalled, lag_seconds: list.lag_seconds() })
     }
 }
 
 impl Place {
+    /// Notes the age of the stream's cursor.
+    pub(super) fn note_lag(&mut self, lag: Duration) {
+        let mut list = self.streams.0.lock();
+        list.lags.remove(&(self.lag_seconds, self.number));
+        self.lag_seconds = lag.as_secs();
+        list.lags.extend((self.lag_seconds > 0).then_some((self.lag_seconds, self.number)));
+        self.metrics.watch_lag.set(list.lag_seconds() as i64);
+    }
+
     /// Notes why the watch stands still, or that it goes on.
     pub(super) fn note(&mut self, stall: Option<String>) {
         if stall.is_none() && self.stalled_since.is_none() {
@@ -82,6 +106,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.note(None);
+        self.note_lag(Duration::ZERO);
         self.streams.0.lock().open -= 1;
         self.metrics.watches.dec();
     }

@@ -55,8 +55,11 @@ pub(super) async fn update_service(
 pub(super) async fn state(bridge: Bridge, request: GetGcStateRequest) -> Result<GetGcStateResponse, Refusal> {
     let points = bridge.safe_points().await?;
     let unix_ms = bridge.unix_ms();
-    let barriers =
-        if request.exclude_gc_barriers { Vec::new() } else { bridge.query(|view| Ok(barriers(&view))).await? };
+    let (barriers, birth) = if request.exclude_gc_barriers {
+        Default::default()
+    } else {
+        bridge.query(|view| Ok((barriers(&view), view.birth()))).await?
+    };
     let barrier = |(name, barrier): (Bytes, Barrier)| convert::gc_barrier(&name, barrier, unix_ms);
     let gc_state = GcState {
         keyspace_scope: request.keyspace_scope,
@@ -64,6 +67,7 @@ pub(super) async fn state(bridge: Bridge, request: GetGcStateRequest) -> Result<
         txn_safe_point: points.txn.get(),
         gc_safe_point: points.gc.get(),
         gc_barriers: barriers.into_iter().filter_map(barrier).collect(),
+        birth: birth.get(),
     };
     Ok(GetGcStateResponse { gc_state: Some(gc_state), ..Default::default() })
 }

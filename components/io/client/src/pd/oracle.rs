@@ -20,6 +20,11 @@ impl Oracle for PdClient {
         Box::pin(async move { Ok(Self::safe_points(&pd).await?) })
     }
 
+    fn birth(&self) -> Reply<Timestamp> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(Self::birth(&pd).await?) })
+    }
+
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
         let pd = self.clone();
         Box::pin(async move { Ok(pd.advance_safe_points(to).await?) })

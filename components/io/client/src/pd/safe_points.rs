@@ -32,6 +32,14 @@ impl PdClient {
         Ok(SafePoints { gc, txn: gc })
     }
 
+    /// The cluster's birth (W21), or zero.
+    pub async fn birth(&self) -> Result<Timestamp, PdError> {
+        match call!(self, "GetGCState", get_gc_state, pdpb::GetGcStateRequest::default()).await {
+            Err(error) if error.is_unimplemented() => Ok(Timestamp::ZERO),
+            answer => Ok(Timestamp(answer?.gc_state.map_or(0, |state| state.birth))),
+        }
+    }
+
     /// Raises each safe point that is below `to`, and gives the present ones. Barriers limit `txn`, and `txn` limits
     /// `gc`.
     pub async fn advance_safe_points(&self, to: SafePoints) -> Result<SafePoints, PdError> {

@@ -17,6 +17,20 @@ pub const MAX_BARRIER_NAME_BYTES: usize = 256;
 /// The service that collects. Answers name it if no other service needs old versions.
 pub const COLLECTOR: &[u8] = b"gc_worker";
 
+/// An expired barrier with this name has the cluster's birth (W21). An earlier release stops at a record of a new kind,
+/// and only forgets such a barrier.
+pub const BIRTH: &[u8] = b"raftyard-birth";
+
+/// Whether a barrier is the hold of a log backup. It stays after its time, as the record of that backup (K17).
+pub fn is_log_backup(name: &[u8]) -> bool {
+    name.starts_with(b"raftyard-hold-backup/") || name.starts_with(b"raftyard-hold-backup-once/")
+}
+
+/// Whether a barrier stays after its time.
+pub fn outlasts_its_time(name: &[u8]) -> bool {
+    name == BIRTH || is_log_backup(name)
+}
+
 /// A timestamp that the safe points do not pass, for some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Barrier {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use types::seed::Seed;
 use types::{ClusterKind, SafePoints, Timestamp};
 
 use super::MetaUpdate;
 use crate::contract::error::CoordinatorError;
 use crate::contract::request::Moment;
 use crate::contract::safe_point::{
-    Barrier, COLLECTOR, MAX_BARRIER_NAME_BYTES, MAX_BARRIERS, ServiceAnswer, TxnAdvance,
+    BIRTH, Barrier, COLLECTOR, MAX_BARRIER_NAME_BYTES, MAX_BARRIERS, ServiceAnswer, TxnAdvance, outlasts_its_time,
 };
 use crate::records::record::{Record, RecordWrite, barrier_key};
 
@@ -42,9 +43,12 @@ impl MetaUpdate<'_> {
 
     /// Moves the transaction safe point above all given timestamps, past all barriers (U12).
     pub(super) fn end_history(&mut self, at: Moment) {
-        let names: Vec<Bytes> = self.meta.barriers.keys().take(REMOVE_AT_ONCE).cloned().collect();
-        for name in names {
-            self.delete_barrier(&name);
+        for (name, barrier) in Arc::clone(&self.meta.barriers).iter().take(REMOVE_AT_ONCE) {
+            if outlasts_its_time(name) {
+                self.put_barrier(name.clone(), Barrier { expires_unix_ms: 0, ..*barrier });
+            } else {
+                self.delete_barrier(name);
+            }
         }
         let txn = self.oracle.present(at).max(self.meta.safe_points.txn).next();
         self.set_safe_points(at, SafePoints { txn, ..self.meta.safe_points });
@@ -103,17 +107,30 @@ impl MetaUpdate<'_> {
             return Err(CoordinatorError::Busy { queue: "the list of barriers" });
         }
         let barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), self.barrier_time_ms(at), ttl);
-        let record = Record::Barrier(name.clone(), barrier);
         if !self.meta.barriers.contains_key(&name) {
-            self.check_space(record.bytes())?;
+            self.check_space(Record::Barrier(name.clone(), barrier).bytes())?;
         }
-        self.write(&record);
-        Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
+        self.put_barrier(name, barrier);
         Ok(barrier)
     }
 
+    fn put_barrier(&mut self, name: Bytes, barrier: Barrier) {
+        self.write(&Record::Barrier(name.clone(), barrier));
+        Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
+    }
+
+    /// Call it before the cluster's first timestamp. The stores' disks have random instances, which tell apart two
+    /// clusters of the same millisecond.
+    pub(crate) fn note_birth(&mut self, at: Moment) {
+        let instances = Vec::from_iter(self.meta.joined().values().map(|instance| instance.0));
+        let logical = Seed(self.meta.cluster.id.0).hash(&instances) as u32 & Timestamp::MAX_LOGICAL;
+        let birth = Timestamp::from_parts(self.oracle.present(at).physical_ms().saturating_sub(1), logical);
+        self.oracle.pass(birth);
+        self.put_barrier(Bytes::from_static(BIRTH), Barrier { at: birth, expires_unix_ms: 0 });
+    }
+
     pub(super) fn delete_barrier(&mut self, name: &[u8]) -> Option<Barrier> {
-        self.meta.barriers.get(name)?;
+        self.meta.barriers.get(name).filter(|_| name != BIRTH)?;
         self.writes.push(RecordWrite::Delete(barrier_key(name)));
         Arc::make_mut(&mut self.meta.barriers).remove(name)
     }
@@ -162,7 +179,8 @@ impl MetaUpdate<'_> {
 
     fn forget_expired(&mut self, at: Moment) {
         let expired = self.meta.barriers.iter().filter(|(_, barrier)| barrier.is_expired(self.barrier_time_ms(at)));
-        let expired: Vec<Bytes> = expired.map(|(name, _)| name.clone()).take(EXPIRE_AT_ONCE).collect();
+        let expired = expired.map(|(name, _)| name).filter(|name| !outlasts_its_time(name));
+        let expired: Vec<Bytes> = expired.take(EXPIRE_AT_ONCE).cloned().collect();
         for name in expired {
             self.delete_barrier(&name);
         }
@@ -170,9 +188,11 @@ impl MetaUpdate<'_> {
 }
 
 fn check_name(name: &[u8]) -> Result<(), CoordinatorError> {
-    if (1..=MAX_BARRIER_NAME_BYTES).contains(&name.len()) {
+    if (1..=MAX_BARRIER_NAME_BYTES).contains(&name.len()) && name != BIRTH {
         return Ok(());
     }
-    let reason = format!("the id of a service or a barrier must have 1 to {MAX_BARRIER_NAME_BYTES} bytes");
+    let reason = format!(
+        "the id of a service or a barrier must have 1 to {MAX_BARRIER_NAME_BYTES} bytes, and not be raftyard-birth"
+    );
     Err(CoordinatorError::Invalid { reason })
 }

@@ -230,7 +230,8 @@ fn barriers_hold_and_expire_while_the_clock_is_behind() {
 fn barriers_are_bounded_and_expired_ones_make_room() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
     let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 30_000 };
-    let records = (1..MAX_BARRIERS).map(|store| crate::Record::Barrier(format!("store-{store}").into(), barrier));
+    // The birth is one of them.
+    let records = (1..MAX_BARRIERS - 1).map(|store| crate::Record::Barrier(format!("store-{store}").into(), barrier));
     bench.durable.extend(records.map(|record| (record.key(), record.encode())));
     bench.restart();
     set_barrier(&mut bench, "last", 7).unwrap();
@@ -259,5 +260,37 @@ fn the_first_ban_of_a_store_ends_the_history_of_a_transactional_cluster() {
         assert_eq!((gc, txn > cursor.get(), bench.view().barriers().count() == 0), (0, is_txn, is_txn));
         assert!(timestamp(&mut bench).get() > txn);
         assert_eq!(ban(&mut bench), (gc, txn), "a watch that has begun after the recovery goes on");
+    }
+}
+
+/// K17, W21
+#[test]
+fn the_birth_and_the_hold_of_a_log_backup_outlast_their_time_and_a_recovery() {
+    const HOLD: &str = "raftyard-hold-backup/7f";
+    for is_recovered in [false, true] {
+        let kind = ClusterKind::TXN;
+        let mut bench = Bench::of_kind(kind);
+        let birth = bench.view().birth();
+        let saved = timestamp(&mut bench);
+        assert!(Timestamp::ZERO < birth && birth < saved);
+        set_barrier(&mut bench, HOLD, saved.get()).unwrap();
+        if is_recovered {
+            let store = bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap().last;
+            bench.ask(|reply| Change::PutStore { store: Box::new(description(store)), kind, reply }).unwrap();
+            bench.ask(|reply| Change::BanStore { store: store.into(), reply }).unwrap();
+        } else {
+            bench.pass(2 * MINUTE);
+        }
+        let now = timestamp(&mut bench).get();
+        // This also forgets the expired barriers.
+        set_barrier(&mut bench, "other", now + 1).unwrap();
+        bench.restart();
+        assert_eq!(advance_txn(&mut bench, now).unwrap().blocker, None);
+        assert_eq!(Vec::from_iter(bench.view().log_backups().map(|(_, hold)| hold.at)), [saved]);
+        for name in [HOLD, "raftyard-birth"] {
+            bench.ask(|reply| Change::DeleteBarrier { name: name.into(), reply }).unwrap();
+        }
+        assert!(set_barrier(&mut bench, "raftyard-birth", now).is_err());
+        assert_eq!((bench.view().log_backups().count(), bench.view().birth()), (0, birth));
     }
 }

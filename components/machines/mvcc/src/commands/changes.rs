@@ -6,17 +6,22 @@
 use bytes::Bytes;
 use layer::{Cursor, ReadError, Step};
 use proto::txn::{ChangesRequest, ChangesResponse};
-use types::{ColumnFamily, KeyRange, Timestamp, planted};
+use types::{ColumnFamily, KeyRange, Timestamp, planted, successor};
 
 use crate::context::{Context, Evaluated};
 use crate::errors::lock_bytes;
 use crate::feed_reads::{Holders, MAX_PAGE_BYTES, change_bytes};
+use crate::journal::MAX_VISITED_VERSIONS;
 use crate::key;
 use crate::record::Record;
 use crate::versions::{Version, parts, pass, plain, read_row};
 
 /// A page ends before the row of a further lock. That bounds its time.
 const MAX_PAGE_LOCKS: usize = 4096;
+/// A slice begins with a look at so many entries of the journal.
+const SHORT_LOOK: usize = 1024;
+/// After so many unchanged rows in a row, a long look is cheaper than the scan.
+const SPARSE_ROWS: usize = 256;
 
 /// A page between two slices.
 pub(super) struct Page {
@@ -28,8 +33,6 @@ pub(super) struct Page {
     done: Timestamp,
     /// The bytes that the page may still take.
     room: usize,
-    /// The sorted rows that may have wanted versions, if the journal knows them.
-    listed: Option<Vec<Bytes>>,
 }
 
 pub(super) fn changes(
@@ -42,7 +45,7 @@ pub(super) fn changes(
         context.await_sync()?;
         // W14: a sweep may remove a delete at the safe point itself, and a cursor inside a commit timestamp still needs
         // such deletes.
-        let needed = Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()));
+        let needed = needed(request);
         planted!("history-off-by-one", needed = Timestamp(request.after_ts));
         let oldest = context.mvcc.safe_points().txn;
         if needed < oldest {
@@ -55,7 +58,11 @@ pub(super) fn changes(
         Some(page) => page,
         none => none.insert(Box::new(Page::begin(context, request)?)),
     };
-    page.read(context, request)?;
+    if request.versions.is_empty() {
+        page.scan(context, request)?
+    } else {
+        page.read_named(context, request)?
+    }
     if !page.rest.is_empty() {
         // The first slice is short. A page ends with the first long one.
         if page.room > 0 && !context.turn.is_long() {
@@ -64,7 +71,32 @@ pub(super) fn changes(
         page.response.next_key = Some(plain(&page.rest.start)?);
         page.response.next_key_done_ts = page.done.0;
     }
+    if request.versions.is_empty() && !request.is_snapshot && wants_versions(request, page.response.resolved_ts) {
+        backfill(context, request, &page.response);
+    }
     Ok(Step::Answer(std::mem::take(&mut page.response)))
+}
+
+/// The request needs the history above this timestamp.
+fn needed(request: &ChangesRequest) -> Timestamp {
+    Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()))
+}
+
+fn wants_versions(request: &ChangesRequest, resolved_ts: u64) -> bool {
+    resolved_ts >= request.after_ts && (!request.wants_all || resolved_ts >= request.at_ts)
+}
+
+/// Gives the journal the whole rows of a page, so that no other watch scans them again (W22).
+fn backfill(context: Context<'_>, request: &ChangesRequest, page: &ChangesResponse) {
+    let has_first_row = request.start_key_done_ts == 0;
+    let start = if has_first_row { request.start_key.clone() } else { successor(&request.start_key) };
+    let mut rows = key::encode_range(&start, &request.end_key).intersect(&context.turn.region().range);
+    if let Some(next_key) = &page.next_key {
+        rows.end = key::encode(next_key);
+    }
+    let listed = page.changes.iter().map(|change| (Timestamp(change.commit_ts), key::encode(&change.key)));
+    let after = Timestamp(request.after_ts);
+    context.mvcc.journal().backfill(&rows, after, Timestamp(page.resolved_ts), &Vec::from_iter(listed));
 }
 
 impl Page {
@@ -85,48 +117,54 @@ impl Page {
         }
         let (resolved, locks) = holders.finish();
         context.turn.take_room(locks.iter().map(lock_bytes).sum())?;
-        if request.wants_all && resolved < at || resolved.0 < request.after_ts {
+        if !wants_versions(request, resolved.0) {
             // No version is wanted, so the page needs no scan.
             rest.end = rest.start.clone();
         }
         let keeps_range_deletes = context.mvcc.keeps_range_deletes();
         let response = ChangesResponse { resolved_ts: resolved.0, locks, keeps_range_deletes, ..response };
         let room = usize::try_from(request.max_bytes).unwrap_or(usize::MAX).clamp(1, MAX_PAGE_BYTES);
-        let own = rest.intersect(&context.turn.region().range);
-        let after = Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()));
-        let listed = if request.is_snapshot { None } else { context.mvcc.journal().rows(&own, after, at) };
-        Ok(Self { response, rest, done: Timestamp(request.start_key_done_ts), room, listed })
+        Ok(Self { response, rest, done: Timestamp(request.start_key_done_ts), room })
     }
 
     /// Reads until the end of the rows, of the room, or of the slice. `rest` is then empty, or begins at a row.
-    fn read(&mut self, context: Context<'_>, request: &ChangesRequest) -> Result<(), ReadError> {
+    fn scan(&mut self, context: Context<'_>, request: &ChangesRequest) -> Result<(), ReadError> {
+        let own = self.rest.intersect(&context.turn.region().range);
+        let resolved = Timestamp(self.response.resolved_ts);
+        // In each slice: while the page has waited for its worker, other pages may have filled the journal (W22).
+        let journal = Some(context.mvcc.journal()).filter(|_| !request.is_snapshot);
+        let look = |most| journal.and_then(|journal| journal.candidates(&own, needed(request), resolved, most));
+        let listed = look(SHORT_LOOK);
+        let mut may_look = listed.is_none();
+        let mut unchanged_rows = 0;
+        let mut candidates = listed.unwrap_or_else(|| vec![own.clone()]).into_iter().peekable();
         let mut cursor = context.versions().cursor(ColumnFamily::Write, self.rest.clone())?;
         cursor.seek_to_first()?;
         while let Some(stored) = cursor.key() {
             let (row, newest, _) = parts(stored)?;
             let row = Bytes::copy_from_slice(row);
-            if row != self.rest.start {
-                self.rest.start = row.clone();
-                self.done = Timestamp::ZERO;
-            }
+            self.move_to(&row);
             if self.must_stop(context) {
                 return Ok(());
             }
-            if let Some(listed) = &self.listed
-                && let Err(next) = listed.binary_search(&row)
-            {
-                let Some(next) = listed.get(next) else { break };
-                cursor.seek(next)?;
+            unchanged_rows = if newest.0 < request.after_ts { unchanged_rows + 1 } else { 0 };
+            if may_look && unchanged_rows == SPARSE_ROWS {
+                may_look = false;
+                candidates = look(MAX_VISITED_VERSIONS).map_or(candidates, |listed| listed.into_iter().peekable());
+            }
+            while candidates.next_if(|part| !part.is_below_end(&row)).is_some() {}
+            let Some(part) = candidates.peek() else { break };
+            if row < part.start {
+                cursor.seek(&part.start)?;
                 continue;
             }
             if request.is_snapshot {
-                self.read_pair(context, &mut cursor, &row)?;
+                self.read_pair(context, request, &mut cursor, &row)?;
             } else if newest.0 >= request.after_ts {
                 let has_ended = self.read_versions(context, request, &mut cursor, &row)?;
                 if !has_ended {
                     return Ok(());
                 }
-                cursor.seek(&key::behind(&row))?;
             }
             pass(&mut cursor, |stored| stored.starts_with(&row), || key::behind(&row))?;
         }
@@ -134,21 +172,55 @@ impl Page {
         Ok(())
     }
 
+    /// The same for a request that names its versions.
+    fn read_named(&mut self, context: Context<'_>, request: &ChangesRequest) -> Result<(), ReadError> {
+        let own = self.rest.intersect(&context.turn.region().range);
+        let wanted = request.after_ts..=self.response.resolved_ts;
+        for named in request.versions.iter().filter(|named| wanted.contains(&named.commit_ts)) {
+            let row = key::encode(&named.key);
+            let commit_ts = Timestamp(named.commit_ts);
+            if !own.contains(&row) || row == self.rest.start && commit_ts <= self.done {
+                continue;
+            }
+            self.move_to(&row);
+            if self.must_stop(context) {
+                return Ok(());
+            }
+            if let Some(version) = context.versions().at(&row, commit_ts)? {
+                self.add(context, request, &row, version)?;
+            }
+        }
+        self.rest.end = self.rest.start.clone();
+        Ok(())
+    }
+
+    fn move_to(&mut self, row: &Bytes) {
+        if *row != self.rest.start {
+            self.rest.start = row.clone();
+            self.done = Timestamp::ZERO;
+        }
+    }
+
     fn must_stop(&self, context: Context<'_>) -> bool {
         self.room == 0 || context.turn.is_slice_over()
     }
 
     /// Adds the row's value at the page's timestamp, if it has one.
-    fn read_pair(&mut self, context: Context<'_>, cursor: &mut Cursor<'_>, row: &[u8]) -> Result<(), ReadError> {
+    fn read_pair(
+        &mut self,
+        context: Context<'_>,
+        request: &ChangesRequest,
+        cursor: &mut Cursor<'_>,
+        row: &[u8],
+    ) -> Result<(), ReadError> {
         let version = read_row(cursor, row, Timestamp(self.response.resolved_ts))?.version;
         match version.filter(|version| version.has_value() && version.commit_ts > self.done) {
-            Some(version) => self.add(context, row, version, false),
+            Some(version) => self.add(context, request, row, version),
             None => Ok(()),
         }
     }
 
-    /// Adds the row's wanted versions. The newest one is stored first, so the cursor goes back. Returns whether the row
-    /// has ended.
+    /// Adds the row's wanted versions, the oldest first. Returns whether the row has ended.
     fn read_versions(
         &mut self,
         context: Context<'_>,
@@ -156,32 +228,57 @@ impl Page {
         cursor: &mut Cursor<'_>,
         row: &[u8],
     ) -> Result<bool, ReadError> {
-        let key = plain(row)?;
-        let wants_edge = request.after_key.as_ref().is_some_and(|after| key > *after);
+        let wants_edge = request.after_key.as_ref().is_some_and(|after| *row > *key::encode(after));
         let after = Timestamp(request.after_ts.saturating_sub(wants_edge.into())).max(self.done);
+        let resolved = Timestamp(self.response.resolved_ts);
+        let is_above =
+            |limit| move |stored: &[u8]| key::version(stored).is_some_and(|(own, at, _)| at > limit && own == row);
+        pass(cursor, is_above(resolved), || key::commit(row, resolved))?;
+        let Some((stored, value)) = cursor.entry().filter(|(stored, _)| is_above(after)(stored)) else {
+            return Ok(true);
+        };
+        let newest = data_version(stored, value)?;
+        cursor.forward()?;
+        // Most rows have only one wanted record, and need no seek.
+        if !cursor.key().is_some_and(is_above(after)) {
+            return newest.map_or(Ok(()), |version| self.add(context, request, row, version)).map(|()| true);
+        }
+        // The newest record is stored first, so the cursor goes back.
         cursor.seek_for_prev(&key::commit(row, after))?;
+        let done_before = self.done;
         while let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) {
-            let (_, commit_ts, is_rollback) = parts(stored)?;
-            if commit_ts.0 > self.response.resolved_ts {
+            let (_, commit_ts, _) = parts(stored)?;
+            if commit_ts > resolved {
                 break;
-            }
-            // A rollback at the timestamp of a version lies behind that version, and so comes before it here.
-            if commit_ts > after && !is_rollback && Record::kind_of(value)?.is_data() {
-                self.add(context, row, Version { commit_ts, record: Record::decode(value)? }, request.wants_previous)?;
-            } else if commit_ts > after {
-                self.done = Timestamp(commit_ts.0 - 1);
-            }
-            if commit_ts > after && self.must_stop(context) {
+            } else if self.done > done_before && self.must_stop(context) {
                 return Ok(false);
+            }
+            match data_version(stored, value)? {
+                _ if commit_ts <= after => {}
+                Some(version) => self.add(context, request, row, version)?,
+                // A rollback at the timestamp of a version lies behind that version, and so comes before it here.
+                None => self.done = Timestamp(commit_ts.0 - 1),
             }
             cursor.back()?;
         }
+        cursor.seek(&key::behind(row))?;
         Ok(true)
     }
 
-    fn add(&mut self, context: Context<'_>, row: &[u8], version: Version, previous: bool) -> Result<(), ReadError> {
+    fn add(
+        &mut self,
+        context: Context<'_>,
+        request: &ChangesRequest,
+        row: &[u8],
+        version: Version,
+    ) -> Result<(), ReadError> {
         let commit_ts = version.commit_ts;
-        let change = context.versions().change(row, version, previous)?;
+        let wants_previous = request.wants_previous && !request.is_snapshot;
+        let change = if request.key_only {
+            version.bare_change(row)?
+        } else {
+            context.versions().change(row, version, wants_previous)?
+        };
         let bytes = change_bytes(&change);
         context.turn.take_room(bytes)?;
         // Only after the reads: an unfinished read is repeated in the next slice.
@@ -190,4 +287,11 @@ impl Page {
         self.response.changes.push(change);
         Ok(())
     }
+}
+
+/// An entry of `write`, if it is a put or a delete.
+fn data_version(stored: &[u8], value: &[u8]) -> Result<Option<Version>, ReadError> {
+    let (_, commit_ts, is_rollback) = parts(stored)?;
+    let is_data = !is_rollback && Record::kind_of(value)?.is_data();
+    Ok(if is_data { Some(Version { commit_ts, record: Record::decode(value)? }) } else { None })
 }

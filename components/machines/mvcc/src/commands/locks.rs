@@ -88,7 +88,8 @@ pub(super) fn resolve(
         statuses = BTreeMap::from([(request.start_version, request.commit_version)]);
     }
     let outcome = |lock: &Lock| {
-        statuses.get(&lock.start_ts.0).map(|commit_ts| {
+        let is_meant = request.primary.as_ref().is_none_or(|primary| *primary == lock.primary);
+        statuses.get(&lock.start_ts.0).filter(|_| is_meant).map(|commit_ts| {
             if *commit_ts == 0 { Outcome::RolledBack } else { Outcome::Committed(Timestamp(*commit_ts)) }
         })
     };

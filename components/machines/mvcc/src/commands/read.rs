@@ -20,6 +20,8 @@ pub(super) struct Reader<'a> {
     isolation: IsolationLevel,
     /// Transactions that will not commit at or before `at`.
     resolved: &'a [u64],
+    /// The primary keys of the first ones, if the reader names them (T14).
+    resolved_primaries: &'a [Bytes],
     /// Transactions that have committed at or before `at`.
     committed: &'a [u64],
 }
@@ -41,6 +43,7 @@ impl<'a> Reader<'a> {
             at: Timestamp(at),
             isolation: context.map_or(IsolationLevel::Si, kvrpcpb::Context::isolation_level),
             resolved: context.map_or(&[], |context| &context.resolved_locks),
+            resolved_primaries: context.map_or(&[], |context| &context.resolved_primaries),
             committed: context.filter(|_| !needs_commit_ts).map_or(&[], |context| &context.committed_locks),
         }
     }
@@ -51,8 +54,13 @@ impl<'a> Reader<'a> {
         if self.isolation == IsolationLevel::RcCheckTs { Timestamp::MAX } else { self.at }
     }
 
+    fn has_resolved(&self, lock: &Lock) -> bool {
+        let has_primary = |at: usize| self.resolved_primaries.get(at).is_none_or(|primary| *primary == lock.primary);
+        self.resolved.iter().enumerate().any(|(at, start_ts)| *start_ts == lock.start_ts.0 && has_primary(at))
+    }
+
     pub(super) fn meaning(&self, key: &Bytes, lock: &Lock) -> Meaning {
-        if !lock.kind.is_data() || self.isolation == IsolationLevel::Rc || self.resolved.contains(&lock.start_ts.0) {
+        if !lock.kind.is_data() || self.isolation == IsolationLevel::Rc || self.has_resolved(lock) {
             return Meaning::Nothing;
         }
         if self.isolation == IsolationLevel::RcCheckTs {

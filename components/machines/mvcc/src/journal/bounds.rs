@@ -1,5 +1,7 @@
 //! The bounds of the journal's memory (W10).
 
+use crate::record::LockHead;
+
 /// What an entry costs beside its row.
 const ENTRY_BYTES: usize = 96;
 /// The most memory that a store's budget gives to the journal.
@@ -39,4 +41,9 @@ impl Default for JournalBounds {
 
 pub(super) fn entry_bytes(row: &[u8]) -> usize {
     row.len() + ENTRY_BYTES
+}
+
+/// A lock has its primary key too.
+pub(super) fn lock_entry_bytes(row: &[u8], head: Option<&LockHead>) -> usize {
+    entry_bytes(row) + head.map_or(0, |head| head.primary.len())
 }

@@ -15,9 +15,10 @@ use observe::TxnMetrics;
 use observe::metrics::txn::JournalPart;
 use types::{KeyRange, Timestamp, planted};
 
-use super::bounds::{JournalBounds, entry_bytes};
+use super::bounds::{JournalBounds, entry_bytes, lock_entry_bytes};
 use super::queue::region_of;
 use super::range_map::RangeMap;
+use crate::key::within;
 use crate::record::LockHead;
 
 /// A full list drops this share of its bound at once, so that the dropped versions share the looks for their regions.
@@ -69,6 +70,8 @@ pub(crate) struct Index {
     parts: RangeMap<Part>,
     versions: BTreeSet<Listed>,
     version_bytes: usize,
+    /// No dropped version lies above it. A part that is beginning has no *since* that a drop could raise.
+    pub(super) dropped: Timestamp,
     /// `None` for a row that was unlocked during the scan of its part. The scan may still find the older lock.
     locks: BTreeMap<Bytes, Option<LockHead>>,
     lock_bytes: usize,
@@ -85,6 +88,7 @@ impl Index {
             parts: RangeMap::new(Part::Unwatched),
             versions: BTreeSet::new(),
             version_bytes: 0,
+            dropped: Timestamp::ZERO,
             locks: BTreeMap::new(),
             lock_bytes: 0,
             needs_scan: false,
@@ -108,8 +112,8 @@ impl Index {
     }
 
     /// The locks of a range.
-    pub(crate) fn locks(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, LockHead)> {
-        self.locks.range::<[u8], _>(bounds(range)).filter_map(|(row, head)| Some((row, (*head)?)))
+    pub(crate) fn locks(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &LockHead)> {
+        self.locks.range::<[u8], _>(bounds(range)).filter_map(|(row, head)| Some((row, head.as_ref()?)))
     }
 
     /// Gives another state to those keys of a range whose state is wanted. Returns these keys.
@@ -145,8 +149,9 @@ impl Index {
     }
 
     fn insert_lock(&mut self, row: Bytes, head: Option<LockHead>) {
+        self.lock_bytes += lock_entry_bytes(&row, head.as_ref());
         let old = self.locks.insert(row.clone(), head);
-        self.lock_bytes += if old.is_none() { entry_bytes(&row) } else { 0 };
+        self.lock_bytes -= old.map_or(0, |old| lock_entry_bytes(&row, old.as_ref()));
         if self.lock_bytes > self.bounds.lock_bytes {
             self.metrics.journal_full[JournalPart::Locks].inc();
             self.shift(&region_of(&*self.store, &row), |part| part != Part::Unwatched, Part::Crowded);
@@ -154,7 +159,7 @@ impl Index {
     }
 
     fn remove_lock(&mut self, row: &[u8]) {
-        self.lock_bytes -= self.locks.remove(row).map_or(0, |_| entry_bytes(row));
+        self.lock_bytes -= self.locks.remove(row).map_or(0, |old| lock_entry_bytes(row, old.as_ref()));
     }
 
     /// Takes a version from the tap.
@@ -165,6 +170,20 @@ impl Index {
         if self.version_bytes > self.bounds.journal_bytes {
             self.drop_oldest();
         }
+    }
+
+    /// Takes all versions that a range has above `after` and up to `resolved`, sorted by their rows. A part that is
+    /// complete from `resolved` on then reaches back to `after`, if its versions find room (W22).
+    pub(super) fn backfill(&mut self, range: &KeyRange, after: Timestamp, resolved: Timestamp, versions: &[Listed]) {
+        for part in self.parts.select(range, |part| part.reaches(resolved) && !part.reaches(after)) {
+            let versions = within(versions, &part, |(_, row)| row);
+            let bytes: usize = versions.iter().map(|(_, row)| entry_bytes(row)).sum();
+            if self.version_bytes + bytes <= self.bounds.journal_bytes && self.parts.len() < MAX_PARTS / 2 {
+                self.parts.set(&part, Part::Since(after));
+                versions.iter().cloned().for_each(|version| self.add_version(version));
+            }
+        }
+        self.report();
     }
 
     /// Makes room in the list. *Since* rises only in the regions of the dropped versions, so cold regions keep theirs
@@ -191,6 +210,7 @@ impl Index {
         if planted!("drop-keeps-since") {
             return;
         }
+        self.dropped = self.dropped.max(newest);
         regions.values().for_each(|(range, since)| self.parts.update(range, |part| part.raised(*since)));
         if self.parts.len() > MAX_PARTS {
             self.forget_up_to(newest);
@@ -199,6 +219,7 @@ impl Index {
 
     /// Drops all versions at or below a timestamp, and raises *since* to it for all keys.
     pub(super) fn forget_up_to(&mut self, timestamp: Timestamp) {
+        self.dropped = self.dropped.max(timestamp);
         self.parts.update(&KeyRange::all(), |part| part.raised(timestamp));
         let newer = self.versions.split_off(&(timestamp.next(), Bytes::new()));
         let older = std::mem::replace(&mut self.versions, newer);

@@ -35,6 +35,7 @@ use self::index::{Index, Part};
 use self::queue::{Item, Queue, Taken};
 use self::subscriptions::{MAX_SUBSCRIPTIONS, Subscriptions};
 pub use self::upkeep::Upkeep;
+use crate::key;
 
 /// A look for the versions of one range passes at most about so many versions of all ranges.
 pub(crate) const MAX_VISITED_VERSIONS: usize = 64 << 10;
@@ -158,27 +159,42 @@ impl Journal {
         })
     }
 
-    /// The sorted rows of a range that may have a version above `after` and at or below `at`. `None` if the journal
-    /// does not reach back so far. For a reader at `at` in the range's tenure, after its snapshot (W11).
-    pub(crate) fn rows(&self, range: &KeyRange, after: Timestamp, at: Timestamp) -> Option<Vec<Bytes>> {
-        let mut rows = self.with_active(|active| {
+    /// The parts of a range that may have a version above `after` and at or below `at`, in their order: single rows
+    /// where the journal reaches back so far. `None` if any row may, or if the answer needs a look at more than `most`
+    /// entries. For a reader at `at` in the range's tenure, after its snapshot (W11).
+    pub(crate) fn candidates(
+        &self,
+        range: &KeyRange,
+        after: Timestamp,
+        at: Timestamp,
+        most: usize,
+    ) -> Option<Vec<KeyRange>> {
+        let mut parts = self.with_active(|active| {
             active.drain();
             let index = &active.index;
-            if range.is_empty() || !index.select(range, |part| !part.reaches(after)).is_empty() {
+            if index.select(range, |part| part.reaches(after)).is_empty() {
                 return None;
             }
             let versions =
                 index.versions(after, None).take_while(|(commit_ts, _)| *commit_ts <= at).map(|(_, row)| row);
             // A commit may be in the snapshot, and not have passed the tap. Then its lock is still in the table.
             let locked = index.locks(range).map(|(row, _)| row).filter(|_| !planted!("changes-skips-locked-rows"));
-            let mut visited = versions.chain(locked);
-            let rows = visited.by_ref().take(MAX_VISITED_VERSIONS).filter(|row| range.contains(row));
-            let rows: Vec<Bytes> = rows.cloned().collect();
-            visited.next().is_none().then_some(rows)
+            let visited: Vec<&Bytes> = versions.chain(locked).take(most + 1).collect();
+            if visited.len() > most {
+                return None;
+            }
+            let rows = visited.into_iter().filter(|row| range.contains(row) && index.part(row).reaches(after));
+            let rows = rows.map(|row| KeyRange::new(row.clone(), key::behind(row)));
+            Some(Vec::from_iter(rows.chain(index.select(range, |part| !part.reaches(after)))))
         })??;
-        rows.sort_unstable();
-        rows.dedup();
-        Some(rows)
+        parts.sort_unstable_by(|left, right| left.start.cmp(&right.start));
+        parts.dedup();
+        Some(parts)
+    }
+
+    /// See [`Index::backfill`].
+    pub(crate) fn backfill(&self, range: &KeyRange, after: Timestamp, resolved: Timestamp, versions: &[Listed]) {
+        self.with_active(|active| active.index.backfill(range, after, resolved, versions));
     }
 
     fn with_active<T>(&self, work: impl FnOnce(&mut Active) -> T) -> Option<T> {

@@ -13,7 +13,7 @@ use types::codec::DecodeError;
 use types::range::copied;
 use types::{ColumnFamily, KeyRange, Timestamp, planted, successor};
 
-use super::bounds::entry_bytes;
+use super::bounds::{entry_bytes, lock_entry_bytes};
 use super::range_map::RangeMap;
 use crate::feed_reads::holds_at;
 use crate::key;
@@ -28,6 +28,15 @@ pub(super) enum Item {
     Lock(Bytes, Option<LockHead>),
     /// A row has a new put or delete.
     Version(Bytes, Timestamp),
+}
+
+impl Item {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Lock(row, head) => lock_entry_bytes(row, head.as_ref()),
+            Self::Version(row, _) => entry_bytes(row),
+        }
+    }
 }
 
 /// What has come since the last take.
@@ -113,8 +122,8 @@ impl Queue {
         let waiting = &mut inner.waiting;
         match item {
             Ok(None) => return false,
-            Ok(Some(item)) if waiting.bytes + entry_bytes(stored) <= self.max_bytes => {
-                waiting.bytes += entry_bytes(stored);
+            Ok(Some(item)) if waiting.bytes + item.bytes() <= self.max_bytes => {
+                waiting.bytes += item.bytes();
                 waiting.items.push(item);
             }
             Ok(Some(Item::Lock(..))) if planted!("queue-drops-lock") => {}

@@ -1,6 +1,8 @@
 //! The watched ranges, the requests that wait for their changes, and the alarm for late versions (W8 to W10).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -24,6 +26,8 @@ pub(crate) struct Subscription {
     promise: (Timestamp, u64),
     /// The last version that has broken a promise, with the count of alarms that it has raised.
     pub(crate) late: Option<(u64, Listed)>,
+    /// The mean size of the changes in the last full answer; zero before the first one.
+    pub(crate) change_bytes: Arc<AtomicUsize>,
     awaits_news: Vec<(Timestamp, oneshot::Sender<Timestamp>)>,
     awaits_change: Vec<oneshot::Sender<()>>,
 }
@@ -83,6 +87,7 @@ impl Subscriptions {
             newest: self.newest,
             promise: (Timestamp::ZERO, 0),
             late: None,
+            change_bytes: Arc::default(),
             awaits_news: Vec::new(),
             awaits_change: Vec::new(),
         });

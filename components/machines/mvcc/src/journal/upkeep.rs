@@ -77,6 +77,8 @@ impl Journal {
     pub(crate) fn begin(&self, since: Timestamp) -> oneshot::Receiver<()> {
         self.run(false, move |journal, _| {
             journal.with_active(|active| {
+                // A newer version may have come and gone while the timestamp was on its way.
+                let since = since.max(active.index.dropped);
                 let begun = active.index.shift(&KeyRange::all(), |part| part == Part::Scanned, Part::Since(since));
                 active.subscriptions.hear_of_parts(&begun, since);
             });

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use layer::{Alarm, Caller, ReadError, Room, Turn, Waker};
 use proto::kvrpcpb::LockInfo;
@@ -12,9 +13,9 @@ use super::resolve::{Resolved, Round, position};
 use crate::errors::{lock_bytes, lock_info};
 use crate::feed_reads::change_bytes;
 use crate::key;
-use crate::record::{Lock, Record};
+use crate::record::Lock;
 use crate::state::Mvcc;
-use crate::versions::{Version, Versions};
+use crate::versions::Versions;
 
 /// The store's side of a turn that reads all regions in one slice, and never waits.
 struct WholeStore(RefCell<Room>);
@@ -64,11 +65,11 @@ pub(super) fn read(
     let caller = WholeStore(RefCell::new(room));
     let data = Arc::clone(&resolved.data);
     let response = fill(&Turn::new(&all_keys, &*data, &caller), round, resolved)?;
-    Ok(Box::new(PollResponse { keeps_range_deletes: mvcc.keeps_range_deletes(), ..response }))
+    Ok(Box::new(PollResponse { keeps_range_deletes: mvcc.keeps_range_deletes(), has_true_cover: true, ..response }))
 }
 
 fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollResponse, ReadError> {
-    let Resolved { mut response, versions, has_more, .. } = resolved;
+    let Resolved { mut response, versions, has_more, change_bytes: mean_bytes, .. } = resolved;
     for head in std::mem::take(&mut response.locks) {
         let stored =
             turn.get(ColumnFamily::Lock, &key::encode(&head.key))?.map(|lock| Lock::decode(&lock)).transpose()?;
@@ -81,9 +82,7 @@ fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollRespon
     }
     let mut room = round.max_bytes();
     for (count, listed @ (commit_ts, row)) in (1..).zip(&versions) {
-        // A range delete leaves the journal's entry without its version (W16).
-        if let Some(record) = turn.get(ColumnFamily::Write, &key::commit(row, *commit_ts))? {
-            let version = Version { commit_ts: *commit_ts, record: Record::decode(&record)? };
+        if let Some(version) = Versions(turn).at(row, *commit_ts)? {
             let change = Versions(turn).change(row, version, round.request.previous)?;
             turn.take_room(change_bytes(&change))?;
             room = room.saturating_sub(change_bytes(&change));
@@ -91,6 +90,7 @@ fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollRespon
         }
         let is_full = if count == versions.len() { has_more } else { room == 0 };
         if is_full {
+            mean_bytes.store((round.max_bytes() - room) / count, Ordering::Relaxed);
             response.full = Some(position(listed)?);
             break;
         }

@@ -1,6 +1,7 @@
 //! The steps of a resolve that run under the journal's mutex (W4 to W6, W8).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use engine::StateRead;
@@ -20,6 +21,8 @@ use crate::versions::plain;
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 /// The most bytes of keys in each list of ranges of an answer.
 const MAX_LIST_BYTES: usize = 4 << 20;
+/// An answer picks so many versions more than the last one suggests.
+const SPARE_VERSIONS: usize = 32;
 
 /// A request with its rows.
 pub(super) struct Round {
@@ -45,6 +48,8 @@ pub(super) struct Resolved {
     pub(super) versions: Vec<Listed>,
     /// Whether the journal has further versions up to the resolved timestamp.
     pub(super) has_more: bool,
+    /// That of the subscription.
+    pub(super) change_bytes: Arc<AtomicUsize>,
 }
 
 /// What a reader knows of a journal: its life, the number of its cover, and its count of alarms.
@@ -154,8 +159,12 @@ impl Round {
             subscription.promise(resolved, synced);
         }
         let has_news = subscription.newest > self.needed();
-        let (versions, has_more) = if has_news { self.pick(active, &mut response) } else { (Vec::new(), false) };
-        Ok(Resolution::Resolved(Box::new(Resolved { response, data, versions, has_more })))
+        let change_bytes = Arc::clone(&subscription.change_bytes);
+        // The journal knows no sizes, and each version that does not fit is picked in vain.
+        let likely = self.max_bytes() / change_bytes.load(Ordering::Relaxed).max(1) + SPARE_VERSIONS;
+        let most = likely.min(self.max_bytes().div_ceil(size_of::<Change>()));
+        let (versions, has_more) = if has_news { self.pick(active, most, &mut response) } else { (Vec::new(), false) };
+        Ok(Resolution::Resolved(Box::new(Resolved { response, data, versions, has_more, change_bytes })))
     }
 
     /// Whether the answer holds for a row of the range.
@@ -195,8 +204,7 @@ impl Round {
 
     /// The first versions of the answered keys, and whether there are more. After many versions of other keys, this
     /// lowers the resolved timestamp.
-    fn pick(&self, active: &Active, response: &mut PollResponse) -> (Vec<Listed>, bool) {
-        let most = self.max_bytes().div_ceil(size_of::<Change>());
+    fn pick(&self, active: &Active, most: usize, response: &mut PollResponse) -> (Vec<Listed>, bool) {
         let after = Timestamp(self.request.after_ts);
         let mut picked = Vec::new();
         let mut last = after;

@@ -318,7 +318,10 @@ fn only_prewritten_data_in_the_cover_hold_the_resolved_timestamp() {
     watched.store.cover.lock().left.push(right());
     let response = watched.poll(10, 100);
     assert_eq!((response.resolved_ts, &response.locks[0].primary_lock), (40, &bytes("b")));
-    let pushed = vec![Pushed { start_ts: 30, min_commit_ts: 71 }, Pushed { start_ts: 5, min_commit_ts: 6 }];
+    let pushed = vec![
+        Pushed { start_ts: 30, min_commit_ts: 71, primary: None },
+        Pushed { start_ts: 5, min_commit_ts: 6, primary: None },
+    ];
     assert_eq!(watched.ask(PollRequest { after_ts: 10, pushed, ..PollRequest::default() }, 100).resolved_ts, 70);
 
     let Polled::Held(_, mut changes) =
@@ -546,7 +549,8 @@ fn unused_subscriptions_end_with_the_tap() {
     watched.begin(10);
     let metrics = watched.mvcc.metrics();
     assert_eq!(metrics.watched_ranges.get(), 4096);
-    let has = |number| watched.mvcc.journal().rows(&rows(number), Timestamp(10), Timestamp(20)).is_some();
+    let has =
+        |number| watched.mvcc.journal().candidates(&rows(number), Timestamp(10), Timestamp(20), 1) == Some(Vec::new());
     assert_eq!([has(0), has(1)], [false, true]);
     watched.expire(64);
     assert_eq!((metrics.watched_ranges.get(), has(1), has(4096)), (97, false, true));
@@ -637,4 +641,73 @@ fn an_answer_has_exactly_the_versions_of_its_keys() {
         }
     }
     assert!(answered > 20, "{answered}");
+}
+
+#[test]
+fn a_range_begins_above_the_versions_that_were_dropped_during_its_question() {
+    let mut watched = Watched::idle(JournalBounds { journal_bytes: 500, ..JournalBounds::default() });
+    watched.subscribe(all_rows());
+    assert!(matches!(watched.store.first(watched.mvcc.scan_journal()), Upkeep::Begin));
+    (1..=9).for_each(|number| watched.write("x", 10 * number + 1, 10 * number + 2));
+    watched.store.work();
+    watched.store.first(watched.mvcc.begin_journal(Timestamp(10)));
+    assert_eq!(listed(&watched.poll(10, 100).behind), "-");
+    assert_eq!(shown(&watched.poll(62, 100).changes), "x72 x82 x92");
+}
+
+#[test]
+fn a_push_holds_only_for_the_locks_of_its_primary() {
+    let mut watched = Watched::new();
+    ["a", "b"].into_iter().for_each(|key| watched.lock(key, 30, 31));
+    let mut resolved = |primaries: &[&str]| {
+        let push = |primary: &&str| Pushed { start_ts: 30, min_commit_ts: 71, primary: Some(bytes(primary)) };
+        watched
+            .ask(PollRequest { after_ts: 10, pushed: primaries.iter().map(push).collect(), ..Default::default() }, 100)
+            .resolved_ts
+    };
+    assert_eq!([resolved(&["a"]), resolved(&["b"]), resolved(&["b", "a"])], [30, 30, 70]);
+}
+
+/// W22
+#[test]
+fn a_scan_fills_the_journal_for_its_whole_rows() {
+    let mut watched = Watched::idle(JournalBounds::default());
+    [("a", 12), ("b", 14), ("b", 16), ("c", 18)].into_iter().for_each(|(key, at)| watched.write(key, at - 1, at));
+    watched.subscribe(all_rows());
+    watched.begin(20);
+    let mut behind_after = |start_key: &str, start_key_done_ts, at_ts, max_bytes| {
+        watched.region.call(ChangesRequest {
+            start_key: bytes(start_key),
+            start_key_done_ts,
+            after_ts: 10,
+            at_ts,
+            max_bytes,
+            ..Default::default()
+        });
+        let answer = watched.poll(10, 30);
+        (
+            Vec::from_iter(answer.behind.into_iter().map(|range| [range.start_key, range.end_key])),
+            shown(&answer.changes),
+        )
+    };
+    let behind = |start, end, changes: &str| (vec![[bytes(start), bytes(end)]], changes.to_owned());
+    assert_eq!(behind_after("", 0, 19, 1000), behind("", "", ""), "a gap would stay up to the journal's begin");
+    assert_eq!(behind_after("", 0, 25, 1), behind("b", "", "a12"));
+    assert_eq!(behind_after("b", 0, 25, 1), behind("b", "", "a12"), "the page ends inside the row");
+    assert_eq!(behind_after("b", 14, 25, 1000), behind("b", "b\0", "a12 c18"));
+    assert_eq!(behind_after("", 0, 25, 1000), (Vec::new(), "a12 b14 b16 c18".to_owned()));
+}
+
+/// W22: the first look is given up, and the second one comes in the middle of the scan.
+#[test]
+fn a_sparse_scan_beside_a_long_journal_has_all_its_changes() {
+    let mut watched = Watched::idle(JournalBounds::default());
+    (100..700).for_each(|number| watched.write(&format!("b{number}"), 1, 2));
+    watched.subscribe(all_rows());
+    watched.begin(10);
+    (0..1100).for_each(|number| watched.write(&format!("x{number}"), 11, 12));
+    ["a", "b356", "b699"].into_iter().for_each(|key| watched.write(key, 13, 14));
+    let request =
+        ChangesRequest { end_key: bytes("c"), after_ts: 10, at_ts: 20, max_bytes: 1000, ..Default::default() };
+    assert_eq!(shown(&watched.region.call(request).changes), "a14 b35614 b69914");
 }

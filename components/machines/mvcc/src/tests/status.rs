@@ -111,6 +111,17 @@ fn a_secondary_is_rolled_back_only_after_its_primary() {
 }
 
 #[test]
+fn an_outcome_with_a_commit_at_its_start_writes_nothing() {
+    let mut region = Region::new();
+    region.call(PrewriteRequest { primary_lock: bytes("elsewhere"), ..prewrite(vec![put("b", "1")], 10) });
+    let mut rollback = region.send(BatchRollbackRequest { start_version: 10, keys: all(&["b"]), ..Default::default() });
+    region.resolves.pop().unwrap().1.respond(Some(Outcome::Committed(Timestamp(10))));
+    region.pass(0);
+    assert!(matches!(rollback.0.try_recv(), Ok(Some(Err(RequestError::Invalid { .. })))));
+    assert_eq!(region.stored(), [0, 1, 0]);
+}
+
+#[test]
 fn a_whole_region_is_resolved_in_batches() {
     let mut region = Region::new();
     for start_ts in [10, 11, 12] {

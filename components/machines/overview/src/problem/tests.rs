@@ -950,9 +950,25 @@ fn a_watch_that_stands_still_for_long_is_a_problem() {
     let stalled_for = |seconds| {
         let mut poll = collecting(|_, _| {});
         let stalled = vec![StalledWatch { seconds, reason: "key 61 is locked".to_owned() }];
-        poll.probes.answers.get_mut(&StoreId(2)).unwrap().watches = Some(Watches { streams: 3, stalled });
+        poll.probes.answers.get_mut(&StoreId(2)).unwrap().watches =
+            Some(Watches { streams: 3, stalled, lag_seconds: 0 });
         Vec::from_iter(find(&poll).into_iter().map(|problem| problem.text))
     };
     assert!(stalled_for(9).is_empty());
     assert_eq!(stalled_for(40), ["A watch at store 2 has stood still for 40 seconds: key 61 is locked."]);
+}
+
+#[test]
+fn a_log_backup_stays_a_problem_after_the_end_of_its_hold() {
+    let hold = Barrier {
+        name: "raftyard-hold-backup/7f".to_owned(),
+        safe_point: Timestamp::from_parts(1000, 0).get(),
+        expired_at: 0,
+    };
+    let state = GcState { stopped_log_backups: vec![hold], ..GcState::default() };
+    let found = lasting(&Poll { holds: HoldRow::all(&state, 2000), ..collecting(|_, _| {}) });
+    assert!(
+        found.problems[0].kind == Kind::BackupBehind && found.problems[0].text.contains("has stopped"),
+        "{found:?}"
+    );
 }

@@ -32,6 +32,13 @@ pub(super) fn notice(poll: &Poll) -> Option<String> {
     Some(format!("The hold {name:?} keeps the old versions of the last {}.{more}", time(*age_seconds)))
 }
 
+/// A sentence about the watch that is furthest behind. Its client may be slow, so it is no problem of the cluster.
+pub(super) fn lag(poll: &Poll) -> Option<String> {
+    let lags = poll.probes.answers.iter().filter_map(|(store, now)| Some((now.watches.as_ref()?.lag_seconds, store)));
+    let (seconds, store) = lags.max().filter(|(seconds, _)| *seconds >= STALLED_SECONDS)?;
+    Some(format!("A watch at store {store} is {} behind.", time(seconds)))
+}
+
 fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRow) -> Option<Problem> {
     let life_time = poll.collections().map(|(_, collection)| collection.life_time_seconds).max()?;
     let (kind, limit) = match name {
@@ -40,10 +47,16 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
         _ if name.starts_with(PERIODIC) => (Kind::BackupBehind, *left_seconds),
         _ => (Kind::HoldForgotten, life_time.saturating_add(RENEWAL_SECONDS)),
     };
-    if *age_seconds <= limit {
+    let age = time(*age_seconds);
+    if *left_seconds == 0 {
+        let text = format!(
+            "A log backup has stopped: it has saved nothing for {age}, and its hold {name:?} has ended. Start the backup \
+             again, or give it up with `raftyard ctl hold remove`."
+        );
+        return Some(Problem::new(kind, text));
+    } else if *age_seconds <= limit {
         return None;
     }
-    let age = time(*age_seconds);
     let left = time(*left_seconds);
     let (state, program) = match kind {
         Kind::BackupBehind => {

@@ -16,8 +16,12 @@ use super::{Answer, refuse};
 
 /// Barriers stand under PD's older name, the oldest first.
 pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
-    let query = |view: View<'_>| Ok((view.kind(), view.present(), view.safe_points(), barriers(&view)));
-    let (kind, present, points, mut barriers) = bridge.query(query).await?;
+    let query = |view: View<'_>| {
+        let expired = view.log_backups().filter(|(_, hold)| hold.is_expired(view.present().physical_ms()));
+        let expired = Vec::from_iter(expired.map(|(name, hold)| (name.clone(), *hold)));
+        Ok((view.kind(), view.present(), view.safe_points(), barriers(&view), expired))
+    };
+    let (kind, present, points, mut barriers, expired) = bridge.query(query).await?;
     barriers.sort_by_key(|(_, barrier)| barrier.at);
     let shown = |(name, barrier): &(Bytes, Barrier)| {
         let expired_at = match barrier.expires_unix_ms {
@@ -37,6 +41,7 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
         txn_safe_point: points.txn.get(),
         min_service_gc_safe_point: barriers.first().map_or(points.txn, |(_, oldest)| oldest.at).get(),
         entries: Some(barriers.iter().map(shown).collect()),
+        stopped_log_backups: expired.iter().map(shown).collect(),
     })))
 }
 

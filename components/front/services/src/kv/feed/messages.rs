@@ -8,7 +8,7 @@ use types::{ClusterId, KeyRange, RequestError, Timestamp};
 
 /// The size of a response, unless one change is larger. Clients of gRPC take 4 MiB by default.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
-/// The size of a round without a loan.
+/// The size of a round, and of a plan without a loan.
 const ROUND_BYTES: usize = 1 << 20;
 
 /// What a client wants to watch.

@@ -42,10 +42,10 @@ pub(super) struct FeedService {
 impl Feed for FeedService {
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<BoxStream<WatchResponse>>, Status> {
         let transactions = self.transactions(ReadOnly::of(request.extensions()).is_some()).await?;
-        let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.clone())?;
+        let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
         let place = transactions.streams().enter(transactions.config().max_watches, &self.evaluator.metrics)?;
         let cluster = self.evaluator.store().ident().cluster;
-        let opener = Opener { client: transactions.client().clone(), cluster, range, options };
+        let opener = Opener { transactions: transactions.clone(), cluster, range, options };
         let stream = WatchStream::open(opener, start, place, Arc::clone(&self.evaluator)).await?;
         let reservations = stream.reservations();
         Ok(with_reservations(Box::pin(stream), reservations))

@@ -14,18 +14,23 @@ use proto::feed::WatchResponse;
 use store::MemoryBudget;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use txn::watch::{Batch, Cursor, Stall, Start, Watch, WatchOptions};
+use txn::watch::{Batch, Cursor, Spare, Stall, Start, Watch, WatchOptions};
 use types::{ClusterId, KeyRange};
 
 use super::messages::{BATCH_BYTES, response_of, status_of};
 use crate::kv::evaluate::Evaluator;
 use crate::kv::limits::outgoing::Reservations;
 use crate::kv::streams::Place;
+use crate::kv::txn::Transactions;
 
 /// The opening of a reader takes at most so long. Nothing polls a stream meanwhile, so it must be less than [`UNREAD`].
 const OPENING: Duration = Duration::from_secs(4);
 /// A stream that gRPC has not polled for so long gives its reader up, with the reader's memory and its subscriptions.
 const UNREAD: Duration = Duration::from_secs(5);
+/// The same for a reader with a loan, whose plan has cost a scan.
+const UNREAD_WITH_LOAN: Duration = Duration::from_secs(60);
+/// A stream keeps its history for so many life times after its last poll. Its client may be at work on a full window.
+const UNREAD_LIVES: u32 = 6;
 /// A stream ends when its server has reached no leader of a region, or no coordinator, for so long. Another server may
 /// reach them.
 const CUT_OFF: Duration = Duration::from_secs(5);
@@ -33,7 +38,7 @@ const CUT_OFF: Duration = Duration::from_secs(5);
 /// Opens the readers of a stream.
 #[derive(Clone)]
 pub(super) struct Opener {
-    pub(super) client: txn::Client,
+    pub(super) transactions: Transactions,
     pub(super) cluster: ClusterId,
     pub(super) range: KeyRange,
     pub(super) options: WatchOptions,
@@ -41,16 +46,17 @@ pub(super) struct Opener {
 
 impl Opener {
     async fn open(self, start: Start) -> Result<Watch, Status> {
+        let client = self.transactions.client();
         let opening = async {
             // Such a watch would give no batch, so its client could not tell it from a server that hangs.
             if let Start::After(after) = start {
-                let now = self.client.timestamp().await.map_err(|error| status_of(error.into()))?;
+                let now = client.timestamp().await.map_err(|error| status_of(error.into()))?;
                 if after > now {
                     let reason = format!("timestamp {after} lies in the future: the cluster's time is {now}");
                     return Err(Status::invalid_argument(reason));
                 }
             }
-            self.client.watch(self.cluster, self.range, start, self.options).await.map_err(status_of)
+            client.watch(self.cluster, self.range, start, self.options).await.map_err(status_of)
         };
         let late = |_| Err(Status::unavailable("the coordinator or a store does not answer this server"));
         timeout(OPENING, opening).await.unwrap_or_else(late)
@@ -70,6 +76,8 @@ fn batches(watch: Watch) -> Batches {
 /// What a stream shares with the task that looks whether the stream is read.
 struct Shared {
     reader: Option<Batches>,
+    /// Behind the last response.
+    cursor: Cursor,
     polled: Instant,
     place: Place,
 }
@@ -78,8 +86,6 @@ struct Shared {
 pub(super) struct WatchStream {
     shared: Arc<Mutex<Shared>>,
     opener: Opener,
-    /// Behind the last response.
-    cursor: Cursor,
     has_begun: bool,
     misses_range_deletes: bool,
     cut_off_since: Option<Instant>,
@@ -96,12 +102,12 @@ impl WatchStream {
     ) -> Result<Self, Status> {
         let watch = opener.clone().open(start).await?;
         let cursor = watch.cursor().cloned().ok_or_else(|| Status::unavailable("the cluster's time has gone back"))?;
-        let shared = Arc::new(Mutex::new(Shared { reader: Some(batches(watch)), polled: Instant::now(), place }));
-        tokio::spawn(pause_while_unread(Arc::downgrade(&shared), Arc::clone(&evaluator)));
+        let shared =
+            Arc::new(Mutex::new(Shared { reader: Some(batches(watch)), cursor, polled: Instant::now(), place }));
+        tokio::spawn(tend(Arc::downgrade(&shared), opener.clone(), Arc::clone(&evaluator)));
         Ok(Self {
             shared,
             opener,
-            cursor,
             has_begun: false,
             misses_range_deletes: false,
             cut_off_since: None,
@@ -118,10 +124,11 @@ impl WatchStream {
     fn poll_reader(&mut self, cx: &mut Context<'_>) -> Poll<Result<Batch, Status>> {
         let shared = &mut *self.shared.lock();
         shared.polled = Instant::now();
-        let resume = || self.opener.clone().resume(self.cursor.clone());
+        let resume = || self.opener.clone().resume(shared.cursor.clone());
         let next = ready!(shared.reader.get_or_insert_with(resume).poll_next_unpin(cx));
         let batch = next.ok_or_else(|| Status::unavailable("the watch has ended"))??;
         shared.place.note(batch.stall.as_ref().map(Stall::to_string));
+        shared.cursor = batch.cursor.clone();
         Poll::Ready(Ok(batch))
     }
 
@@ -131,7 +138,7 @@ impl WatchStream {
         if let Some((stall, _)) = cut_off.zip(self.cut_off_since).filter(|(_, since)| since.elapsed() >= CUT_OFF) {
             return Err(Status::unavailable(stall.to_string()));
         }
-        self.cursor = batch.cursor.clone();
+
         self.misses_range_deletes |= batch.misses_range_deletes;
         let response = WatchResponse { misses_range_deletes: self.misses_range_deletes, ..response_of(batch) };
         let bytes = response.encoded_len();
@@ -154,7 +161,8 @@ impl Stream for WatchStream {
         // The first response has only a cursor, so that a client can save its start before it uses a change.
         if !this.has_begun {
             this.has_begun = true;
-            return Poll::Ready(Some(Ok(WatchResponse { cursor: this.cursor.to_bytes(), ..WatchResponse::default() })));
+            let cursor = this.shared.lock().cursor.to_bytes();
+            return Poll::Ready(Some(Ok(WatchResponse { cursor, ..WatchResponse::default() })));
         }
         let batch = ready!(this.poll_reader(cx));
         Poll::Ready(Some(batch.and_then(|batch| this.respond(batch))))
@@ -162,12 +170,22 @@ impl Stream for WatchStream {
 }
 
 /// Ends with the stream. A stream with room is polled each second, because its reader then repeats its last mark.
-async fn pause_while_unread(shared: Weak<Mutex<Shared>>, evaluator: Arc<Evaluator>) {
+async fn tend(shared: Weak<Mutex<Shared>>, opener: Opener, evaluator: Arc<Evaluator>) {
+    let client = opener.transactions.client();
     loop {
         sleep(UNREAD / 2).await;
         let Some(shared) = shared.upgrade() else { return };
         let mut shared = shared.lock();
-        if shared.polled.elapsed() >= UNREAD && shared.reader.is_some() {
+        let lag = client.age_of(shared.cursor.timestamp());
+        shared.place.note_lag(lag);
+        let unread = shared.polled.elapsed();
+        let life_time = opener.transactions.tasks().map_or(Duration::ZERO, |(config, _)| config.life_time);
+        if unread >= UNREAD / 2 && unread / UNREAD_LIVES < life_time {
+            tokio::spawn(client.keep_history(&shared.cursor));
+        }
+        let has_loan = opener.options.spare.as_ref().is_some_and(Spare::has_lent);
+        let patience = if has_loan { UNREAD_WITH_LOAN } else { UNREAD };
+        if unread >= patience && shared.reader.is_some() {
             shared.reader = None;
             shared.place.note(None);
             evaluator.metrics.paused_watches.inc();

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use slog::Logger;
 use store::{LayerHandle, MemoryBudget, StoreHandle};
 use txn::{Gate, GcConfig, Oracle, Refusal, Tasks};
-use types::{Instant, RequestError, Responder, StoreId};
+use types::{Instant, RequestError, Responder, StoreId, Timestamp};
 
 use super::links::store_host;
 use crate::config::{RangeDeletes, TxnConfig};
@@ -81,6 +81,20 @@ impl Transactions {
         let Parts { store, client, unstarted, tasks, .. } = &*self.0;
         let Some((mvcc, queue)) = unstarted.lock().take() else { return };
         tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, queue, config, logger)));
+    }
+
+    /// Whether range deletes leave versions here (W16). The layer learns that from a call before
+    /// [`start`](Self::start).
+    ///
+    /// # Errors
+    /// When the setting leaves the choice to the cluster, and the coordinator has not answered yet.
+    pub async fn keeps_range_deletes(&self) -> Result<bool, txn::Error> {
+        let keeps = match self.0.config.range_deletes {
+            RangeDeletes::Auto => self.0.client.birth().await? != Timestamp::ZERO,
+            chosen => chosen == RangeDeletes::Versions,
+        };
+        self.0.unstarted.lock().iter().for_each(|(mvcc, _)| mvcc.set_keeps_range_deletes(keeps));
+        Ok(keeps)
     }
 
     /// The store's tasks and their settings, once they have started.

@@ -14,7 +14,7 @@ use types::{ClusterKind, Instant, RequestError, RequestHeader, Responder};
 use super::attachment::{Submission, Transactions};
 use super::messages;
 use super::outcome::for_client;
-use super::range_deletes::delete_by_versions;
+use super::range_deletes::delete_range;
 use crate::config::RangeDeletes;
 use crate::kv::entry::EntryKey;
 use crate::kv::evaluate::{Evaluator, InFlight};
@@ -132,9 +132,9 @@ impl Evaluator {
 
     fn enter(&self, transactions: &Transactions, submission: Submission) {
         if matches!(&submission.call.request, Request::DeleteRange(request) if !request.notify_only)
-            && transactions.config().range_deletes == RangeDeletes::Versions
+            && transactions.config().range_deletes != RangeDeletes::Destroy
         {
-            return delete_by_versions(self.store(), transactions, submission);
+            return delete_range(self.store(), transactions, submission);
         }
         transactions.submit(submission);
     }

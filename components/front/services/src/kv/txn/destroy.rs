@@ -14,7 +14,6 @@ use store::StoreHandle;
 use types::{KeyRange, RequestError};
 
 use super::range_deletes::plain_range;
-use crate::config::RangeDeletes;
 use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::request_header;
 use crate::kv::moves::ask;
@@ -43,11 +42,10 @@ async fn try_destroy(evaluator: &Evaluator, request: UnsafeDestroyRangeRequest) 
     let (_ticket, transactions) = admitted.await.map_err(txn::Error::Request)?;
     let parts = parts(evaluator.store(), &key::encode_range(&request.start_key, &request.end_key));
     let parts = parts.map_err(txn::Error::Request)?;
+    let keeps_versions = transactions.keeps_range_deletes().await?;
+    let client = transactions.client();
     let delete = |part| async move {
-        match transactions.config().range_deletes {
-            RangeDeletes::Destroy => transactions.client().destroy_range(part).await,
-            RangeDeletes::Versions => transactions.client().delete_range(part).await,
-        }
+        if keeps_versions { client.delete_range(part).await } else { client.destroy_range(part).await }
     };
     stream::iter(parts).map(Ok).try_for_each_concurrent(CONCURRENCY, delete).await
 }

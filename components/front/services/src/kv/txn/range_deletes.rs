@@ -14,12 +14,17 @@ use crate::kv::moves::ask;
 const UNFINISHED: RequestError = RequestError::ServerIsBusy { reason: "the range delete has not ended yet" };
 
 /// Serves a call with a `DeleteRange`, until its deadline.
-pub(super) fn delete_by_versions(store: &StoreHandle, transactions: &Transactions, submission: Submission) {
+pub(super) fn delete_range(store: &StoreHandle, transactions: &Transactions, submission: Submission) {
     let store = store.clone();
     let transactions = transactions.clone();
     let host = transactions.client().host().clone();
     host.clone().spawn(async move {
         let deadline = submission.deadline();
+        match host.before(deadline, transactions.keeps_range_deletes()).await {
+            Some(Ok(true)) => {}
+            Some(Ok(false)) => return transactions.submit(submission),
+            _ => return submission.responder.respond(Err(UNFINISHED)),
+        }
         let outcome = host.before(deadline, Box::pin(delete(&store, &transactions, submission.call))).await;
         submission.responder.respond(outcome.unwrap_or(Err(UNFINISHED)));
     });

@@ -73,7 +73,7 @@ impl Evaluator {
         loop {
             let mut attempt = request.clone();
             if let Some((_, context)) = snapshot_of(&mut attempt) {
-                context.get_or_insert_default().resolved_locks.extend(resolver.pushed());
+                resolver.name_pushed(context);
             }
             let (sender, receiver) = oneshot::channel();
             self.call_layer(attempt, conditions.clone(), move |answer, reservation| {
