@@ -1,9 +1,11 @@
 //! `raftyard ctl etcd`: the keys of the etcd port.
 
+use client::admin::AdminClient;
 use serde_json::json;
 use types::ClusterKind;
 
 use super::args::{CtlArgs, EtcdCommand};
+use super::backup::etcd_port;
 use super::confirm::confirm;
 use super::data::connect;
 use super::error::CtlError;
@@ -12,10 +14,12 @@ use super::output::Output;
 /// Runs the command in a cluster of this kind.
 pub async fn run(
     args: &CtlArgs,
+    admin: &AdminClient,
     kind: ClusterKind,
     output: Output,
     EtcdCommand::Reset: &EtcdCommand,
 ) -> Result<(), CtlError> {
+    let is_on = kind == ClusterKind::TXN && etcd_port::is_on(admin).await?;
     let is_reset = match kind {
         ClusterKind::TXN => {
             confirm(
@@ -23,16 +27,24 @@ pub async fn run(
                 "The next start with --etcd-addr ends all leases of the etcd port, and deletes their keys.",
             )?;
             let client = client::layer::transactions(connect(args, args.timeout()).await?);
-            etcd::reset(&client.with_timeout(args.timeout())).await?
+            let client = client.with_timeout(args.timeout());
+            let is_used = etcd::reset(&client).await?;
+            if is_used && !is_on {
+                etcd::delete_leased_keys(&client).await?;
+            }
+            is_used
         }
         // A question to the stores would decide the kind (T21).
         ClusterKind::Open => false,
         other => return Err(CtlError::NoTransactions(other)),
     };
-    let told = if is_reset {
+    let told = if is_reset && is_on {
+        "reset, but the etcd port is on: stop all servers now, and then start them; the first start ends all leases, also \
+         those of locks that clients take until then"
+    } else if is_reset {
         "reset: the next server that starts with --etcd-addr ends all leases, and compacts to the present"
     } else {
         "nothing to reset: no server of this cluster has had an etcd port"
     };
-    output.show(&json!({ "reset": is_reset }), || told.to_owned())
+    output.show(&json!({ "reset": is_reset, "port_is_on": is_on }), || told.to_owned())
 }

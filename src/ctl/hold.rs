@@ -34,11 +34,12 @@ pub async fn run(
 
 fn rows(holds: &[HoldRow]) -> String {
     let row = |hold: &HoldRow| {
+        let time_left = Some(Duration::from_secs(hold.left_seconds)).filter(|time| !time.is_zero());
         [
             left("hold", &hold.name),
             right("timestamp", hold.timestamp),
             right("age", duration(Duration::from_secs(hold.age_seconds))),
-            right("expires in", duration(Duration::from_secs(hold.left_seconds))),
+            right("expires in", time_left.map_or("expired".to_owned(), duration)),
         ]
     };
     table(holds.iter().map(row), "there is no hold")

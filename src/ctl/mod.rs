@@ -182,7 +182,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
             watch::run(args, cluster, output, wanted).await
         }
         CtlCommand::Hold { command } => hold::run(args, cluster, output, command.as_ref()).await,
-        CtlCommand::Etcd { command } => etcd::run(args, kind, output, command).await,
+        CtlCommand::Etcd { command } => etcd::run(args, cluster, kind, output, command).await,
         CtlCommand::Store(wanted) => store::run(args, cluster, output, wanted).await,
         CtlCommand::Region(wanted) => region::run(cluster, output, wanted).await,
         CtlCommand::Operator { command } => operator::run(args, cluster, output, command.as_ref()).await,

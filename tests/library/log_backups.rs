@@ -12,6 +12,7 @@ use raftyard::backup::{
     RestoreOptions, Stored,
 };
 use raftyard::testing::{Cluster, Node, Scenario};
+use raftyard::watch::{Start, WatchError};
 use raftyard::{Bytes, KeyRange, StoreId, Timestamp};
 use sim::clients::intercepted::{Intercepted, Interceptor};
 
@@ -73,12 +74,16 @@ fn at(at: Timestamp) -> RestoreOptions {
     RestoreOptions { at: Some(at), replace: true, ..Default::default() }
 }
 
-/// Restores the moment of each commit, and the moment before it. Every second restore has many sets of changes.
+/// Restores the moment of each commit, and the moment before it. Every second restore has many sets of changes, and
+/// every third one finds an empty range.
 async fn check(node: &Node, folder: &dyn Folder, history: &History) {
     for (number, pair) in history.windows(2).enumerate() {
         let commit = pair[1].0;
         for (time, wanted) in [(Timestamp(commit.get() - 1), &pair[0].1), (commit, &pair[1].1)] {
             let set_bytes = Some(1).filter(|_| number % 2 == 1);
+            for (key, _) in pairs(node).await.into_iter().filter(|_| number % 3 == 1) {
+                node.store().kv().delete(key).await.unwrap();
+            }
             let contents = node.store().restore(folder, RestoreOptions { set_bytes, ..at(time) }).await.unwrap();
             assert_eq!((&pairs(node).await, contents.pairs), (wanted, wanted.len() as u64), "at {time}");
         }
@@ -337,6 +342,10 @@ fn a_wrong_key_and_each_missing_swapped_or_damaged_file_are_refused_before_any_w
             for secret in [&b"secret"[..], b"key/", b"6B65792F"] {
                 assert!(!content.windows(secret.len()).any(|part| part == secret), "{name}");
             }
+            // No pair depends on this file.
+            if name.ends_with("lineage.jsonl") {
+                continue;
+            }
             let mut flipped = content.to_vec();
             flipped[node.random() as usize % content.len()] ^= 1;
             let neighbour = whole.iter().find(|(other, _)| *other != name).map(|(_, content)| content.clone());
@@ -408,4 +417,148 @@ fn a_damaged_last_segment_spoils_no_earlier_time_and_stops_no_follower() {
             assert_eq!(names(&folder).await.len(), 2);
         }
     });
+}
+
+#[test]
+fn the_generation_from_before_a_long_pause_is_kept() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        let options = || FollowOptions { keep: Some(100 * SECOND), hold: 60 * SECOND, ..once() };
+        let good = node.store().follow_backup(&folder, options()).await.unwrap();
+        node.sleep(180 * SECOND).await;
+        node.store().follow_backup(&folder, options()).await.unwrap();
+        assert_eq!(names(&folder).await.len(), 2);
+        node.store().restore(&folder, at(good)).await.unwrap();
+    });
+}
+
+#[test]
+fn a_follower_makes_a_new_base_when_its_folder_is_emptied_and_outlasts_single_runs() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        let work = async {
+            write(&node, 3, SECOND).await;
+            for file in folder.files().keys() {
+                folder.remove(file).await.unwrap();
+            }
+            for _ in 0..3 {
+                node.sleep(5 * SECOND).await;
+                Backup::open(&folder).await.unwrap();
+                drop(node.store().follow_backup(&folder, once()).await);
+            }
+            write(&node, 3, 2 * SECOND).await
+        };
+        let (history, events) = beside(&node, &folder, options(), work).await;
+        assert!(format!("{events:?}").contains("manifest.jsonl is gone"), "{events:?}");
+        check(&node, &folder, &history).await;
+    });
+}
+
+#[test]
+fn a_generation_of_the_last_release_is_renewed_without_a_gap() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        node.store().follow_backup(&folder, once()).await.unwrap();
+        folder.remove("generation-000001/lineage.jsonl").await.unwrap();
+        let history = write(&node, 3, SECOND).await;
+        for _ in 0..2 {
+            node.store().follow_backup(&folder, once()).await.unwrap();
+        }
+        let generations = backup::list(&folder).await.unwrap();
+        assert_eq!(Vec::from_iter(generations.iter().map(|one| one.may_have_gaps())), [true, false]);
+        check(&node, &folder, &history).await;
+    });
+}
+
+#[test]
+fn an_undo_writes_only_the_keys_that_differ() {
+    at_store(|node| async move {
+        let folder = MemoryFolder::default();
+        let store = node.store();
+        store.follow_backup(&folder, once()).await.unwrap();
+        write(&node, 10, Duration::ZERO).await;
+        let good = store.follow_backup(&folder, once()).await.unwrap();
+        store.kv().put("key/5", "spoiled").await.unwrap();
+        let mut watch = store.watch(keys(), Start::Now, Default::default()).await.unwrap();
+        store.restore(&folder, RestoreOptions { set_bytes: Some(1), ..at(good) }).await.unwrap();
+        store.kv().put("key/last", "").await.unwrap();
+        let mut changed = Vec::new();
+        while changed.last().is_none_or(|key| key != "key/last") {
+            changed.extend(watch.next().await.unwrap().unwrap().changes.into_iter().map(|change| change.key));
+        }
+        assert_eq!(changed, ["key/5", "key/last"]);
+    });
+}
+
+fn open(directory: &tempfile::TempDir) -> raftyard::Store {
+    let config = raftyard::Config::new(StoreId(1), directory.path(), Arc::new(raftyard::LocalNetwork::new()));
+    raftyard::Store::open(config.transactions().leases("leases/").reserve(10, 64 << 20).first_start(true)).unwrap()
+}
+
+/// W21
+#[test]
+fn a_cluster_takes_no_cursor_and_no_folder_of_another_one_with_its_id() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = open(&directories[0]);
+    let early = first.watch(keys(), Start::Now, Default::default()).wait().unwrap().start();
+    let second = open(&directories[1]);
+    second.kv().put("key/1", "of the second").wait().unwrap();
+    first.kv().put("key/1", "of the first").wait().unwrap();
+    let cursor = first.watch(keys(), Start::Now, Default::default()).wait().unwrap().cursor().unwrap().to_string();
+    let folder = MemoryFolder::default();
+    let until = first.follow_backup(&folder, once()).wait().unwrap();
+
+    let refusal = |store: &raftyard::Store, start| store.watch(keys(), start, Default::default()).wait().err();
+    assert_eq!(refusal(&first, Start::Resume(cursor.parse().unwrap())), None);
+    assert!(matches!(refusal(&second, Start::Resume(cursor.parse().unwrap())), Some(WatchError::OtherCluster { .. })));
+    assert!(matches!(refusal(&second, Start::After(early)), Some(WatchError::HistoryGone { .. })));
+    assert_eq!(refusal(&second, Start::After(Timestamp::ZERO)), None);
+    let followed = second.follow_backup(&folder, once()).wait();
+    assert!(matches!(&followed, Err(BackupError::Usage(words)) if words.contains("another cluster")), "{followed:?}");
+
+    first.kv().put("key/2", "after the backup").wait().unwrap();
+    assert_eq!(first.compare_backup(&folder, None).wait().unwrap().pairs, 1);
+    assert_eq!(
+        second.compare_backup(&folder, None).wait(),
+        Err(BackupError::Mismatch { key: "key/1".into(), at: until })
+    );
+}
+
+/// K19
+#[test]
+fn a_restore_of_a_prefix_brings_no_key_of_an_ended_lease_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(&directory);
+    let leased = store.transact(async |txn| {
+        txn.put("key/plain", "v");
+        txn.put_for("key/gone", "v", 3600 * SECOND).await
+    });
+    leased.wait().unwrap();
+    let ending = store.list_leases(None, 1).wait().unwrap()[0];
+    store.transact(async |txn| txn.put_for("key/living", "v", 7200 * SECOND).await).wait().unwrap();
+    let folder = MemoryFolder::default();
+    store.backup(&folder, BackupOptions::default()).wait().unwrap();
+    store.lease_by_id(ending).unwrap().revoke().wait().unwrap();
+    let restored = |range| {
+        ["key/plain", "key/living"].into_iter().for_each(|key| store.kv().delete(key).wait().unwrap());
+        store.restore(&folder, RestoreOptions { range, replace: true, ..Default::default() }).wait().unwrap();
+        ["key/plain", "key/gone", "key/living"].map(|key| store.kv().get(key).wait().unwrap().is_some())
+    };
+    assert_eq!([restored(keys()), restored(KeyRange::all())], [[true, false, true], [true; 3]]);
+}
+
+#[test]
+fn an_unreadable_old_generation_stops_nothing_else() {
+    let [data, files] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let store = open(&data);
+    let folder = backup::Directory::new(files.path());
+    let old = store.follow_backup(&folder, once()).wait().unwrap();
+    let first = files.path().join("generation-000001");
+    std::fs::write(first.join("ended.txt"), "a late version").unwrap();
+    store.follow_backup(&folder, once()).wait().unwrap();
+    std::fs::remove_file(first.join("manifest.jsonl")).unwrap();
+    std::os::unix::fs::symlink("lineage.jsonl", first.join("manifest.jsonl")).unwrap();
+    store.follow_backup(&folder, once()).wait().unwrap();
+    store.restore(&folder, RestoreOptions::default()).wait().unwrap();
+    assert!(matches!(store.restore(&folder, at(old)).wait(), Err(BackupError::Io { .. })));
 }

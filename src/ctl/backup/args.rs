@@ -109,10 +109,16 @@ pub enum BackupCommand {
         #[command(flatten)]
         folder: FolderArgs,
     },
-    /// Read and check every file of a backup. Needs no cluster.
+    /// Read and check every file of a backup. Needs a cluster only with --against-cluster.
     Verify {
         #[command(flatten)]
         folder: FolderArgs,
+        /// Also compare what a restore would give with the keys that the cluster had at that time. Writes nothing.
+        #[arg(long)]
+        against_cluster: bool,
+        /// The compared time, as for `restore`. Without it, the newest. The cluster keeps only the last minutes.
+        #[arg(long, value_name = "TIME", value_parser = time::parse, requires = "against_cluster")]
+        at: Option<Timestamp>,
     },
 }
 
@@ -139,12 +145,12 @@ pub struct FollowArgs {
     #[arg(long)]
     pub once: bool,
     /// The time between two saves, from 100ms to 30s.
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = period)]
     pub every: Duration,
     /// Begin a new generation, with a full copy, when the last one has this age.
     #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration)]
     pub renew: Duration,
-    /// Remove the generations that ended longer ago than this, such as 7d. Without it, all stay.
+    /// Remove a generation when a later one has this age, such as 7d. Without it, all stay.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub keep: Option<Duration>,
     /// How long the cluster keeps old versions for a follower that has stopped. With --once, give more than twice the
@@ -168,7 +174,11 @@ pub struct FolderArgs {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    types::units::duration(text).ok_or("give a duration, such as 30s, 12h or 7d")
+    types::units::retention(text).ok_or("give a duration, such as 30s, 10min, 12h or 7d; there is no unit for months")
+}
+
+fn period(text: &str) -> Result<Duration, &'static str> {
+    types::units::duration(text).ok_or("give a duration, such as 30s or 10min")
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {

@@ -11,7 +11,7 @@ use types::range::HexKey;
 use types::{ClusterId, ClusterKind, Timestamp};
 
 use super::args::{FolderArgs, FollowArgs};
-use super::{Bulk, Connected, new_run, open, progress, time};
+use super::{Bulk, Connected, new_run, open, progress, tell_of_etcd_keys, time};
 use crate::ctl::error::CtlError;
 use crate::ctl::output::{left, printable, table};
 
@@ -22,6 +22,11 @@ const START_PAUSE: Duration = Duration::from_secs(1);
 
 impl Bulk<'_> {
     pub(super) async fn follow(&self, args: &FollowArgs) -> Result<(), CtlError> {
+        // Other tools write months as `6m`.
+        if args.keep.is_some_and(|keep| keep < args.renew && (60..3600).contains(&keep.as_secs())) {
+            let advice = "--keep is some minutes, and less than --renew: give days, such as 180d, or a shorter --renew";
+            return Err(CtlError::Usage(advice.to_owned()));
+        }
         let folder = open(&args.copy.folder)?;
         let mut base = self.backup_options(&args.copy)?;
         // A bar would stay on the screen between two bases.
@@ -31,6 +36,7 @@ impl Bulk<'_> {
         if was_open {
             return Err(CtlError::Usage(NO_KIND.to_owned()));
         }
+        tell_of_etcd_keys(&cluster, &base.range).await;
         let FollowArgs { once, every: period, renew, keep, hold, .. } = *args;
         let options =
             FollowOptions { base, once, period, renew, keep, hold, events: Some(news()), ..FollowOptions::default() };
@@ -85,7 +91,10 @@ impl Bulk<'_> {
                 left("from", from),
                 left("to", to),
                 left("range", keys),
-                left("state", state(generation)),
+                left(
+                    "state",
+                    state(generation).to_owned() + if generation.follows_recovery { ", after a recovery" } else { "" },
+                ),
             ]
         };
         self.output.show(&answer, || table(generations.iter().map(row), ""))?;
@@ -93,7 +102,15 @@ impl Bulk<'_> {
             .iter()
             .filter_map(|generation| generation.damage.as_ref())
             .for_each(|damage| tell(&damage.to_string()));
+        generations.iter().for_each(tell_of_gaps);
         Ok(())
+    }
+}
+
+pub(super) fn tell_of_gaps(generation: &Generation) {
+    if generation.may_have_gaps() {
+        let name = if generation.name.is_empty() { "this generation" } else { &generation.name };
+        tell(&format!("warning: release 0.3 has begun {name}, so the times after its start may lack commits"));
     }
 }
 
@@ -110,6 +127,8 @@ fn fields(generation: &Generation) -> Value {
     json!({
         "name": generation.name,
         "state": state(generation),
+        "follows_recovery": generation.follows_recovery,
+        "may_have_gaps": generation.may_have_gaps(),
         "damage": generation.damage.as_ref().map(ToString::to_string),
         "kind": base.map(|base| base.kind.name()),
         "start_key": base.map(|base| HexKey(&base.range.start).to_string()),
@@ -134,6 +153,12 @@ pub(super) fn tell_times(error: &BackupError) {
     if let BackupError::NotCovered { at, spans } = error {
         let spans: Vec<_> = spans.iter().map(span_text).collect();
         tell(&format!("the wanted time is {}; these times can be restored: {}", time::show(*at), spans.join(", ")));
+    } else if let BackupError::AfterRecovery { before, newest } = *error {
+        tell(&format!(
+            "the last time before that recovery is {}, and the newest is {}",
+            time::show(before),
+            time::show(newest)
+        ));
     }
 }
 

@@ -22,6 +22,8 @@ pub struct Input<'a> {
     rest: Records<'a>,
     /// The bytes of all keys and values; zero for a pipe.
     pub total: u64,
+    /// Whether a key lies below `etcd/`; `None` for a pipe.
+    pub has_etcd_keys: Option<bool>,
 }
 
 impl<'a> Input<'a> {
@@ -42,13 +44,18 @@ impl<'a> Input<'a> {
         if !file.metadata().map_err(failed(path))?.is_file() {
             return Self::of_pipe(records(Box::new(file)));
         }
-        let sizes = Sizes::of(records(Box::new(file.try_clone().map_err(failed(path))?)))?;
+        let survey = Survey::of(records(Box::new(file.try_clone().map_err(failed(path))?)))?;
         // The limits of transactions leave room for any key.
         if kind == ClusterKind::Raw {
-            sizes.check_largest(admin).await?;
+            survey.check_largest(admin).await?;
         }
         file.rewind().map_err(failed(path))?;
-        Ok(Self { first: None, rest: records(Box::new(file)), total: sizes.total })
+        Ok(Self {
+            first: None,
+            rest: records(Box::new(file)),
+            total: survey.total,
+            has_etcd_keys: Some(survey.has_etcd_keys),
+        })
     }
 
     fn of_pipe(mut rest: Records<'a>) -> Result<Self, BackupError> {
@@ -57,7 +64,7 @@ impl<'a> Input<'a> {
         if rest.is_blank() {
             progress::tell("warning: the input is empty: check the status of the program in front of the pipe");
         }
-        Ok(Self { first, rest, total: 0 })
+        Ok(Self { first, rest, total: 0, has_etcd_keys: None })
     }
 
     /// After the last record: whether nothing shows that the input is whole.
@@ -74,25 +81,27 @@ impl Iterator for Input<'_> {
     }
 }
 
-/// The bytes of the keys and values of a file.
+/// What a first pass has found in a file.
 #[derive(Default)]
-struct Sizes {
+struct Survey {
     total: u64,
     largest: u64,
     line_of_largest: u64,
+    has_etcd_keys: bool,
 }
 
-impl Sizes {
+impl Survey {
     fn of(mut records: Records<'_>) -> Result<Self, BackupError> {
-        let mut sizes = Self::default();
+        let mut survey = Self::default();
         while let Some(Row { record, .. }) = records.next().transpose()? {
             let bytes = (record.key.len() + record.value.len()) as u64;
-            sizes.total += bytes;
-            if bytes > sizes.largest {
-                (sizes.largest, sizes.line_of_largest) = (bytes, records.line());
+            survey.total += bytes;
+            survey.has_etcd_keys |= record.key.starts_with(etcd::PREFIX);
+            if bytes > survey.largest {
+                (survey.largest, survey.line_of_largest) = (bytes, records.line());
             }
         }
-        Ok(sizes)
+        Ok(survey)
     }
 
     /// A long key and a large value may each be allowed, and not fit one entry. The size of entries is a setting of the

@@ -2,6 +2,7 @@
 //! work.
 
 mod args;
+pub(super) mod etcd_port;
 mod generations;
 mod input;
 mod progress;
@@ -21,7 +22,7 @@ use folders::{Encrypted, Key, S3Options};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
 use types::range::HexKey;
-use types::{ClusterKind, KeyRange, Timestamp};
+use types::{ClusterId, ClusterKind, KeyRange, Timestamp};
 
 pub use self::args::{BackupCommand, BulkCommand};
 use self::args::{CopyArgs, FolderArgs, ImportArgs, RangeDeleteArgs, RestoreArgs};
@@ -33,6 +34,7 @@ use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;
 use super::error::CtlError;
+use super::key_client::KeyClient;
 use super::output::{Output, bytes, card, duration, tell_decision};
 use super::range::RangeArgs;
 
@@ -66,7 +68,9 @@ pub async fn run(
         BulkCommand::Backup(BackupCommand::Create(copy)) => bulk.create(copy).await,
         BulkCommand::Backup(BackupCommand::Follow(follow)) => bulk.follow(follow).await,
         BulkCommand::Backup(BackupCommand::List { folder }) => bulk.list(folder).await,
-        BulkCommand::Backup(BackupCommand::Verify { folder }) => bulk.verify(folder).await,
+        BulkCommand::Backup(BackupCommand::Verify { folder, against_cluster, at }) => {
+            bulk.verify(folder, *against_cluster, *at).await
+        }
         BulkCommand::Restore(wanted) | BulkCommand::Backup(BackupCommand::Restore(wanted)) => {
             bulk.restore(wanted).await
         }
@@ -112,6 +116,20 @@ fn clock_warning(saved: Option<Timestamp>, now: Option<Timestamp>) -> Option<Str
     ))
 }
 
+/// A mistyped range looks like a success. Most often it is a prefix of the etcd port's clients.
+async fn tell_if_empty(cluster: &ClusterAccess, range: &KeyRange, contents: Contents) {
+    if contents.pairs == 0 && *range != KeyRange::all() {
+        progress::tell("warning: the range has no key");
+        tell_of_etcd_keys(cluster, range).await;
+    }
+}
+
+async fn tell_of_etcd_keys(cluster: &ClusterAccess, range: &KeyRange) {
+    if let Some(client) = cluster.client().ok().filter(|_| !range.encloses(&KeyRange::prefix(etcd::PREFIX))) {
+        data::etcd_keys::tell(KeyClient::Txn(client.clone())).await;
+    }
+}
+
 impl Bulk<'_> {
     fn backup_options(&self, args: &CopyArgs) -> Result<BackupOptions, CtlError> {
         Ok(BackupOptions {
@@ -129,13 +147,16 @@ impl Bulk<'_> {
         options.progress = Some(progress::listener());
         let backup = backup::create(&cluster, &*folder, &options, new_run()).await?;
         drop(options);
+        tell_if_empty(&cluster, &backup.header().range, backup.contents()).await;
         let (answer, text) = self.describe("made and verified", &backup);
         output.show(&answer, || text)
     }
 
     /// A follower's folder gives the answer for its newest generation, and those for all under `generations`.
-    async fn verify(&self, folder: &FolderArgs) -> Result<(), CtlError> {
+    async fn verify(&self, folder: &FolderArgs, against_cluster: bool, at: Option<Timestamp>) -> Result<(), CtlError> {
         let folder = open(folder)?;
+        // First: the cluster keeps that time only for some minutes.
+        let compared = if against_cluster { Some(self.compare(&*folder, at).await?) } else { None };
         let newest = Backup::open(&*folder).await?;
         newest.verify(Some(&progress::listener())).await?;
         let (mut answer, mut text) = self.describe("verified", &newest);
@@ -143,6 +164,7 @@ impl Bulk<'_> {
             let mut all = vec![answer.clone()];
             for generation in backup::list(&*folder).await?.iter().rev().filter(|one| !one.is_unfinished()) {
                 generation.damage.clone().map_or(Ok(()), Err)?;
+                generations::tell_of_gaps(generation);
                 let inner = folder.child(&generation.name).map_err(failed(generation.name.as_ref()))?;
                 if inner.name() != newest.folder().name() {
                     let older = Backup::open(&*inner).await?;
@@ -154,7 +176,18 @@ impl Bulk<'_> {
             }
             answer["generations"] = all.into();
         }
+        if let Some((at, Contents { pairs, bytes })) = compared {
+            answer["against_cluster"] = json!({ "timestamp": at.get(), "pairs": pairs, "bytes": bytes });
+            text += &format!("\n\nthe cluster had the same {pairs} pairs at {}", time::show(at));
+        }
         self.output.show(&answer, || text)
+    }
+
+    async fn compare(&self, folder: &dyn Folder, at: Option<Timestamp>) -> Result<(Timestamp, Contents), CtlError> {
+        let backup = Backup::open_at(folder, at).await.inspect_err(tell_times)?;
+        let cluster = self.connect(ClusterKind::Raw).await?.cluster;
+        let contents = backup::compare(&cluster, &backup, at, Some(&progress::listener())).await?;
+        Ok((at.or(backup.span().map(|span| *span.end())).unwrap_or_default(), contents))
     }
 
     async fn restore(&self, args: &RestoreArgs) -> Result<(), CtlError> {
@@ -165,7 +198,10 @@ impl Bulk<'_> {
         let folder = open(folder)?;
         let wanted = range.parse(self.output.keys)?;
         let backup = Backup::open_at(&*folder, at).await.inspect_err(tell_times)?;
-        let at = at.or(backup.span().map(|span| *span.end()));
+        let at = backup.restored_time(at).inspect_err(tell_times)?;
+        if at > backup.header().timestamp {
+            backup::list(backup.folder()).await?.iter().for_each(generations::tell_of_gaps);
+        }
         let moment = at.map(|at| format!(", as of {}", time::show(at))).unwrap_or_default();
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
@@ -173,27 +209,36 @@ impl Bulk<'_> {
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             progress::tell(&warning);
         }
+        let id = ClusterId(output.cluster.unwrap_or_default());
+        let etcd_client = cluster.client().ok().filter(|_| etcd_port::has_keys_in(&range));
+        if let Some(client) = etcd_client {
+            etcd_port::refusal(self.admin, client, id).await?.map_or(Ok(()), Err)?;
+        }
         if replace {
-            let id = output.cluster.unwrap_or_default();
             confirm(
                 self.args.yes,
                 &format!("The backup replaces all data of cluster {id} in the range {keys}{moment}."),
             )?;
         }
         let options = RestoreOptions {
-            range,
+            is_leased: etcd_client.and_then(|_| etcd_port::leased_keys(&range)),
+            range: range.clone(),
             replace,
             rate: limit(rate),
             progress: Some(progress::listener()),
             at,
-            set_bytes: None,
+            ..RestoreOptions::default()
         };
         let contents = backup::restore(&cluster, &backup, &options).await?;
-        let mut answer = self.amounts(contents);
-        answer["start_key"] = json!(HexKey(&options.range.start).to_string());
-        answer["end_key"] = json!(HexKey(&options.range.end).to_string());
-        answer["timestamp"] = json!(at.map(Timestamp::get));
         drop(options);
+        if let Some(client) = etcd_client {
+            etcd_port::reset(self.admin, client, id).await?;
+        }
+        tell_if_empty(&cluster, &range, contents).await;
+        let mut answer = self.amounts(contents);
+        answer["start_key"] = json!(HexKey(&range.start).to_string());
+        answer["end_key"] = json!(HexKey(&range.end).to_string());
+        answer["timestamp"] = json!(at.map(Timestamp::get));
         output
             .show(&answer, || format!("restored and compared {}; the keys are {keys}{moment}", self.summary(contents)))
     }
@@ -222,13 +267,48 @@ impl Bulk<'_> {
         let input = Input::open(args, &options, self.admin, cluster.kind()).await;
         let mut input = input.inspect_err(|_| progress::tell("nothing was written"))?;
         let total = input.total;
-        let imported = backup::import(&cluster, &mut input, total, Some(&progress::listener())).await;
+        let id = ClusterId(output.cluster.unwrap_or_default());
+        let client = cluster.client().ok().filter(|_| input.has_etcd_keys != Some(false));
+        let refusal = match client.filter(|_| !was_open) {
+            Some(client) => etcd_port::refusal(self.admin, client, id).await?,
+            None => None,
+        };
+        if let Some((refusal, true)) = refusal.clone().zip(input.has_etcd_keys) {
+            progress::tell("nothing was written");
+            return Err(refusal.into());
+        }
+        let now_ms = SystemWallClock.unix_ms();
+        let mut expired = 0_u64;
+        let mut has_etcd_keys = false;
+        let mut leased = 0_u64;
+        let kept = input.by_ref().filter(|row| {
+            let is_leased = row.as_ref().is_ok_and(|row| etcd::is_leased(&row.record.key, &row.record.value));
+            let is_left_out = is_leased && cluster.kind() == ClusterKind::TXN;
+            leased += u64::from(is_left_out);
+            !is_left_out
+        });
+        let mut rows = kept.map(|row| {
+            let row = row?;
+            expired += u64::from((1..=now_ms).contains(&row.end_ms));
+            has_etcd_keys |= row.record.key.starts_with(etcd::PREFIX);
+            refusal.as_ref().filter(|_| has_etcd_keys).map_or(Ok(row), |refusal| Err(refusal.clone()))
+        });
+        let imported = backup::import(&cluster, &mut rows, total, Some(&progress::listener())).await;
         // A failed import may have decided the kind too.
         if was_open && wanted.is_none() && matches!(self.admin.kind().await, Ok(ClusterKind::Raw)) {
             tell_decision(ClusterKind::Open);
         }
         let contents =
             imported.inspect_err(|_| progress::tell("some pairs may be written, and the import may be repeated"))?;
+        if let Some(client) = client.filter(|_| has_etcd_keys) {
+            etcd_port::reset(self.admin, client, id).await?;
+        }
+        if leased > 0 {
+            progress::tell(&format!("{leased} keys of the etcd port had a lease, and are left out"));
+        }
+        if expired > 0 {
+            progress::tell(&format!("warning: {expired} pairs have an expires_ms in the past, so their keys are gone"));
+        }
         if input.may_be_cut() {
             progress::tell("the last line has no line end: if the input was cut, its last value is wrong");
         }
@@ -243,7 +323,7 @@ impl Bulk<'_> {
         let progress =
             if file.is_none() && io::stdout().is_terminal() { progress::waits() } else { progress::listener() };
         let options = ExportOptions {
-            range,
+            range: range.clone(),
             notation: self.notation(),
             allow_range_deletes: deletes.allow_range_deletes,
             progress: Some(progress),
@@ -253,6 +333,7 @@ impl Bulk<'_> {
             None => sink::to_standard_output(&cluster, &options).await?,
         };
         drop(options);
+        tell_if_empty(&cluster, &range, contents).await;
         let hint =
             if cluster.kind() == ClusterKind::Raw { "" } else { "; for a transactional copy, import with --api txn" };
         let summary = format!("exported {}{hint}", self.summary(contents));

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use jiff::civil::DateTime;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::TimeZone;
 use runtime::clock::{SystemWallClock, WallClock};
@@ -12,6 +13,17 @@ const FORMS: &str = "give a time such as '2026-03-01 14:30:05 +01:00', '2026-03-
 /// The timestamps of the year 1971. A smaller number was meant as another kind of time.
 const LEAST_TIMESTAMP: Timestamp = Timestamp::from_parts(365 * 24 * 3_600_000, 0);
 const MAX_TEXT_BYTES: usize = 128;
+/// The forms of people, of our own log, of systemd, of mail, and of `date`.
+const DATES: [&str; 7] = [
+    "%Y-%m-%d CLOCK",
+    "%Y/%m/%d CLOCK",
+    "%a %Y-%m-%d CLOCK",
+    "%d %b %Y CLOCK",
+    "%a, %d %b %Y CLOCK",
+    "%a %b %d CLOCK %Y",
+    "%a %d %b CLOCK %Y",
+];
+const CLOCKS: [&str; 3] = ["%H:%M", "%H:%M:%S%.f", "%I:%M:%S %p"];
 
 /// The value of `--at`.
 pub fn parse(text: &str) -> Result<Timestamp, String> {
@@ -44,17 +56,18 @@ fn parse_at(text: &str, now_ms: u64) -> Result<Timestamp, &'static str> {
 }
 
 fn with_zone(text: &str) -> Result<jiff::Timestamp, &'static str> {
-    if let Ok(time) = text.parse().or_else(|_| jiff::fmt::rfc2822::parse(text).map(|zoned| zoned.timestamp())) {
+    if let Ok(time) = text.parse() {
         return Ok(time);
-    } else if Pieces::parse(text).is_ok() {
+    } else if Pieces::parse(text).is_ok() || local_time(text).is_ok() {
         return Err("a time needs its zone, and a time of day");
     }
-    let (local, zone) = text.rsplit_once(' ').ok_or("this is no time")?;
-    let pieces = Pieces::parse(local.trim_end()).map_err(|_| "this is no time")?;
-    let time = pieces.time().filter(|_| pieces.offset().is_none()).ok_or("a time needs a time of day, and one zone")?;
-    let local = pieces.date().to_datetime(time);
+    let mut words: Vec<&str> = text.split_whitespace().collect();
+    // `date` writes the year behind the zone.
+    let ends_with_year = words.last().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
+    let zone = words.remove(words.len().checked_sub(1 + usize::from(ends_with_year)).ok_or("this is no time")?);
+    let local = local_time(&words.join(" "))?;
     let zone = match zone {
-        "UTC" | "utc" | "GMT" | "Z" => TimeZone::UTC,
+        "UTC" | "utc" | "GMT" | "UT" | "Z" => TimeZone::UTC,
         _ if zone.starts_with(['+', '-']) => return format!("{local}{zone}").parse().map_err(|_| "this is no offset"),
         // `CST` names three zones, and `EST` ignores summer time.
         _ if !zone.contains('/') => return Err("short names of zones have several meanings"),
@@ -63,6 +76,18 @@ fn with_zone(text: &str) -> Result<jiff::Timestamp, &'static str> {
     zone.to_ambiguous_timestamp(local)
         .unambiguous()
         .map_err(|_| "the zone's clocks skip or repeat this time, so it needs an offset")
+}
+
+/// A date and a time of day, without a zone.
+fn local_time(text: &str) -> Result<DateTime, &'static str> {
+    if let Ok(pieces) = Pieces::parse(text) {
+        let time = pieces.time().filter(|_| pieces.offset().is_none());
+        return Ok(pieces.date().to_datetime(time.ok_or("a time needs a time of day, and one zone")?));
+    }
+    let mut forms = DATES.iter().flat_map(|date| CLOCKS.map(|clock| date.replace("CLOCK", clock)));
+    let found = forms.find_map(|form| DateTime::strptime(form, text).ok());
+    // `01/03/26` has no year in front.
+    found.filter(|time| time.year() >= 1000).ok_or("this is no time")
 }
 
 /// In UTC, rounded down to the millisecond.
@@ -101,6 +126,12 @@ mod tests {
             "2026-03-01 08:00  -05:30",
             "2026-03-01T13:30:00.0009Z",
             "Sun, 01 Mar 2026 14:30:00 +0100",
+            "1 Mar 2026 13:30 GMT",
+            "2026/03/01 13:30:00.000 +00:00",
+            "Sun Mar  1 13:30:00 UTC 2026",
+            "Sun Mar  1 01:30:00 PM UTC 2026",
+            "Sun 2026-03-01 13:30:00 UTC",
+            "2026-03-01 9:30 -04:00",
             "@1772371800",
             "10 minutes ago",
             "9m 60s ago",
@@ -125,6 +156,11 @@ mod tests {
             ("2026-03-01 UTC", "time of day"),
             ("2026-03-01 14:30+01:00 UTC", "one zone"),
             ("2026-03-01 14:30 CST", "several meanings"),
+            ("Tue, 01 Jul 2025 14:30:00 CEST", "several meanings"),
+            ("1 Mar 2025 14:30 Paris", "several meanings"),
+            ("Sun Mar  1 13:30:00 CET 2026", "several meanings"),
+            ("1 Mar 2025 14:30", "needs its zone"),
+            ("01/03/26 14:30 UTC", "no time"),
             ("2026-03-01 14:30 Mars/Olympus", "does not know"),
             ("01/03/2026 14:30 UTC", "no time"),
             ("1772371800", "need an @"),

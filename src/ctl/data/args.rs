@@ -131,7 +131,7 @@ pub struct ExpiryArgs {
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {
-    let time = types::units::duration(text).filter(|time| !time.is_zero() && time.subsec_nanos() == 0);
+    let time = types::units::retention(text).filter(|time| !time.is_zero() && time.subsec_nanos() == 0);
     time.map(|time| time.as_secs()).ok_or("give whole seconds, one at least, with a unit, such as 90s, 30m or 1h30m")
 }
 

@@ -18,7 +18,8 @@ pub async fn tell(client: KeyClient) {
     let found = timeout(STATUS_TIMEOUT, has_port(&client)).await;
     if matches!(found, Ok(Ok(true))) {
         eprintln!(
-            "note: the etcd port has keys of its own, which are stored below 'etcd/': read and write those with etcdctl"
+            "note: the etcd port has keys of its own, which are stored below 'etcd/': read and write those with \
+             etcdctl; for a backup or a restore, its prefix '/app/' is 'etcd/k//app/'"
         );
     }
 }

@@ -179,6 +179,12 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
         );
         let commands = damaged.iter().take(SHOWN_RANGES).map(|lost| restore_command(&lost.range, keys));
         lines.push(commands.collect::<Vec<_>>().join("\n") + &more(damaged.len()));
+        lines.push("If a log backup asks for --at, take the last of its times before this failure.".to_owned());
+    }
+    if damaged.iter().any(|lost| super::backup::etcd_port::has_keys_in(&lost.range)) {
+        lines.push(
+            "If the etcd port is on: turn it off, restore or run `raftyard ctl etcd reset`, and turn it on.".to_owned(),
+        );
     }
     // An interrupted command has taken its part of the table along.
     let listed: KeySet = recovery.lost.iter().map(|lost| lost.range.clone()).collect();

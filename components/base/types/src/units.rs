@@ -50,6 +50,12 @@ pub fn duration(text: &str) -> Option<Duration> {
     }
 }
 
+/// A [`duration`] after which data go. It refuses `6M`, which other tools read as months.
+pub fn retention(text: &str) -> Option<Duration> {
+    let first_unit = text.split(|letter: char| !letter.is_ascii_alphabetic()).find(|unit| !unit.is_empty());
+    duration(text).filter(|_| first_unit != Some("M"))
+}
+
 /// A decimal number without a sign: its digits, and how many of them stand behind the point.
 struct Number {
     digits: u128,
@@ -173,5 +179,12 @@ mod tests {
             prop_assert!(!is_read || text.trim().starts_with(|c: char| c.is_ascii_digit()), "{}", text);
             Ok(())
         });
+    }
+
+    #[test]
+    fn a_retention_is_never_months_read_as_minutes() {
+        let seconds = |text| retention(text).map(|time| time.as_secs());
+        assert_eq!(["6M", " 6 M", "1M15d"].map(seconds), [None; 3]);
+        assert_eq!(["6m", "6MIN", "1H30M"].map(seconds), [360, 360, 5400].map(Some));
     }
 }

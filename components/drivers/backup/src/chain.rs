@@ -1,6 +1,7 @@
 //! Writes the segments of one generation from a watch, and moves the hold behind them (K13, K14).
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,13 +12,17 @@ use types::{ClusterId, Instant, Timestamp};
 use crate::chunk::ChunkWriter;
 use crate::cluster::Failure;
 use crate::error::BackupError;
-use crate::folder::{Folder, damaged, failed, path};
+use crate::folder::{Folder, damaged, exists, failed, path};
 use crate::following::{FollowEvent, FollowOptions};
 use crate::generation::name_of;
+use crate::manifest;
 use crate::segment::{self, Segment, hold_name};
 
 /// A single run ends with an error when the watch is stuck for so long. Otherwise the runs of a timer would pile up.
 const MAX_STALL: Duration = Duration::from_secs(300);
+
+/// A generation with this file has missed a change, and no run may continue it. The file has the cause.
+pub(crate) const ENDED_FILE: &str = "ended.txt";
 
 /// Why a chain does not go on.
 pub(crate) enum Stop {
@@ -60,6 +65,8 @@ pub(crate) struct Followed<'a> {
     pub(crate) options: &'a FollowOptions,
     /// Gives a number that no other follower gets.
     pub(crate) new_id: &'a (dyn Fn() -> u64 + Sync),
+    /// The number of segments that this run has written.
+    pub(crate) written: &'a AtomicU64,
 }
 
 impl Followed<'_> {
@@ -75,9 +82,17 @@ impl Followed<'_> {
         loop {
             let batch = watch.next().await.expect("a watch ends only after an error")?;
             if batch.misses_range_deletes && !self.options.base.allow_range_deletes {
-                let problem = "a store's range deletes leave no trace, so their keys would return in a restore: set \
-                               txn.range-deletes = \"versions\" at all stores, or allow range deletes if no client sends any";
-                return Err(BackupError::Usage(problem.to_owned()).into());
+                let store = watch.handle().destroying_store().map_or("a store".to_owned(), |id| format!("store {id}"));
+                let problem = format!(
+                    "the range deletes of {store} leave no trace, so their keys would return in a restore: set \
+                     txn.range-deletes = \"versions\" at all stores, or allow range deletes if no client sends any"
+                );
+                // A follower that runs waits for the correction of a store that has come later.
+                return Err(if self.has_written() {
+                    Stop::Broken(problem)
+                } else {
+                    BackupError::Usage(problem).into()
+                });
             }
             let Some(stall) = batch.stall.as_ref().map(ToString::to_string) else { return Ok(batch) };
             if self.options.once && self.now().since(began) > MAX_STALL {
@@ -87,6 +102,11 @@ impl Followed<'_> {
                 told = Some(stall);
             }
         }
+    }
+
+    /// Whether the folder and the cluster have ever taken this run's work.
+    pub(crate) fn has_written(&self) -> bool {
+        self.written.load(Ordering::Relaxed) > 0
     }
 
     fn now(&self) -> Instant {
@@ -118,9 +138,15 @@ impl Chain<'_> {
         // The time of the writes counts too, or the backup would be further behind than one period and one write.
         let mut due = self.followed.now() + options.period;
         while !is_enough(self.last.resolved) {
-            let segment = self.write_chunks(due, is_enough).await?;
+            let segment = self.write_chunks(due, is_enough).await;
+            if let Err(Stop::Broken(cause) | Stop::Failed(BackupError::Usage(cause))) = &segment {
+                // A new watch might not meet the cause again. If this fails, the next base ends the generation.
+                drop(self.folder.put(ENDED_FILE, format!("{cause}\n").into()).await);
+            }
+            let segment = segment?;
             due = self.followed.now() + options.period;
-            write_manifest(&*self.folder, &segment, options).await?;
+            write_manifest(&*self.folder, &segment, self.followed).await?;
+            self.check_earlier_files().await?;
             let changes = segment.chunks.iter().map(|chunk| chunk.pairs).sum();
             self.last = segment;
             // After the manifest: a crash in between would let the safe point pass changes that are not saved (K14).
@@ -132,6 +158,17 @@ impl Chain<'_> {
             }
             if self.base.is_some() {
                 options.tell(FollowEvent::Saved { generation: self.name(), until: self.last.resolved, changes });
+            }
+        }
+        Ok(())
+    }
+
+    /// A put makes a folder anew that was moved or deleted, and a segment is of no use without the earlier files (K13).
+    async fn check_earlier_files(&mut self) -> Result<(), Stop> {
+        let base = self.base.map(|_| manifest::FILE.to_owned());
+        for file in base.into_iter().chain([segment::file_of(self.last.number)]) {
+            if !exists(&*self.folder, &file).await? {
+                return Err(Stop::Broken(format!("{} is gone", path(&*self.folder, &file))));
             }
         }
         Ok(())
@@ -187,10 +224,10 @@ async fn close(folder: &dyn Folder, segment: &mut Segment, open: &mut ChunkWrite
 pub(crate) async fn write_manifest(
     folder: &dyn Folder,
     segment: &Segment,
-    options: &FollowOptions,
+    followed: Followed<'_>,
 ) -> Result<(), BackupError> {
     for chunk in &segment.chunks {
-        segment.read_chunk(folder, chunk, &options.base.range).await?;
+        segment.read_chunk(folder, chunk, &followed.options.base.range).await?;
     }
     let file = segment::file_of(segment.number);
     folder.put(&file, Bytes::from(segment.encode())).await.map_err(|error| match error.kind() {
@@ -200,5 +237,6 @@ pub(crate) async fn write_manifest(
     if Segment::read(folder, segment.number).await? != *segment {
         return Err(damaged(folder, &file, "it differs from the file that was written".to_owned()));
     }
+    followed.written.fetch_add(1, Ordering::Relaxed);
     Ok(())
 }

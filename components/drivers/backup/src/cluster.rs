@@ -168,7 +168,10 @@ impl ClusterAccess {
     }
 
     /// The client of a transactional cluster.
-    pub(crate) fn client(&self) -> Result<&txn::Client> {
+    ///
+    /// # Errors
+    /// `Usage` in a raw cluster.
+    pub fn client(&self) -> Result<&txn::Client> {
         let problem = "a raw cluster has no versions, and so no points in time: make full backups";
         self.transactions.as_ref().ok_or_else(|| BackupError::Usage(problem.to_owned()))
     }

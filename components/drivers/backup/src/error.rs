@@ -108,6 +108,31 @@ pub enum BackupError {
     /// Another follower has written the next file.
     #[error("another follower has written {0}: stop one of the two, or give each a folder of its own")]
     OtherFollower(String),
+    /// The newest state of a log backup is that of a cluster which may have lost writes, so a restore needs a time.
+    #[error(
+        "the cluster was recovered, and the backup's newest state may lack what it has lost then: give --at {before} \
+         (`RestoreOptions::at`) to go back before that recovery, which drops the writes of {} s; or --at {newest} for \
+         the newest state, as after any later failure",
+        newest.since(*before).as_secs()
+    )]
+    AfterRecovery {
+        /// The last timestamp before the recovery.
+        before: Timestamp,
+        /// The backup's newest timestamp.
+        newest: Timestamp,
+    },
+    /// A restore would not give the data that the cluster had at that time.
+    #[error(
+        "at timestamp {at}, key {} differs between the backup and the cluster: check that this is the backup's \
+         cluster; if so, do not rely on this backup, and make a new one in a new folder",
+        ReadableKey(.key)
+    )]
+    Mismatch {
+        /// One of the keys that differ.
+        key: Bytes,
+        /// The compared timestamp.
+        at: Timestamp,
+    },
 }
 
 fn spans_text(spans: &[RangeInclusive<Timestamp>]) -> String {
@@ -133,6 +158,8 @@ impl BackupError {
             Self::Key { .. } => "RY-BACKUP-013",
             Self::NotCovered { .. } => "RY-BACKUP-014",
             Self::OtherFollower(_) => "RY-BACKUP-015",
+            Self::AfterRecovery { .. } => "RY-BACKUP-016",
+            Self::Mismatch { .. } => "RY-BACKUP-017",
         })
     }
 }

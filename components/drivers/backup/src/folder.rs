@@ -81,6 +81,13 @@ pub(crate) fn damaged(folder: &dyn Folder, file: &str, cause: String) -> BackupE
     BackupError::Damaged { file: path(folder, file), cause }
 }
 
+pub(crate) async fn exists(folder: &dyn Folder, file: &str) -> Result<bool, BackupError> {
+    match folder.size(file).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        size => size.map(|_| true).map_err(|error| failed(folder, file, &error)),
+    }
+}
+
 /// A folder that cannot list has no generations and no segments.
 pub(crate) async fn names(folder: &dyn Folder) -> Result<Vec<String>, BackupError> {
     match folder.list().await {

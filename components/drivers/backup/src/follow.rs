@@ -10,26 +10,29 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, join, select, try_join};
 use txn::LongRead;
-use txn::watch::Start;
+use txn::watch::{Hold, Start};
 use types::seed::Seed;
 use types::{ClusterId, Instant, Timestamp};
 
-use crate::chain::{Chain, Followed, Stop, write_manifest};
+use crate::chain::{Chain, ENDED_FILE, Followed, Stop, write_manifest};
 use crate::cluster::{ClusterAccess, retry};
 use crate::create::{Run, write_base};
 use crate::error::{BackupError, Result};
-use crate::folder::{Folder, child, failed, names, path};
+use crate::folder::{Folder, child, exists, failed, names, path};
 use crate::following::{FollowEvent, FollowOptions};
 use crate::frame::Need;
 use crate::generation::{self, Generation};
+use crate::lineage::Lineage;
 use crate::segment::{Origin, Segment, hold_name};
 
 /// The pause after an error.
 const PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a new base has failed beside a generation that goes on.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(600);
-/// One file of another follower may be the late write of an earlier run. Two within this time are not.
-const COLLISION_TIME: Duration = Duration::from_secs(600);
+/// A follower ends at so many files of other followers in a row. One may be the late write of an earlier run.
+const COLLISIONS_OF_NEWCOMER: usize = 2;
+/// The same for a follower that has written. It outlasts single runs that people start beside it.
+const COLLISIONS: usize = 10;
 
 /// Keeps the backup in a folder close behind a transactional cluster. With [`once`](FollowOptions::once) it returns the
 /// timestamp up to which the backup can be restored. Otherwise it runs until it is dropped, which is safe at any
@@ -59,22 +62,28 @@ async fn run_and_repeat(
     options.base.check(cluster)?;
     let ids = AtomicU64::new(0);
     let new_id = || Seed(run.id).hash(&[ids.fetch_add(1, Ordering::Relaxed)]);
-    let followed = Followed { client: cluster.client()?, id, options, new_id: &new_id };
+    let written = AtomicU64::new(0);
+    let followed = Followed { client: cluster.client()?, id, options, new_id: &new_id, written: &written };
     let began = cluster.regions.now();
-    let follower = Follower { cluster, followed, folder, run, began, has_written: AtomicBool::new(false) };
-    let mut collision = None;
+    let follower =
+        Follower { cluster, followed, folder, run, began, hold: OnceLock::new(), has_record: AtomicBool::new(false) };
+    let mut collisions = 0;
     loop {
+        let written_before = written.load(Ordering::Relaxed);
         let error = match follower.run().await {
             Err(error) if !options.once => error,
             outcome => return outcome,
         };
-        let now = cluster.regions.now();
+        if written.load(Ordering::Relaxed) > written_before {
+            collisions = 0;
+        }
+        collisions += usize::from(matches!(error, BackupError::OtherFollower(_)));
         let goes_on = match &error {
             BackupError::NotServed(_) => true,
-            BackupError::Io { .. } | BackupError::Damaged { .. } | BackupError::Refused(_) => {
-                follower.has_written.load(Ordering::Relaxed)
+            BackupError::Io { .. } | BackupError::Damaged { .. } | BackupError::Refused(_) => followed.has_written(),
+            BackupError::OtherFollower(_) => {
+                collisions < if followed.has_written() { COLLISIONS } else { COLLISIONS_OF_NEWCOMER }
             }
-            BackupError::OtherFollower(_) => collision.replace(now).is_none_or(|last| now.since(last) > COLLISION_TIME),
             _ => false,
         };
         if !goes_on {
@@ -92,8 +101,10 @@ struct Follower<'a> {
     run: Run,
     /// The start of the run.
     began: Instant,
-    /// Whether the folder and the cluster have ever taken this run's work.
-    has_written: AtomicBool,
+    /// The number of this run's first hold. A folder that has lost its files gets it again, so no hold is left behind.
+    hold: OnceLock<u64>,
+    /// Whether a first base has left a hold.
+    has_record: AtomicBool,
 }
 
 impl<'a> Follower<'a> {
@@ -101,24 +112,31 @@ impl<'a> Follower<'a> {
         let Followed { client, options, .. } = self.followed;
         let generations = self.generations().await?;
         let called = retry(|| client.timestamp()).await?;
-        let inherited = generations.iter().rev().find_map(|generation| generation.last.as_ref());
-        let hold = inherited.map_or_else(self.followed.new_id, |last| last.origin.hold);
+        let inherited = generations.iter().rev().find_map(|generation| Some(generation.last.as_ref()?.origin.hold));
+        let first_hold = *self.hold.get_or_init(|| inherited.unwrap_or_else(self.followed.new_id));
+        let hold = inherited.unwrap_or(first_hold);
         let mut resumed = self.unless_broken(self.resume(&generations).await)?.flatten();
-        // After the hold of this run is set: the other kind of run may have kept the history until now.
-        client.remove_hold(&hold_name(hold, !options.once)).await.map_err(Stop::from)?;
+
         let mut earliest_renewal = Timestamp::ZERO;
+
         loop {
             let mut chain = match resumed.take() {
                 Some(chain) => chain,
+                None if inherited.is_none() && !options.once => self.begin_first(hold, called).await?,
                 None => self.begin(hold).await?,
             };
-            let renewal = earliest_renewal.max(options.renewal(chain.base.expect("the base is whole")));
+
+            // After the hold of this run is set: the other kind of run may have kept the history until now.
+            client.remove_hold(&hold_name(hold, !options.once)).await.map_err(Stop::from)?;
+            let is_suspect =
+                |one: &Generation| one.may_have_gaps() && one.span().map(|span| *span.start()) == chain.base;
+            let base = chain.base.expect("the base is whole");
+            let renewal =
+                earliest_renewal.max(if generations.iter().any(is_suspect) { base } else { options.renewal(base) });
             // First up to the present: a new generation takes the hold and the next run, so the old one could not catch
             // up later.
             let goal = if options.once { called } else { called.max(renewal) };
-            let first = chain.last.number;
             let (followed, ()) = join(self.follow_alone(&mut chain, goal), self.remove_old()).await;
-            self.has_written.fetch_or(chain.last.number > first, Ordering::Relaxed);
             if self.unless_broken(followed)?.is_none() {
                 continue;
             }
@@ -162,12 +180,17 @@ impl<'a> Follower<'a> {
             return if is_empty { Ok(Vec::new()) } else { Err(BackupError::NotEmpty(folder.name())) };
         }
         let generations = generation::list(folder).await?;
-        for Generation { base, last, .. } in &generations {
+        let birth = retry(|| self.followed.client.birth()).await?;
+        for Generation { base, last, lineage, .. } in &generations {
+            // A cluster can lose its birth with its coordinator's records.
+            let has_other_birth = birth != Timestamp::ZERO && lineage.is_some_and(|lineage| lineage.birth != birth);
+            let is_older = base.as_ref().and_then(|base| base.timestamp).is_some_and(|at| at < birth);
+            let twin = (has_other_birth || is_older).then(|| "another cluster with the same id".to_owned());
             let cluster = last.as_ref().map(|last| last.origin.cluster).filter(|id| *id != self.followed.id);
             let range =
                 base.as_ref().map(|base| &base.range).filter(|range| **range != self.followed.options.base.range);
             if let Some(other) =
-                cluster.map(|id| format!("cluster {id}")).or(range.map(|range| format!("the range {range}")))
+                cluster.map(|id| format!("cluster {id}")).or(twin).or(range.map(|range| format!("the range {range}")))
             {
                 return Err(BackupError::Usage(format!(
                     "{} has a backup of {other}: name a new folder",
@@ -191,12 +214,23 @@ impl<'a> Follower<'a> {
     /// Goes on behind the last segment of the newest generation.
     async fn resume(&self, generations: &[Generation]) -> std::result::Result<Option<Chain<'a>>, Stop> {
         let Some(newest) = generations.iter().rfind(|generation| !generation.is_unfinished()) else { return Ok(None) };
-        let Generation { name, number, base: Some(base), last: Some(last), damage: None } = newest.clone() else {
+        // Such an error may pass, and a new generation would leave a gap.
+        if let Some(error @ BackupError::Io { .. }) = &newest.damage {
+            return Err(error.clone().into());
+        }
+        let Generation { name, number, base: Some(base), last: Some(last), damage: None, lineage, .. } = newest.clone()
+        else {
             return Err(Stop::Broken(
                 newest.damage.as_ref().map_or("it has no segments".to_owned(), ToString::to_string),
             ));
         };
         let folder = child(self.folder, &name)?;
+        let birth = retry(|| self.followed.client.birth()).await.map_err(BackupError::from)?;
+        if lineage.is_some_and(|lineage| lineage.birth != birth) {
+            return Err(Stop::Broken("it may be of another cluster".to_owned()));
+        } else if exists(&*folder, ENDED_FILE).await? {
+            return Err(Stop::Broken(format!("{} has the cause", path(&*folder, ENDED_FILE))));
+        }
         let watch = self.followed.watch(Start::After(last.resolved)).await?;
         let mut chain = Chain { followed: self.followed, number, folder, watch, last, base: base.timestamp };
         chain.hold(chain.last.resolved).await?;
@@ -242,6 +276,20 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// A follower that tries its first base again leaves an expired hold, so that health reports it (K17).
+    async fn begin_first(&self, hold: u64, at: Timestamp) -> Result<Chain<'a>> {
+        let begun = self.begin(hold).await;
+        let has_failed =
+            matches!(begun, Err(BackupError::Io { .. } | BackupError::Damaged { .. })) && self.followed.has_written();
+        // Only once, so that the record's age grows.
+        let had_record = self.has_record.fetch_or(has_failed || begun.is_ok(), Ordering::Relaxed);
+        if has_failed && !had_record {
+            let record = Hold::new(hold_name(hold, false)).lasting(Duration::from_secs(1));
+            drop(self.followed.client.set_hold(&record, at).await);
+        }
+        begun
+    }
+
     /// Makes a generation with a whole base.
     async fn begin(&self, hold: u64) -> Result<Chain<'a>> {
         // Before the watch: the barrier keeps the history until the hold does. It goes soon after a crash, and a hold
@@ -262,13 +310,17 @@ impl<'a> Follower<'a> {
                 break mark;
             }
         };
+        // After the mark: a later recovery ends the watch (U12).
+        let recoveries = retry(|| followed.client.recoveries(&followed.options.base.range)).await?;
+        let lineage = Lineage { birth: retry(|| followed.client.birth()).await?, recoveries };
         let number = generation::numbers_in(&names(self.folder).await?).pop_last().unwrap_or(0).wrapping_add(1);
         let name = generation::name_of(number);
         let folder = child(self.folder, &name)?;
         let origin = Origin { cluster: followed.id, base: (followed.new_id)(), hold };
         let last = Segment::first(origin, start);
-        write_manifest(&*folder, &last, followed.options).await?;
-        self.has_written.store(true, Ordering::Relaxed);
+        write_manifest(&*folder, &last, followed).await?;
+        // After the segment, which decides between two followers.
+        lineage.write(&*folder).await?;
         followed.options.tell(FollowEvent::Began(name));
 
         let mut chain = Chain { followed, number, folder, watch, last, base: None };
@@ -311,20 +363,19 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Keeps the newest whole generation that has begun before the kept time. After a pause of the follower, that one
+    /// may be the only generation without a recent mistake.
     async fn remove_older_than(&self, age: Duration) -> Result<()> {
         let generations = generation::list(self.folder).await?;
-        let Some(newest) = generations.iter().rposition(|one| one.base.is_some() && one.damage.is_none()) else {
-            return Ok(());
-        };
         let now = retry(|| self.followed.client.timestamp()).await?;
-        // The end of a damaged generation is not known, but it lies near the start of the next one.
-        for (at, generation) in generations[..newest].iter().enumerate() {
-            let next_base = generations[at + 1..].iter().find_map(Generation::span).map(|span| *span.start());
-            let end = generation.span().filter(|_| generation.damage.is_none()).map(|span| *span.end()).or(next_base);
-            if end.is_some_and(|end| now.since(end) >= age) {
-                Generation::remove(self.folder, &generation.name).await?;
-                self.followed.options.tell(FollowEvent::Removed(generation.name.clone()));
-            }
+        let has_begun_before = |one: &Generation| one.span().is_some_and(|span| now.since(*span.start()) >= age);
+        let first_kept = generations.iter().rposition(|one| one.damage.is_none() && has_begun_before(one));
+        for generation in &generations[..first_kept.unwrap_or(0)] {
+            let event = match Generation::remove(self.folder, &generation.name).await {
+                Ok(()) => FollowEvent::Removed(generation.name.clone()),
+                Err(error) => FollowEvent::Trouble(format!("{} is not removed: {error}", generation.name)),
+            };
+            self.followed.options.tell(event);
         }
         Ok(())
     }

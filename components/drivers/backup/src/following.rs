@@ -25,7 +25,7 @@ pub struct FollowOptions {
     pub period: Duration,
     /// The age of a base at which the next generation begins; a day by default.
     pub renew: Duration,
-    /// A generation is removed when its end is so old, unless it is the newest. `None` by default, which keeps all.
+    /// A generation is removed when a later whole one has begun so long ago. `None` by default, which keeps all.
     pub keep: Option<Duration>,
     /// How long the cluster keeps its history for a follower that has stopped, from a minute to 30 days; a day by
     /// default.

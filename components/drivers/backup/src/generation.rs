@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use futures::TryStreamExt;
 use layer::in_parallel;
@@ -9,8 +10,12 @@ use types::Timestamp;
 
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, REQUESTS, child, failed, missing, names, path};
+use crate::lineage::Lineage;
 use crate::manifest::{self, Header, Manifest};
 use crate::segment::{self, Segment};
+
+/// So long after a recovery, a restore needs a time.
+const RECENT_RECOVERY: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A generation, or a single backup. Only its first and last manifests were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,8 +24,11 @@ pub struct Generation {
     pub name: String,
     /// Its base; `None` while the base is not whole.
     pub base: Option<Header>,
-    /// A file that is missing or damaged. The times in front of the damage can be restored.
+    /// A file that is missing, damaged or unreadable. The times in front of the damage can be restored.
     pub damage: Option<BackupError>,
+    /// Whether the cluster was recovered between the generation before and this one, and so may have lost writes.
+    pub follows_recovery: bool,
+    pub(crate) lineage: Option<Lineage>,
     /// The number in its name; 0 for the listed folder itself.
     pub(crate) number: u32,
     /// The last segment in front of the damage.
@@ -40,16 +48,31 @@ impl Generation {
         Some([false, true].map(|once| segment::hold_name(id, once)))
     }
 
+    /// Whether release 0.3 has begun this generation. Its segments may lack commits.
+    pub fn may_have_gaps(&self) -> bool {
+        self.base.is_some() && self.last.is_some() && self.damage.is_none() && self.lineage.is_none()
+    }
+
+    /// Whether a recovery lies between an earlier generation and this one.
+    fn has_recovery_after(&self, earlier: &Self) -> bool {
+        let recoveries = |generation: &Self| generation.lineage.unwrap_or_default().recoveries;
+        let has_gap = earlier.span().zip(self.span()).is_some_and(|(earlier, own)| earlier.end() < own.start());
+        has_gap && recoveries(self) > recoveries(earlier)
+    }
+
     /// Whether the base is still being made, or was interrupted.
     pub fn is_unfinished(&self) -> bool {
         self.base.is_none() && self.damage.is_none()
     }
 
     async fn read(folder: &dyn Folder, name: String, number: u32) -> Result<Self> {
-        let mut generation = Self { name, number, base: None, damage: None, last: None };
+        let mut generation =
+            Self { name, number, base: None, damage: None, follows_recovery: false, lineage: None, last: None };
         let filled = generation.fill(folder).await;
         match filled {
             Err(damage) if generation.is_damage(&damage) => Ok(Self { damage: Some(damage), ..generation }),
+            // The other generations do not need this one.
+            Err(error @ BackupError::Io { .. }) if number > 0 => Ok(Self { damage: Some(error), ..generation }),
             outcome => outcome.map(|()| generation),
         }
     }
@@ -80,6 +103,7 @@ impl Generation {
                 }
             }
         }
+        self.lineage = Lineage::read(folder).await?;
         intact?;
         match base? {
             None if self.last.as_ref().is_some_and(|last| last.has_base) => Err(missing(folder, manifest::FILE)),
@@ -143,16 +167,27 @@ pub(crate) async fn segment_numbers(folder: &dyn Folder) -> Result<BTreeSet<u64>
 /// # Errors
 /// `NoBackup` if there is none; `Key`, `Newer` or `Io`.
 pub async fn list(folder: &dyn Folder) -> Result<Vec<Generation>> {
-    let mut generations = Vec::new();
+    let mut generations = Vec::<Generation>::new();
     for number in numbers_in(&names(folder).await?) {
         let name = name_of(number);
-        generations.push(Generation::read(&*child(folder, &name)?, name, number).await?);
+        let mut generation = Generation::read(&*child(folder, &name)?, name, number).await?;
+        let earlier = generations.iter().rfind(|earlier| earlier.base.is_some());
+        generation.follows_recovery = earlier.is_some_and(|earlier| generation.has_recovery_after(earlier));
+        generations.push(generation);
     }
     if generations.is_empty() {
         generations.push(Generation::read(folder, String::new(), 0).await?);
         generations.retain(|itself| !itself.is_unfinished() || itself.last.is_some());
     }
     if generations.is_empty() { Err(BackupError::NoBackup(path(folder, manifest::FILE))) } else { Ok(generations) }
+}
+
+/// The last timestamp before a recovery, if the backup ends soon after that recovery (K18).
+pub(crate) fn before_recovery(generations: &[Generation]) -> Option<Timestamp> {
+    let (before, after) = generations.split_at(generations.iter().rposition(|one| one.follows_recovery)?);
+    let end = |generations: &[Generation]| generations.iter().rev().find_map(Generation::span).map(|span| *span.end());
+    let is_recent = end(after)?.since(*after[0].span()?.start()) < RECENT_RECOVERY;
+    end(before).filter(|_| is_recent)
 }
 
 /// The newest generation that has a timestamp, or the newest of all.

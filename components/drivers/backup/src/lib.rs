@@ -2,7 +2,7 @@
 //!
 //! The program that asks moves the data between a [`ClusterAccess`] and a [`Folder`], so stores need no credentials. A
 //! backup is a manifest and chunks of sorted pairs, and a follower adds segments with the later changes.
-//! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K16.
+//! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K19.
 //!
 //! Invariants:
 //! - A backup exists when its manifest does. The manifest is written last, after all chunks were read back (K4).
@@ -13,8 +13,8 @@
 //!
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!
-//! Reading order: `chunk`, `frame`, `manifest`, `segment`, `generation`, `reader`; then `cluster`, `source`, `create`,
-//! `chain`, `follow`; then `loader`, `replay`, `restore`; then `transfer` and `text`.
+//! Reading order: `chunk`, `frame`, `manifest`, `segment`, `lineage`, `generation`, `reader`; then `cluster`, `source`,
+//! `create`, `chain`, `follow`; then `loader`, `replay`, `leased`, `restore`; then `transfer` and `text`.
 
 mod chain;
 mod chunk;
@@ -26,6 +26,8 @@ mod follow;
 mod following;
 mod frame;
 mod generation;
+mod leased;
+mod lineage;
 mod loader;
 mod manifest;
 mod meter;
@@ -49,11 +51,12 @@ pub use follow::follow;
 pub use following::{FollowEvent, FollowOptions, OnEvent};
 pub use frame::ENCRYPTED_FILE;
 pub use generation::{Generation, list};
+pub use leased::IsLeased;
 pub use manifest::{Contents, Header};
 pub use meter::{MIN_RATE, OnProgress, Progress, Stage};
 pub use reader::Backup;
 pub use record::{Record, Row};
 pub use replay::pairs_at;
-pub use restore::{RestoreOptions, restore};
+pub use restore::{RestoreOptions, compare, restore};
 pub use text::{FAILED_EXPORT, Notation, Records, TextOptions, json_member};
 pub use transfer::{ExportOptions, export, import};

@@ -22,6 +22,8 @@ pub struct Backup<'a> {
     child: Option<Box<dyn Folder>>,
     manifest: Manifest,
     segments: Vec<Segment>,
+    /// The end of the generation before a recent recovery.
+    before_recovery: Option<Timestamp>,
 }
 
 impl<'a> Backup<'a> {
@@ -42,10 +44,12 @@ impl<'a> Backup<'a> {
         let mut backup = match Manifest::read(root).await? {
             Some(manifest) => Self::of(root, manifest),
             None => {
-                let folder = child(root, &generation::choose(root, &generation::list(root).await?, at)?)?;
+                let generations = generation::list(root).await?;
+                let before_recovery = generation::before_recovery(&generations);
+                let folder = child(root, &generation::choose(root, &generations, at)?)?;
                 let no_backup = || BackupError::NoBackup(path(&*folder, manifest::FILE));
                 let manifest = Manifest::read(&*folder).await?.ok_or_else(no_backup)?;
-                Self { child: Some(folder), ..Self::of(root, manifest) }
+                Self { child: Some(folder), before_recovery, ..Self::of(root, manifest) }
             }
         };
         if backup.manifest.has_segments() {
@@ -56,7 +60,7 @@ impl<'a> Backup<'a> {
     }
 
     pub(crate) fn of(root: &'a dyn Folder, manifest: Manifest) -> Self {
-        Self { root, child: None, manifest, segments: Vec::new() }
+        Self { root, child: None, manifest, segments: Vec::new(), before_recovery: None }
     }
 
     /// Reads the chain up to the segment that has a timestamp, or to its end (K13).
@@ -88,6 +92,19 @@ impl<'a> Backup<'a> {
             (Some(_), None) => Err(BackupError::Usage("a raw backup has no points in time: give no time".to_owned())),
             (Some(at), Some(span)) if !span.contains(&at) => Err(BackupError::NotCovered { at, spans: vec![span] }),
             _ => Ok(()),
+        }
+    }
+
+    /// The timestamp that a restore takes: the wanted one, or else the newest one. `None` for a raw backup.
+    ///
+    /// # Errors
+    /// `NotCovered`; `AfterRecovery` if the newest one may not be meant.
+    pub fn restored_time(&self, wanted: Option<Timestamp>) -> Result<Option<Timestamp>> {
+        self.check_time(wanted)?;
+        let newest = self.span().map(|span| *span.end());
+        match self.before_recovery.zip(newest).filter(|_| wanted.is_none()) {
+            Some((before, newest)) => Err(BackupError::AfterRecovery { before, newest }),
+            None => Ok(wanted.or(newest)),
         }
     }
 

@@ -7,6 +7,9 @@ use types::{ClusterKind, ColumnFamily};
 use crate::chunk::Limits;
 use crate::manifest::families;
 
+/// The Unix times of the years 2001 to 2286.
+const SECONDS_OF_OUR_TIME: std::ops::Range<u64> = 1_000_000_000..10_000_000_000;
+
 /// A pair, and its column family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
@@ -65,6 +68,12 @@ impl Row {
     pub(crate) fn check(&self, kind: ClusterKind) -> std::result::Result<(), String> {
         if self.end_ms > 0 && (kind != ClusterKind::Raw || self.record.family != ColumnFamily::Default) {
             return Err("only raw keys of column family default expire: give --ignore-column expires_ms".to_owned());
+        }
+        if SECONDS_OF_OUR_TIME.contains(&self.end_ms) {
+            return Err(format!(
+                "expires_ms is {}, which lies in the year 1970: give milliseconds, not seconds",
+                self.end_ms
+            ));
         }
         self.record.check(kind)
     }

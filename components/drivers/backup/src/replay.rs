@@ -1,19 +1,22 @@
 //! Folds the changes of segments into sets with the last value of each key, and writes such sets (K15).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use futures::future::try_join_all;
+use types::range::copied;
 use types::{ColumnFamily, KeyRange, Timestamp, planted};
 
 use crate::chunk::{Chunk, ChunkWriter, Pairs};
 use crate::cluster::{ClusterAccess, retry};
 use crate::error::{BackupError, Result};
+use crate::folder::REQUESTS;
 use crate::loader::Loader;
 use crate::manifest::Contents;
 use crate::reader::Backup;
 use crate::segment::{self, Segment};
 
-/// A set ends with the chunk that reaches this size.
+/// The size at which a set is full.
 pub(crate) const SET_BYTES: usize = 64 << 20;
 /// The memory of a key in a set, beside its bytes.
 const KEY_OVERHEAD: usize = 128;
@@ -21,63 +24,102 @@ const KEY_OVERHEAD: usize = 128;
 const PAGE_KEYS: usize = 256;
 
 /// The last value of each changed key; `None` after a delete.
-pub(crate) struct ChangeSet(BTreeMap<Bytes, Option<Bytes>>);
+#[derive(Default)]
+pub(crate) struct ChangeSet {
+    values: BTreeMap<Bytes, Option<Bytes>>,
+    bytes: usize,
+}
 
 /// The changes of a range between the base and a timestamp.
 pub(crate) struct Replay<'a> {
     backup: &'a Backup<'a>,
     range: KeyRange,
     at: Option<Timestamp>,
-    chunks: std::vec::IntoIter<(&'a Segment, &'a Chunk)>,
+    chunks: VecDeque<(&'a Segment, &'a Chunk)>,
     set_bytes: usize,
 }
 
 impl<'a> Replay<'a> {
     /// Without a timestamp, up to the end of the backup.
     pub(crate) fn new(backup: &'a Backup<'a>, range: KeyRange, at: Option<Timestamp>, set_bytes: usize) -> Self {
-        Self { backup, range, at, chunks: backup.segment_chunks().collect::<Vec<_>>().into_iter(), set_bytes }
+        Self { backup, range, at, chunks: backup.segment_chunks().collect(), set_bytes }
     }
 
     pub(crate) fn has_more(&self) -> bool {
-        self.chunks.len() > 0
+        !self.chunks.is_empty()
     }
 
+    /// The next changes of the whole range. Later sets may change the same keys again.
     pub(crate) async fn next(&mut self) -> Result<ChangeSet> {
-        let mut set = BTreeMap::new();
-        let mut bytes = 0;
-        while bytes <= self.set_bytes {
-            let Some((segment, chunk)) = self.chunks.next() else { break };
-            for change in segment::changes(&self.backup.read_changes(segment, chunk).await?) {
-                let is_in_time = Some(change.commit) > self.backup.header().timestamp
-                    && self.at.is_none_or(|at| change.commit <= at);
-                planted!("restore-ignores-time", is_in_time = true);
-                if !is_in_time || !self.range.contains(&change.key) {
-                    continue;
-                }
-                let size =
-                    |value: &Option<Bytes>| KEY_OVERHEAD + change.key.len() + value.as_ref().map_or(0, Bytes::len);
-                bytes += size(&change.value);
-                // Copies, because a slice would keep its whole chunk in memory.
-                let value = change.value.as_deref().map(Bytes::copy_from_slice);
-                bytes -= set.insert(Bytes::copy_from_slice(&change.key), value).as_ref().map_or(0, size);
+        let mut set = ChangeSet::default();
+        while set.bytes <= self.set_bytes && self.has_more() {
+            self.read_into(&mut set).await?;
+        }
+        Ok(set)
+    }
+
+    /// The first part of the range whose changes fit one set, with *all* these changes.
+    pub(crate) async fn first_part(mut self) -> Result<(KeyRange, ChangeSet)> {
+        let mut set = ChangeSet::default();
+        while self.has_more() {
+            self.read_into(&mut set).await?;
+            while set.bytes > self.set_bytes && set.values.len() > 1 {
+                let (key, value) = set.values.pop_last().expect("the set has keys");
+                set.bytes -= weight(&key, value.as_ref());
+                self.range.end = key;
             }
         }
-        Ok(ChangeSet(set))
+        Ok((self.range, set))
     }
+
+    /// Reads the next chunk, or several small ones side by side.
+    async fn read_into(&mut self, set: &mut ChangeSet) -> Result<()> {
+        let is_small = |chunk: &Chunk| chunk.user_bytes() <= (self.set_bytes / 4 / REQUESTS) as u64;
+        let count = self.chunks.iter().take(REQUESTS).take_while(|(_, chunk)| is_small(chunk)).count().max(1);
+        let backup = self.backup;
+        let reads: Vec<_> =
+            self.chunks.drain(..count).map(|(segment, chunk)| backup.read_changes(segment, chunk)).collect();
+        for change in try_join_all(reads).await?.iter().flat_map(segment::changes) {
+            let is_in_time =
+                Some(change.commit) > backup.header().timestamp && self.at.is_none_or(|at| change.commit <= at);
+            planted!("restore-ignores-time", is_in_time = true);
+            if is_in_time && self.range.contains(&change.key) {
+                set.bytes += weight(&change.key, change.value.as_ref());
+                // Copies, because a slice would keep its whole chunk in memory.
+                let old = set.values.insert(copied(&change.key), change.value.map(copied));
+                set.bytes -= old.map_or(0, |old| weight(&change.key, old.as_ref()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn weight(key: &[u8], value: Option<&Bytes>) -> usize {
+    KEY_OVERHEAD + key.len() + value.map_or(0, Bytes::len)
 }
 
 /// All pairs that a restore writes, in memory. For the simulator, which has no second cluster.
 #[doc(hidden)]
 pub async fn pairs_at(backup: &Backup<'_>, at: Timestamp, set_bytes: usize) -> Result<BTreeMap<Bytes, Bytes>> {
-    let range = &backup.header().range;
-    let mut replay = Replay::new(backup, range.clone(), Some(at), set_bytes);
+    pairs_in(backup, &backup.header().range, Some(at), set_bytes).await
+}
+
+/// The same for a range.
+pub(crate) async fn pairs_in(
+    backup: &Backup<'_>,
+    range: &KeyRange,
+    at: Option<Timestamp>,
+    set_bytes: usize,
+) -> Result<BTreeMap<Bytes, Bytes>> {
+    let mut replay = Replay::new(backup, range.clone(), at, set_bytes);
     let first = replay.next().await?;
     let mut pairs = BTreeMap::new();
     for entry in backup.entries(range) {
-        pairs.extend(first.over(backup.read(entry).await?, &entry.range).iter());
+        let part = entry.range.intersect(range);
+        pairs.extend(first.over(backup.read(entry).await?.within(&part), &part).iter());
     }
     while replay.has_more() {
-        let ChangeSet(set) = replay.next().await?;
+        let set = replay.next().await?.values;
         pairs.retain(|key, _| !set.contains_key(key));
         pairs.extend(set.into_iter().filter_map(|(key, value)| Some((key, value?))));
     }
@@ -87,12 +129,13 @@ pub async fn pairs_at(backup: &Backup<'_>, at: Timestamp, set_bytes: usize) -> R
 impl ChangeSet {
     /// The pairs of a range after these changes.
     pub(crate) fn over(&self, pairs: Pairs, range: &KeyRange) -> Pairs {
-        let mut changes = self.0.range(range.start.clone()..).take_while(|(key, _)| range.is_below_end(key)).peekable();
+        let mut changes =
+            self.values.range(range.start.clone()..).take_while(|(key, _)| range.is_below_end(key)).peekable();
         if changes.peek().is_none() {
             return pairs;
         }
         let mut merged = ChunkWriter::default();
-        let mut kept = pairs.iter().filter(|(key, _)| !self.0.contains_key(key)).peekable();
+        let mut kept = pairs.iter().filter(|(key, _)| !self.values.contains_key(key)).peekable();
         for (key, value) in changes {
             std::iter::from_fn(|| kept.next_if(|pair| pair.0 < *key)).for_each(|(key, value)| merged.add(&key, &value));
             value.iter().for_each(|value| merged.add(key, value));
@@ -106,7 +149,7 @@ impl ChangeSet {
         let family = ColumnFamily::Default;
         let (old, _) = self.look(loader.cluster).await?;
         for is_delete in [true, false] {
-            let changes = self.0.iter().filter(|(_, value)| value.is_none() == is_delete);
+            let changes = self.values.iter().filter(|(_, value)| value.is_none() == is_delete);
             let pairs: Vec<_> = changes.map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())).collect();
             loader.write(family, &mut pairs.into_iter(), is_delete).await?;
         }
@@ -125,14 +168,14 @@ impl ChangeSet {
         let client = cluster.client()?;
         let mut contents = Contents::default();
         let mut different = None;
-        for keys in self.0.keys().cloned().collect::<Vec<_>>().chunks(PAGE_KEYS) {
+        for keys in self.values.keys().cloned().collect::<Vec<_>>().chunks(PAGE_KEYS) {
             let snapshot = client.snapshot(retry(|| client.timestamp()).await?);
             for (key, found) in keys.iter().zip(retry(|| snapshot.batch_get(keys.to_vec())).await?) {
                 if let Some(value) = &found {
                     contents.pairs += 1;
                     contents.bytes += (key.len() + value.len()) as u64;
                 }
-                if found != self.0[key] {
+                if found != self.values[key] {
                     different.get_or_insert_with(|| key.clone());
                 }
             }

@@ -10,8 +10,9 @@ use layer::in_parallel;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
-use crate::cluster::{ClusterAccess, EndingPair, behind_part, is_alive, with_ends};
+use crate::cluster::{ClusterAccess, EndingPair, behind_part, is_alive, retry, with_ends};
 use crate::error::{BackupError, Result};
+use crate::leased::{self, IsLeased};
 use crate::loader::{Loader, size};
 use crate::manifest::{Contents, Entry};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
@@ -39,6 +40,12 @@ pub struct RestoreOptions {
     pub progress: Option<OnProgress>,
     /// The timestamp whose state is restored; the newest one of the backup by default.
     pub at: Option<Timestamp>,
+    /// The prefix of the records of leases in the backup; by default that of this store's `Config::leases`. If the
+    /// range lacks these records, a key that had a lease returns only if the cluster still has that lease.
+    pub leases: Option<Bytes>,
+    /// The same for values that name their lease themselves.
+    #[doc(hidden)]
+    pub is_leased: Option<IsLeased>,
     /// The size at which a set of changes is full. For tests.
     #[doc(hidden)]
     pub set_bytes: Option<usize>,
@@ -48,8 +55,8 @@ pub struct RestoreOptions {
 /// the end.
 ///
 /// # Errors
-/// `WrongKind`, `NotCovered` and `HasData` change nothing. `Damaged` and `Key` change nothing either, unless the files
-/// change during the restore. After any other error, a restore with `replace` goes on.
+/// `WrongKind`, `NotCovered`, `AfterRecovery` and `HasData` change nothing. `Damaged` and `Key` change nothing either,
+/// unless the files change during the restore. After any other error, a restore with `replace` goes on.
 pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
     let header = backup.header();
     let progress = options.progress.as_ref();
@@ -64,9 +71,10 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     };
     let entries = backup.entries(&range);
     let pace = Pace::new(&*cluster.regions, options.rate)?;
-    backup.check_time(options.at)?;
+    let at = backup.restored_time(options.at)?;
     // Before the first split, which would make an open cluster raw: a transactional read makes it transactional (T21).
-    if let Some((family, key)) = first_key(cluster, header.families(), &range).await?.filter(|_| !options.replace) {
+    let first_key = first_key(cluster, header.families(), &range).await?;
+    if let Some((family, key)) = first_key.clone().filter(|_| !options.replace) {
         return Err(BackupError::HasData { family, key });
     }
     if entries.iter().any(|entry| entry.ends.is_some()) {
@@ -74,18 +82,51 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     }
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
     backup.check(&entries, progress).await?;
-    let mut replay = Replay::new(backup, range.clone(), options.at, options.set_bytes.unwrap_or(SET_BYTES));
-    let changes = replay.next().await?;
-    let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, user_bytes(&entries), progress) };
-    let (fenced, now_ms) = Default::default();
-    let mut restore = Restore { backup, changes, range, replace: options.replace, loader, fenced, now_ms };
-    restore.write(&entries).await?;
-    let mut contents = restore.compare(&entries, progress).await?;
+    let leases = options.leases.as_ref().or(cluster.transactions.as_ref().and_then(txn::Client::lease_prefix));
+    let is_leased = match leases {
+        Some(prefix) => leased::by_records(backup, prefix, &range, at).await?,
+        None => options.is_leased.clone(),
+    };
+    let mut restore = Restore { replace: options.replace, is_leased, leases, ..Restore::new(cluster, backup, pace) };
+    let set_bytes = options.set_bytes.unwrap_or(SET_BYTES);
+    if first_key.is_some() || restore.is_leased.is_some() {
+        return restore.by_parts(range, at, set_bytes, progress).await;
+    }
+    // No client needs an empty range, so it may pass through earlier states. That reads the segments only once (K15).
+    let mut replay = Replay::new(backup, range.clone(), at, set_bytes);
+    let mut contents = restore.part(range, replay.next().await?, progress).await?;
     restore.loader.meter = Meter::begin(Stage::Writing, 0, progress.filter(|_| replay.has_more()));
     while replay.has_more() {
         contents = replay.next().await?.write(&restore.loader, contents).await?;
     }
     Ok(contents)
+}
+
+/// Compares the pairs that a restore would give with those that the backup's own cluster had at that timestamp, which
+/// is the newest one by default. Writes nothing, and returns the amount of the pairs.
+///
+/// # Errors
+/// `Mismatch` names a key that differs. `Usage` if the cluster is raw, or no longer has that time.
+pub async fn compare(
+    cluster: &ClusterAccess,
+    backup: &Backup<'_>,
+    at: Option<Timestamp>,
+    progress: Option<&OnProgress>,
+) -> Result<Contents> {
+    let client = cluster.client()?;
+    backup.check_time(at)?;
+    let wrong_kind = BackupError::WrongKind { backup: backup.header().kind, cluster: cluster.kind() };
+    let at = at.or(backup.span().map(|span| *span.end())).ok_or(wrong_kind)?;
+    let oldest = retry(|| client.safe_points()).await?.txn.max(retry(|| client.birth()).await?);
+    if !(oldest..=retry(|| client.timestamp()).await?).contains(&at) {
+        return Err(BackupError::Usage(format!(
+            "this cluster does not have the timestamp {at}: its history begins at {oldest}; compare the newest time \
+             of a log backup, or a full backup right after it is made"
+        )));
+    }
+    let mut comparison =
+        Restore { compared_at: Some(at), ..Restore::new(cluster, backup, Pace::new(&*cluster.regions, None)?) };
+    comparison.by_parts(backup.header().range.clone(), Some(at), SET_BYTES, progress).await
 }
 
 /// A key that the cluster has in a range.
@@ -125,10 +166,15 @@ fn borders<'a>(entries: &[&'a Entry]) -> Vec<Option<&'a Bytes>> {
 
 struct Restore<'a> {
     backup: &'a Backup<'a>,
-    /// The first changes behind the base.
-    changes: ChangeSet,
+    /// The part that is at work, and its changes behind the base.
     range: KeyRange,
+    changes: ChangeSet,
     replace: bool,
+    is_leased: Option<IsLeased>,
+    /// The prefix of the records of leases.
+    leases: Option<&'a Bytes>,
+    /// With it, nothing is written, and the cluster is read at this timestamp.
+    compared_at: Option<Timestamp>,
     loader: Loader<'a>,
     /// The ranges of the regions that take no write of an earlier run, by their starts.
     fenced: Mutex<BTreeMap<Bytes, KeyRange>>,
@@ -144,6 +190,7 @@ struct Sides {
     wanted_ends: Pairs,
     /// Keys that end by this time are on neither side.
     now_ms: u64,
+    is_leased: Option<IsLeased>,
 }
 
 /// Reads the range of an entry in the cluster, page by page.
@@ -154,7 +201,58 @@ struct EntryScan {
     wanted_ends: Pairs,
 }
 
-impl Restore<'_> {
+impl<'a> Restore<'a> {
+    fn new(cluster: &'a ClusterAccess, backup: &'a Backup<'a>, pace: Pace<'a>) -> Self {
+        let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, 0, None) };
+        let (range, changes, fenced, now_ms) = Default::default();
+        Self {
+            backup,
+            range,
+            changes,
+            replace: false,
+            is_leased: None,
+            leases: None,
+            compared_at: None,
+            loader,
+            fenced,
+            now_ms,
+        }
+    }
+
+    /// Takes each key straight to its last value. Each part reads all segments (K15).
+    async fn by_parts(
+        &mut self,
+        range: KeyRange,
+        at: Option<Timestamp>,
+        set_bytes: usize,
+        progress: Option<&OnProgress>,
+    ) -> Result<Contents> {
+        let mut all = Contents::default();
+        let mut rest = Some(range);
+        while let Some(range) = rest {
+            let (part, changes) = Replay::new(self.backup, range.clone(), at, set_bytes).first_part().await?;
+            rest = behind_part(&range, &part);
+            let contents = self.part(part, changes, progress).await?;
+            all = Contents { pairs: all.pairs + contents.pairs, bytes: all.bytes + contents.bytes };
+        }
+        Ok(all)
+    }
+
+    /// Writes the base of a range with some changes over it, and compares the result.
+    async fn part(&mut self, range: KeyRange, changes: ChangeSet, progress: Option<&OnProgress>) -> Result<Contents> {
+        let entries = self.backup.entries(&range);
+        self.range = range;
+        self.changes = changes;
+        if self.compared_at.is_none() {
+            self.loader.meter = Meter::begin(Stage::Writing, user_bytes(&entries), progress);
+            self.write(&entries).await?;
+        }
+        let contents = self.compare(&entries, progress).await;
+        // Before the next set takes its memory.
+        self.changes = ChangeSet::default();
+        contents
+    }
+
     async fn write(&self, entries: &[&Entry]) -> Result<()> {
         let writes = entries.iter().zip(borders(entries)).map(|(entry, border)| self.write_entry(entry, border));
         in_parallel(WORKERS, writes).try_collect().await
@@ -168,9 +266,10 @@ impl Restore<'_> {
         let groups = cluster.regions.groups();
         let border = border.map(|border| groups.parted_by(border).map_or_else(|| border.clone(), |group| group.end));
         let mut border = border.filter(|border| self.range.contains(border) && lengths.contains(&border.len()));
-        while let Some(sides) = scan.next(cluster, &self.now_ms).await? {
+        while let Some(sides) = scan.next(self).await? {
             let border = border.take().filter(|_| sides.found.is_empty());
-            if sides.first_difference(0).is_none() {
+            let leased = Vec::from_iter(sides.wanted.iter().filter(|pair| sides.lacks_leased(pair)));
+            if sides.first_difference(0).is_none() && leased.is_empty() {
                 continue;
             }
             // Before the new region is made: both parts of a fenced region need no further split.
@@ -182,6 +281,9 @@ impl Restore<'_> {
                 self.loader.write(entry.family, &mut sides.extra().map(|key| (key, Bytes::new())), true).await?;
             }
             self.loader.write_ending(entry.family, &mut sides.missing(), false).await?;
+            if let Some((client, prefix)) = cluster.transactions.as_ref().zip(self.leases) {
+                leased::put_living(client, prefix, &leased).await?;
+            }
         }
         self.loader.meter.add(0, entry.user_bytes());
         Ok(())
@@ -223,9 +325,12 @@ impl Restore<'_> {
     async fn compare_entry(&self, entry: &Entry, meter: &Meter) -> Result<Contents> {
         let mut scan = self.scan(entry).await?;
         let mut contents = Contents::default();
-        while let Some(sides) = scan.next(self.loader.cluster, &self.now_ms).await? {
+        while let Some(sides) = scan.next(self).await? {
             if let Some(key) = sides.first_difference(EXPIRES_SOON_MS) {
-                return Err(BackupError::Differs { family: entry.family, key });
+                return Err(match self.compared_at {
+                    Some(at) => BackupError::Mismatch { key, at },
+                    None => BackupError::Differs { family: entry.family, key },
+                });
             }
             let bytes = sides.found.iter().map(|(pair, _)| size(pair)).sum::<usize>() as u64;
             meter.add(bytes, 0);
@@ -245,22 +350,31 @@ impl Restore<'_> {
 }
 
 impl EntryScan {
-    async fn next(&mut self, cluster: &ClusterAccess, latest_ms: &AtomicU64) -> Result<Option<Sides>> {
+    async fn next(&mut self, restore: &Restore<'_>) -> Result<Option<Sides>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
-        let page = cluster.scan(self.family, &range, cluster.timestamp().await?).await?;
+        let cluster = restore.loader.cluster;
+        let at = if restore.compared_at.is_some() { restore.compared_at } else { cluster.timestamp().await? };
+        let page = cluster.scan(self.family, &range, at).await?;
         if let Some(rest) = &page.rest {
             range.end = rest.start.clone();
         }
         self.rest = page.rest;
-        let now_ms = latest_ms.fetch_max(page.now_ms, Ordering::Relaxed).max(page.now_ms);
+        let now_ms = restore.now_ms.fetch_max(page.now_ms, Ordering::Relaxed).max(page.now_ms);
         let found = with_ends(page.pairs, &page.ends_ms).filter(|(_, end)| is_alive(*end, now_ms)).collect();
         let wanted = self.wanted.take_below_end(&range);
-        Ok(Some(Sides { wanted, wanted_ends: self.wanted_ends.take_below_end(&range), range, found, now_ms }))
+        Ok(Some(Sides {
+            wanted,
+            wanted_ends: self.wanted_ends.take_below_end(&range),
+            range,
+            found,
+            now_ms,
+            is_leased: restore.is_leased.clone(),
+        }))
     }
 }
 
 impl Sides {
-    /// The pairs of the backup that have not expired.
+    /// The pairs of the backup that have not expired. A leased pair counts only while the cluster has it (K19).
     fn wanted(&self) -> impl Iterator<Item = EndingPair> + Send {
         let mut ends = self.wanted_ends.iter().peekable();
         let with_end = move |(key, value): (Bytes, Bytes)| {
@@ -268,7 +382,13 @@ impl Sides {
             let end_ms = ends.next_if(|end| end.0 == key).map_or(0, |(_, mut end)| end.get_u64());
             ((key, value), end_ms)
         };
-        self.wanted.iter().map(with_end).filter(|(_, end_ms)| is_alive(*end_ms, self.now_ms))
+        self.wanted.iter().map(with_end).filter(|pair| is_alive(pair.1, self.now_ms) && !self.lacks_leased(&pair.0))
+    }
+
+    /// Whether a pair of the backup had a lease, and the cluster lacks that pair.
+    fn lacks_leased(&self, pair: &(Bytes, Bytes)) -> bool {
+        self.is_leased.as_ref().is_some_and(|is_leased| is_leased(&pair.0, &pair.1))
+            && self.found.binary_search_by(|(found, _)| found.cmp(pair)).is_err()
     }
 
     /// The keys that only the cluster has.

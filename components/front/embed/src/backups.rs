@@ -86,6 +86,16 @@ impl Store {
         )
     }
 
+    /// Compares what a restore would give with the pairs that this cluster had at that timestamp, which is the backup's
+    /// newest one by default. Writes nothing.
+    ///
+    /// # Errors
+    /// See [`BackupError`]: `Mismatch` names a key that differs, and `Usage` says that the cluster lacks that time.
+    pub fn compare_backup<'a>(&self, folder: &'a dyn Folder, at: Option<Timestamp>) -> BackupOperation<'a, Contents> {
+        let cluster = self.whole_cluster();
+        operation(async move { backup::compare(&cluster?, &Backup::open_at(folder, at).await?, at, None).await })
+    }
+
     /// Writes many pairs, which may come in any order. The last value of a key wins. The whole is not atomic.
     ///
     /// # Errors

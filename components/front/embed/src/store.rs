@@ -334,7 +334,8 @@ impl Store {
     /// the next start has nothing to replay. An [attached](Self::attach) store only leaves the network: its driver
     /// stops it.
     ///
-    /// The operations of all clones fail afterwards. The data directory is free when the last clone is dropped.
+    /// The operations of all clones fail afterwards. The data directory and the port are free when the last clone is
+    /// dropped.
     ///
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
