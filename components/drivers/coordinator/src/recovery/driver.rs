@@ -104,7 +104,13 @@ impl Driver {
         let survey = Survey::take(&mut self.stores, &self.given_up).await?;
         // A member that has just joined knows no other member. Its recovery would be a second, empty cluster.
         if self.stores.directory().is_none() && survey.descriptors().next().is_none() {
-            return Err(RecoverError::Usage("this member has no region yet: recover at an older member".to_owned()));
+            let advice = if survey.recovery_fences.newest() == 0 {
+                "this member has no region yet: recover at an older member"
+            } else {
+                "an earlier recovery has removed the last replicas of this member: recover at a member with data, or restore \
+                 a backup into a new cluster"
+            };
+            return Err(RecoverError::Usage(advice.to_owned()));
         }
         self.stores.is_surveyed = true;
         self.given_up = survey.lost.clone();

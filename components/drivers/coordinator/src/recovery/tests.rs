@@ -272,6 +272,15 @@ fn after_an_interruption_a_static_member_asks_all_stores_that_it_has_met() {
     assert!(matches!(error, RecoverError::Survivor { store: StoreId(3), .. }), "{error}");
 }
 
+/// U9: store 3 had the only voter of each successor.
+#[test]
+fn a_member_that_a_recovery_has_emptied_names_a_restore() {
+    let recovery_fences = vec![RecoveryFence { version: 1, keys: vec![KeyRange::all().into()] }];
+    let emptied = Report { replicas: Vec::new(), recovery_fences, ..report(1, &[2]) };
+    let error = refusal_of(vec![answer(emptied)], &[2, 3], false);
+    assert!(matches!(&error, RecoverError::Usage(cause) if cause.contains("restore a backup")), "{error}");
+}
+
 #[test]
 fn one_clock_that_is_ahead_does_not_count() {
     for (clocks, time) in [(&[5][..], 5), (&[900, 5], 5), (&[4, 900, 5], 5)] {

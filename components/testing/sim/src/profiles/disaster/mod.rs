@@ -128,9 +128,14 @@ impl Disaster {
             let survivors = survivors(world);
             let is_due = survivors.len() > 1 && self.dice.one_in(FAILS_ONE_IN);
             if is_due && self.strikes_again {
-                self.strikes_again = false;
                 let at = *self.dice.pick(&survivors);
-                self.give_up(world, at);
+                // Embedded members without any region refuse a recovery (U9).
+                if world.static_cluster.is_none()
+                    || survivors.iter().any(|other| *other != at && keeps_region(world, *other))
+                {
+                    self.strikes_again = false;
+                    self.give_up(world, at);
+                }
             }
         }
         self.attend_recovery(world)
@@ -152,6 +157,12 @@ pub(crate) fn begin_recovery(world: &mut World) {
 
 pub(crate) fn survivors(world: &World) -> Vec<usize> {
     (0..world.shape.machines).filter(|at| world.nodes[*at].is_expected()).collect()
+}
+
+/// Whether a store has a region that the recovery is not about to remove.
+fn keeps_region(world: &World, at: usize) -> bool {
+    let store = world.nodes[at].running().map(|running| running.stepper.handle());
+    store.is_some_and(|store| store.regions().len() > store.cordoned())
 }
 
 /// Whether a lost store has finished its join. Any other one would come back as a new store.
