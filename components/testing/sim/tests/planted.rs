@@ -73,6 +73,7 @@ const UNNAMED: &[&str] = &[
     "scans",
     "scene",
     "seeds",
+    "service",
     "settling",
     "sleep",
     "swings",

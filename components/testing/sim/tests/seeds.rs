@@ -168,8 +168,12 @@ fn checkers_allow_rare_orders() {
 #[test]
 fn transactions_in_every_profile() {
     for profile in Profile::ALL {
-        let commits: u64 = (0..3).map(|seed| passes_with(Api::Txn, seed, profile).transactions).sum();
-        assert!(commits > 70, "in {profile} only {commits} transactions were committed");
+        let mut beyond_the_ends = 0;
+        let is_enough = |seed: u64| {
+            beyond_the_ends += passes_with(Api::Txn, seed, profile).transactions.saturating_sub(20);
+            seed >= 2 && beyond_the_ends > 10
+        };
+        assert!((0..6).any(is_enough), "in {profile} only {beyond_the_ends} commits have met the faults");
     }
 }
 

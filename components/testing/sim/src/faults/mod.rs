@@ -184,6 +184,11 @@ pub(crate) enum Fault {
         by: Duration,
         lasts: Duration,
     },
+    /// Each raft poller hangs in a round, so the store's peers learn nothing. Its other threads go on.
+    HangPollers {
+        node: usize,
+        lasts: Duration,
+    },
     DiskError {
         node: usize,
         point: FaultPoint,
@@ -468,6 +473,10 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
                 });
             }
         }
+        Fault::HangPollers { node, lasts } => {
+            let pollers = world.nodes[node].running_mut().into_iter().flat_map(|running| &mut running.raft);
+            pollers.for_each(|turn| turn.free_at = world.now + lasts);
+        }
         Fault::DiskError { node, point, nth, full } => {
             let node = &world.nodes[node];
             node.cell.expect_faults();
@@ -657,7 +666,8 @@ pub(crate) fn plan_slow_disk(world: &mut World) {
     plan_fault(world, after, Fault::SlowSyncs { node, by, lasts });
 }
 
-fn inflict(world: &mut World, fault: Fault) -> Result<(), Wrong> {
+/// Begins a fault, and notes it in the trace.
+pub(crate) fn inflict(world: &mut World, fault: Fault) -> Result<(), Wrong> {
     world.recorder.tell(0, "fault", format!("{fault:?}"));
     carry_out(world, fault)
 }

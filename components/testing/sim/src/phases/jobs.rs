@@ -38,6 +38,11 @@ pub(super) fn serve_transactions(simulation: &mut Simulation) -> Result<(), Wron
     settle::settle(simulation)
 }
 
+/// Each workload commits, and each watcher reaches the present.
+pub(super) fn commit_each_workload(simulation: &mut Simulation) -> Result<(), Wrong> {
+    if transactions::is_transactional(&simulation.world) { require(simulation, Job::WRITERS) } else { Ok(()) }
+}
+
 /// Reads all keys once more, so a lost write is missed.
 pub(super) fn read_transactions_back(simulation: &mut Simulation) -> Result<(), Wrong> {
     if transactions::is_transactional(&simulation.world) { require(simulation, [Job::ReadBack]) } else { Ok(()) }

@@ -8,6 +8,7 @@ mod expiry;
 pub(crate) mod founding;
 mod jobs;
 mod key_leases;
+mod lasting;
 pub(crate) mod probe;
 pub(crate) mod rebalance;
 mod reports;
@@ -71,6 +72,7 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
     rest_clients(simulation)?;
     start_again(simulation)?;
     settle::settle(simulation)?;
+    lasting::demand_service(simulation, settings)?;
     if keys_expire {
         expiry::await_expiry(simulation)?;
     }

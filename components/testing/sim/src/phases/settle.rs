@@ -39,7 +39,7 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
     let mut nudge_at = simulation.world.now + NUDGE_INTERVAL;
     loop {
         simulation.directives.repair(&simulation.world);
-        let open = what_is_open(simulation)?;
+        let open = what_is_open(simulation)?.or_else(|| clock_ahead(&simulation.world));
         let Some(open) = open else { return Ok(()) };
         if simulation.world.now > deadline {
             return Err(format!("settling: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
@@ -51,6 +51,12 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
         }
         simulation.pass(LOOK_INTERVAL)?;
     }
+}
+
+/// The later phases have bounds of time, which a process cannot keep while its timers stand still.
+fn clock_ahead(world: &World) -> Option<String> {
+    let node = world.nodes.iter().find(|node| node.running().is_some() && node.cell.clock.lead() > LOOK_INTERVAL)?;
+    Some(format!("the clock of store {} is ahead", node.store))
 }
 
 /// People let the coordinator repair the regions.
@@ -286,5 +292,16 @@ mod tests {
         for wrong in [&[("", "k")][..], &[("a", "")], &[("", "k"), ("l", "")], &[("", "l"), ("k", "")], &[]] {
             assert!(gap(wrong).is_some(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_cluster_has_not_settled_while_a_clock_is_ahead() -> Result<(), Wrong> {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = calm::settled(calm::shape(1), WayIn::Init);
+        let began = simulation.world.now;
+        simulation.world.nodes[0].cell.clock.pass(Duration::from_secs(8));
+        settle(&mut simulation)?;
+        assert!(simulation.world.now.since(began) > Duration::from_secs(7));
+        Ok(())
     }
 }

@@ -38,6 +38,10 @@ const LONG_WRITE: Duration = Duration::from_millis(10);
 /// Election timeouts in which all regions must have replaced the leaders of a lost store. Enough for one split vote.
 const TAKE_OVER_TIMEOUTS: u32 = 8;
 
+/// Soon after late answers, a leader may wait seven timeouts longer, and a candidate seven of up to twice the
+/// length (P10).
+const PATIENT_TIMEOUTS: u32 = 21;
+
 /// Runs on a settled cluster without clients, and leaves the cluster settled.
 pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Result<(), Wrong> {
     // Without leases each read of a resolve-locks pass needs a quorum, and so wakes its region.
@@ -67,7 +71,8 @@ pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Resu
     }
 
     if simulation.world.shape.replicas >= 3 && settle::what_is_open(simulation)?.is_none() {
-        lose_a_store(simulation)?;
+        // After a long sleep no peer remembers late answers.
+        lose_a_store(simulation, if profile == Profile::Idle { 0 } else { PATIENT_TIMEOUTS })?;
         simulation.heal();
         phases::start_again(simulation)?;
     }
@@ -151,12 +156,12 @@ fn stay_still(simulation: &mut Simulation, lasts: Duration) -> Result<(), Wrong>
 }
 
 /// The leader's store of some region dies, hangs in its log, or hears no other store.
-fn lose_a_store(simulation: &mut Simulation) -> Result<(), Wrong> {
+fn lose_a_store(simulation: &mut Simulation, extra_timeouts: u32) -> Result<(), Wrong> {
     let regions = simulation.world.led_regions();
     let region = simulation.world.dice.pick(&regions).id;
     let leads = |at: &usize| simulation.world.nodes[*at].running().is_some_and(|running| running.leads(region));
     let Some(node) = (0..simulation.world.shape.machines).find(leads) else { return Ok(()) };
-    let bound = simulation.world.shape.election_timeout() * TAKE_OVER_TIMEOUTS
+    let bound = simulation.world.shape.election_timeout() * (TAKE_OVER_TIMEOUTS + extra_timeouts)
         + Duration::from_millis(5) * regions.len() as u32;
     let fault = *simulation.world.dice.pick(&[
         Fault::Kill { node, machine: true },

@@ -290,7 +290,18 @@ bugs! {
         "A store that begins to lead a range tells its watches only of later writes.",
         &[("notices", "misses the last write")];
 
+    // Mild faults that last.
+    an_election_that_ignores_disks: "election-ignores-disks", "P10", Calm about Lasting,
+        "A candidate gives up before slow disks have written the votes.",
+        &[("service", "SlowSyncs")];
+    a_cut_off_store_that_leads: "cut-off-store-leads", "B11", Calm about Lasting with Txn by Init,
+        "A store that cannot reach the coordinator keeps its leaders, and acknowledges no commit.",
+        &[("service", "Cut")];
+
     // Watches.
+    a_cover_by_the_wrong_clock: "cover-by-wrong-clock", "W6", Calm about Lasting with Txn using Watches,
+        "A store compares its leases with another clock, and answers polls for regions that it has lost.",
+        &[("feed", ""), ("resolved", "")];
     a_lock_that_holds_nothing: "lock-holds-nothing", "W4", Calm in a_watch_meets_a_secondary,
         "A range is resolved above the secondary lock of a committed transaction.",
         &[("feed", "skips a version")];

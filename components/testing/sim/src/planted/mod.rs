@@ -108,7 +108,8 @@ impl Hunt {
     fn settings(&self, seed: u64, planted: Option<&'static str>) -> Settings {
         let Self { topic, api, feature, coordinator, scene, .. } = *self;
         Settings {
-            steps: STEPS,
+            // A lasting fault comes after the disturbance.
+            steps: if topic == Some(Topic::Lasting) { STEPS / 60 } else { STEPS },
             regions: REGIONS,
             planted,
             topic,

@@ -30,11 +30,13 @@ pub enum Topic {
     Replicas,
     /// In the profile `static`: the cluster grows to 30 members and shrinks again, while the faults go on.
     Growth,
+    /// After the faults, one mild fault lasts, and the clients must be served meanwhile.
+    Lasting,
 }
 
 impl Topic {
     /// Every topic.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::SplitBehindSnapshot,
         Self::RemoveFallen,
         Self::LeaveBehind,
@@ -47,6 +49,7 @@ impl Topic {
         Self::SlowDisk,
         Self::Replicas,
         Self::Growth,
+        Self::Lasting,
     ];
 
     /// The name, as it is written on the command line.
@@ -64,13 +67,14 @@ impl Topic {
             Self::SlowDisk => "slow-disk",
             Self::Replicas => "replicas",
             Self::Growth => "growth",
+            Self::Lasting => "lasting",
         }
     }
 
     /// The number of the move that brings it.
     pub(crate) fn number(self) -> Option<usize> {
         match self {
-            Self::SmallDisks | Self::Burial | Self::SlowDisk | Self::Replicas | Self::Growth => None,
+            Self::SmallDisks | Self::Burial | Self::SlowDisk | Self::Replicas | Self::Growth | Self::Lasting => None,
             Self::LongAbsence => Some(Self::LeaveBehind as usize),
             others => Some(others as usize),
         }

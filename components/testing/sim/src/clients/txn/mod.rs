@@ -132,6 +132,12 @@ impl Clients {
         }
     }
 
+    /// The same for one watch of each workload.
+    pub(crate) fn start_narrow_watches(&mut self, world: &World) {
+        transactions::with_state(world, |state| state.watchers.is_quiet = true);
+        self.transactional.iter_mut().for_each(|clients| clients.start_immune(watcher::watch_each_workload));
+    }
+
     /// Starts the clients of the kind that has won the race.
     fn follow_race(&mut self, world: &mut World) -> Result<(), Wrong> {
         let Some(transactions) = &mut world.transactions else { return Ok(()) };

@@ -54,11 +54,20 @@ pub(super) fn program() -> Program {
 
 /// Follows all keys with the options of production, for as long as `WatcherState::is_quiet` says.
 pub(super) async fn watch_quietly(user: Arc<User>) {
+    follow_quietly(&user, KeyRange::all()).await;
+}
+
+/// The same, with one watch for the keys of each workload. Often one store leads them all, and no other one is polled.
+pub(super) async fn watch_each_workload(user: Arc<User>) {
+    futures::future::join_all(Job::WRITERS.map(|job| follow_quietly(&user, span(job)))).await;
+}
+
+async fn follow_quietly(user: &User, range: KeyRange) {
     let shared = &user.port.shared;
     let goes_on = || shared.state.lock().watchers.is_quiet;
     while goes_on() {
         let opened =
-            ObservedWatch::open(&user.client, &shared.recorder, KeyRange::all(), WatchStart::Now, Default::default());
+            ObservedWatch::open(&user.client, &shared.recorder, range.clone(), WatchStart::Now, Default::default());
         let Ok(mut watch) = opened.await else { continue };
         let mut last = None;
         while goes_on() {
