@@ -26,7 +26,7 @@ BUILT :=
 RELEASE :=
 CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
-LAST_RELEASE := 8a7b3ace
+LAST_RELEASE := 35304b86
 
 .PHONY: help run dashboards build test test-all s3 clients page picture chaos balance kubernetes patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
 

@@ -41,7 +41,12 @@ final class Main {
           break;
         case "transactions":
         case "disturbed":
-          try (TiSession session = connect(TiConfiguration.createDefault(arguments[0]), arguments)) {
+          TiConfiguration transactional = TiConfiguration.createDefault(arguments[0]);
+          if (arguments[1].equals("transactions")) {
+            // After a timeout the client's resolver can stay at the wrong store. The default is 200 ms.
+            transactional.setTimeout(10_000);
+          }
+          try (TiSession session = connect(transactional, arguments)) {
             Transactions.check(session, arguments[1].endsWith("disturbed"));
           }
           break;

@@ -4,15 +4,15 @@
 //! The disks are small file systems in memory. They are mounted in a namespace of the test's own, so that the kernel
 //! removes them with its processes. That needs root; without it the test says so and skips.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use client::ClientError;
 use types::KeyRange;
 
+use crate::support::disks::{enter_namespace, mount_small};
 use crate::support::noise::noise;
 use crate::support::process::{Process, start_spawner};
 use crate::support::wait::until;
@@ -23,21 +23,6 @@ const VALUE_BYTES: usize = 64 << 10;
 
 /// A disk is also full while its compactions are behind. They have caught up when the refusal has lasted for so long.
 const LASTING_REFUSAL: Duration = Duration::from_secs(3);
-
-/// Lets the calling thread, and what it starts from now on, mount what no other process sees.
-fn enter_namespace() -> io::Result<()> {
-    // SAFETY: a plain system call that concerns the calling thread alone.
-    if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    mount(&["--make-rprivate", "/"])
-}
-
-fn mount(arguments: &[&str]) -> io::Result<()> {
-    let output = Command::new("mount").args(arguments).output()?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    if output.status.success() { Ok(()) } else { Err(io::Error::other(said)) }
-}
 
 /// Fills a disk up to its last byte, as other programs do.
 fn fill_up(disk: &Path) {
@@ -62,10 +47,7 @@ async fn says_full(store: &Process) -> Result<bool, String> {
 
 async fn fill_and_make_room(stores: usize, root: &Path) {
     let disks: Vec<PathBuf> = (0..stores).map(|number| root.join(format!("{stores}-{number}"))).collect();
-    for disk in &disks {
-        fs::create_dir(disk).unwrap();
-        mount(&["-t", "tmpfs", "-o", &format!("size={DISK_BYTES}"), "tmpfs", &disk.to_string_lossy()]).unwrap();
-    }
+    disks.iter().for_each(|disk| mount_small(disk, DISK_BYTES));
     let shape = ClusterShape { stores, split_keys: Vec::new(), ..ClusterShape::default() };
     let place = |mut process: Process, store: Option<usize>| {
         if let Some(store) = store {

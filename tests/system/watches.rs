@@ -5,11 +5,17 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use bytes::Bytes;
+use futures::StreamExt;
+use proto::kvrpcpb::{Mutation, PrewriteRequest, ResolveLockRequest};
 use serde_json::{Value, json};
+use types::RegionDescriptor;
 
+use crate::etcd::Fronts;
+use crate::etcd::calls::with_prefix;
 use crate::support::process::this_version;
 use crate::support::program::Program;
-use crate::support::wait::until;
+use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape, run};
 
 fn shape() -> ClusterShape {
@@ -165,5 +171,36 @@ fn a_raw_cluster_gives_notices_over_the_loss_of_each_server() {
         let first = said.lines().find(|line| line.starts_with('{'));
         assert_eq!(first, Some(r#"{"rescan":true,"from":"jobs/","to":"jobs0"}"#));
         assert!(status.success() && !said.contains("other/"), "{status}: {said}");
+    });
+}
+
+/// A faulty client commits below a mark. The watcher has missed that event, and must learn of it (W8, E6).
+#[test]
+fn a_late_version_cancels_the_watchers_of_the_etcd_port() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let (port, client) = (fronts.at(0), client::layer::transactions(fronts.cluster.pd().await));
+        let mut events = port.stream("watch", &[json!({ "create_request": with_prefix("/") })]).await;
+        events.next().await.unwrap();
+        let start_version = client.timestamp().await.unwrap().get();
+        for _ in 0..5 {
+            port.put("/seen", "value").await;
+            events.next().await.unwrap();
+        }
+        let key = Bytes::from("etcd/k//late");
+        let mutations = vec![Mutation { key: key.clone(), value: "value".into(), ..Default::default() }];
+        let lock = PrewriteRequest {
+            mutations,
+            primary_lock: key.clone(),
+            start_version,
+            lock_ttl: 60_000,
+            ..Default::default()
+        };
+        let commit = ResolveLockRequest { start_version, commit_version: start_version + 1, ..Default::default() };
+        let target = || layer::Target::at(mvcc::key::encode(&key), client.host().now() + TIMEOUT);
+        client.host().call(target(), &|_: &RegionDescriptor| Some(lock.clone().into())).await.unwrap();
+        client.host().call(target(), &|_: &RegionDescriptor| Some(commit.clone().into())).await.unwrap();
+        let answer = events.next().await.unwrap();
+        assert!(answer["canceled"] == true && !answer["compact_revision"].is_null(), "{answer}");
     });
 }

@@ -39,9 +39,10 @@ const (
 func main() {
 	endpoints := flag.String("endpoints", "", "the etcd ports, with commas between them")
 	seed := flag.Int64("seed", 1, "decides the requests")
+	isShort := flag.Bool("short-history", false, "reads the log during the load, because old revisions go")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
-	err := run(ctx, strings.Split(*endpoints, ","), rand.New(rand.NewSource(*seed)))
+	err := run(ctx, strings.Split(*endpoints, ","), rand.New(rand.NewSource(*seed)), *isShort)
 	cancel()
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "FAILED: %v\n", err)
@@ -76,7 +77,7 @@ func (c clients) any(rng *rand.Rand) *clientv3.Client { return c[rng.Intn(len(c)
 // worker makes one attempt, and tells whether it has succeeded.
 type worker func(ctx context.Context, rng *rand.Rand) bool
 
-func run(ctx context.Context, endpoints []string, rng *rand.Rand) error {
+func run(ctx context.Context, endpoints []string, rng *rand.Rand, isShort bool) error {
 	servers, err := connect(endpoints)
 	if err != nil {
 		return err
@@ -88,7 +89,7 @@ func run(ctx context.Context, endpoints []string, rng *rand.Rand) error {
 		return fmt.Errorf("the first read: %w", err)
 	}
 	fork := func() *rand.Rand { return rand.New(rand.NewSource(rng.Int63())) }
-	watches := newWatches(start.Header.Revision)
+	watches, logRng := newWatches(start.Header.Revision), fork()
 	watching, ctx := errgroup.WithContext(ctx)
 	for _, watch := range watches {
 		watch, rng := watch, fork()
@@ -109,14 +110,19 @@ func run(ctx context.Context, endpoints []string, rng *rand.Rand) error {
 		}
 		return history.end(ctx, servers.balanced())
 	})
-	log := &watch{name: "the log", from: "\x00", to: "\xff", position: start.Header.Revision}
+	log := &watch{name: "the log", from: "\x00", to: "~", position: start.Header.Revision}
+	if isShort {
+		watching.Go(func() error { return log.follow(ctx, servers, logRng) })
+	}
 	if err := watching.Wait(); err != nil {
 		return fmt.Errorf("%w\n%v\n%v", err, history, mutex)
 	}
 	reading, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if err := log.follow(reading, servers, rng); err != nil {
-		return err
+	if !isShort {
+		if err := log.follow(reading, servers, logRng); err != nil {
+			return err
+		}
 	}
 
 	fmt.Printf("%v\n%v\n", history, mutex)

@@ -26,7 +26,7 @@ type watch struct {
 }
 
 func newWatches(start int64) (all []*watch) {
-	for _, keys := range [][2]string{{"\x00", "\xff"}, {"key/2", "key/6"}, {endKey, ""}} {
+	for _, keys := range [][2]string{{"\x00", "~"}, {"key/2", "key/6"}, {endKey, ""}} {
 		for _, hops := range []bool{false, true} {
 			name := fmt.Sprintf("the watch of %q, hops: %v", keys, hops)
 			all = append(all, &watch{name: name, from: keys[0], to: keys[1], hops: hops, position: start})

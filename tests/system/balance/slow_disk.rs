@@ -1,13 +1,12 @@
 //! The disk of one store becomes slow, and later good again (B7).
 
-use std::fs;
 use std::time::{Duration, Instant};
 
 use super::watch::Watch;
 use super::{Form, Mix, even_cuts};
 use crate::client_go::program::Program;
 use crate::support::bands::{self, Shares};
-use crate::support::preload::Preload;
+use crate::support::disks::SlowDisks;
 use crate::support::process::Process;
 use crate::support::{Cluster, foreign};
 
@@ -22,10 +21,9 @@ const DISTRUST: Duration = Duration::from_secs(60);
 
 /// The slow store loses all of its leaders and keeps its replicas. In the full form it gets its share back.
 pub async fn loses_its_leaders(form: Form, program: Program) {
-    let library = Preload::compile("balance/slow_disk.c");
-    let switch = library.file("is-slow");
+    let disks = SlowDisks::new();
     let place = |process: Process, store| match store {
-        Some(0) => library.load_into(process).variable("SLOW_DISK", switch.to_str().unwrap()),
+        Some(0) => disks.fit(0, process),
         _ => process,
     };
     let shape = form.shape(even_cuts(REGIONS)).setting("RAFTSTORE__ELECTION_TICKS", ELECTION_TICKS);
@@ -37,7 +35,7 @@ pub async fn loses_its_leaders(form: Form, program: Program) {
 
     let events = async {
         placement.ctl(&["scheduler", "resume", "slow"], "");
-        fs::write(&switch, "").unwrap();
+        disks.delay(0, Duration::from_millis(300));
         let leads_nothing = async || {
             let shares = Shares::of(&placement.routes().await?, &stores);
             assert_eq!(shares.replicas[&slow], REGIONS, "{shares}");
@@ -51,7 +49,7 @@ pub async fn loses_its_leaders(form: Form, program: Program) {
         watch.after("a disk becomes slow", leads_nothing).await;
         println!("{}", placement.ctl(&["scheduler"], ""));
 
-        fs::remove_file(&switch).unwrap();
+        disks.delay(0, Duration::ZERO);
         if form == Form::Full {
             let good_since = Instant::now();
             let leads_again = async || {

@@ -31,9 +31,8 @@ pub async fn round(seed: u64, network: Box<dyn Network>) {
     let is_hosted = !seed.is_multiple_of(2);
     let steps = plan::draw(seed, length, super::STORES, is_hosted, network.abilities());
     let split_keys = ["account/08", "account/16"].map(String::from).to_vec();
-    let shape = ClusterShape { split_keys, is_hosted, ..super::shape(seed).transactional() }
-        .setting("GC__LIFE_TIME", "3s")
-        .setting("TXN__RANGE_DELETES", "versions");
+    let shape =
+        ClusterShape { split_keys, is_hosted, ..super::shape(seed).transactional() }.setting("GC__LIFE_TIME", "3s");
     let mut disturber = Disturber::start(shape, network).await;
     let client = client::layer::transactions(disturber.cluster.pd().await);
 
@@ -86,20 +85,24 @@ pub async fn round(seed: u64, network: Box<dyn Network>) {
     disturber.cluster.assert_no_panic();
     drop(disturber);
 
+    check_restores(&folder, &key, snapshots.into_inner().unwrap(), rng).await;
+}
+
+/// Restores a backup into a new cluster, at the times of some snapshots.
+pub async fn check_restores(folder: &str, key: &str, mut snapshots: Vec<(Timestamp, Pairs)>, mut rng: Rng) {
     let target = Cluster::start(ClusterShape { stores: 1, ..ClusterShape::default() }.transactional()).await;
     let reader = client::layer::transactions(target.pd().await);
-    target.ctl(&["backup", "verify", &folder, "--key-file", &key]).unwrap();
-    let mut snapshots = snapshots.into_inner().unwrap();
+    target.ctl(&["backup", "verify", folder, "--key-file", key]).unwrap();
     let sampled = snapshots.len();
     // A kill right after a new base may leave a short time between two generations (K12).
-    let spans = spans(&target.ctl(&["--json", "backup", "list", &folder, "--key-file", &key]).unwrap());
+    let spans = spans(&target.ctl(&["--json", "backup", "list", folder, "--key-file", key]).unwrap());
     snapshots.retain(|(at, _)| spans.iter().any(|span| span.contains(&at.get())));
     assert!(2 * snapshots.len() > sampled, "{spans:?} have only {} of {sampled} snapshots", snapshots.len());
     for _ in 0..RESTORES.min(snapshots.len()) {
         let (at, pairs) = snapshots.swap_remove(rng.below(snapshots.len() as u64) as usize);
         let time = jiff::Timestamp::from_millisecond(at.physical_ms() as i64).unwrap();
         let time = time.display_with_offset(jiff::tz::offset(-7)).to_string();
-        println!("{}", target.ctl(&["restore", &folder, "--key-file", &key, "--replace", "--at", &time]).unwrap());
+        println!("{}", target.ctl(&["restore", folder, "--key-file", key, "--replace", "--at", &time]).unwrap());
         let restored =
             reader.snapshot(reader.timestamp().await.unwrap()).scan(KeyRange::all(), usize::MAX).await.unwrap();
         assert!(restored == pairs, "the restore at {time} has {restored:?}, and the cluster had {pairs:?}");
@@ -117,7 +120,7 @@ fn spans(listed: &str) -> Vec<RangeInclusive<u64>> {
 }
 
 /// Moves money. An account without money is deleted, so the segments have deletes.
-async fn teller(client: &Client, seed: u64) {
+pub async fn teller(client: &Client, seed: u64) {
     let mut rng = Rng::new(seed);
     loop {
         let from = rng.below(ACCOUNTS);
@@ -141,7 +144,7 @@ async fn teller(client: &Client, seed: u64) {
 }
 
 /// Reads the history at whole milliseconds, as people can name them.
-async fn sample(client: &Client, snapshots: &Mutex<Vec<(Timestamp, Pairs)>>) {
+pub async fn sample(client: &Client, snapshots: &Mutex<Vec<(Timestamp, Pairs)>>) {
     loop {
         sleep(Duration::from_millis(200)).await;
         let Ok(now) = client.timestamp().await else { continue };

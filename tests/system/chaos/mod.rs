@@ -8,7 +8,7 @@
 //! - and all stores hold the same on disk.
 //!
 //! Other rounds run [`transactions`], [`etcd`] and [`backups`] under the same faults. With every second seed the stores
-//! host the coordinator.
+//! host the coordinator. [`everything`] has all features at once, under mild faults that last.
 //!
 //! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets
 //! fall, so that a failure comes back with its seed often, not always.
@@ -22,6 +22,7 @@ mod backups;
 mod clocks;
 mod disturber;
 mod etcd;
+mod everything;
 mod leaders;
 mod mover;
 mod namespaces;
@@ -50,11 +51,11 @@ use crate::support::counter::count;
 use crate::support::history;
 use crate::support::ledger::Ledger;
 use crate::support::load::Load;
-use crate::support::process::Process;
+use crate::support::process::{Process, start_spawner};
 use crate::support::settings::{minutes, seed};
 use crate::support::timestamps::Timestamps;
 use crate::support::wait::until;
-use crate::support::{ClusterShape, run_within};
+use crate::support::{ClusterShape, disks, run_within};
 
 const STORES: usize = 3;
 /// How long a round is disturbed.
@@ -113,6 +114,16 @@ fn a_follower_of_a_bank_behind_proxies() {
     rounds("proxies", proxies, backups::round);
 }
 
+#[test]
+#[ignore = "make chaos runs it"]
+fn everything_under_lasting_faults() {
+    let Some(program) = etcd::program() else { return };
+    let can_mount = disks::enter_namespace().inspect_err(|error| println!("no disk fills up: {error}")).is_ok();
+    // Processes are started by a thread that sees the disks.
+    start_spawner();
+    rounds("proxies", proxies, async |seed, network| everything::round(&program, seed, network, can_mount).await);
+}
+
 fn proxies() -> Result<Box<dyn Network>, String> {
     Ok(Box::new(Proxies::default()))
 }
@@ -125,15 +136,15 @@ fn on_own_thread(test: impl FnOnce() + Send + 'static) {
 
 /// For how long a test in this network may begin rounds. `None` if another network is wanted.
 fn share_of_time(network: &str) -> Option<Duration> {
-    // Raw requests, transactions and etcd's client run in each network. The log backup and the election run only behind
+    // Raw requests, transactions and etcd's client run in each network. The three other kinds run only behind
     // proxies. Unless a network is named, the exchange of stores takes four more shares.
     let shares = match env::var("CHAOS_NETWORK").ok().as_deref() {
-        None => 12,
+        None => 13,
         Some(only) if only != network => {
             println!("skipped: CHAOS_NETWORK asks for {only}");
             return None;
         }
-        Some("proxies") => 5,
+        Some("proxies") => 6,
         Some(_) => 3,
     };
     Some(Duration::from_secs(minutes() * 60 / shares))

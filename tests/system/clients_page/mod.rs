@@ -80,7 +80,9 @@ fn python_writes_and_reads() {
         let server = Server::plain().await;
         let python = || {
             let mut python = Command::new("python3");
-            python.env("PYTHONPATH", libraries.path()).args(["-c", &server.addressed(&block("python"))]);
+            // The client's threads can crash an interpreter that is shutting down.
+            let program = server.addressed(&block("python")) + "\nimport os; os._exit(0)";
+            python.env("PYTHONPATH", libraries.path()).args(["-u", "-c", &program]);
             python
         };
         server.expect_apple(python).await;

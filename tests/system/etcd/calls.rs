@@ -1,6 +1,8 @@
 //! Calls of etcd's API in either protocol. Requests and answers are JSON in the gateway's form, so that tests need only
 //! one of each.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -17,6 +19,7 @@ use tonic_prost::ProstCodec;
 
 use crate::support::http;
 use crate::support::wait::TIMEOUT;
+use crate::support::wait::until;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wire {
@@ -31,6 +34,11 @@ pub fn base64(text: impl AsRef<[u8]>) -> String {
 /// A number of an answer. An absent one is zero.
 pub fn number(value: &Value) -> i64 {
     value.as_str().map_or(0, |text| text.parse().unwrap())
+}
+
+/// The fields of a request for the keys with a prefix.
+pub fn with_prefix(prefix: &str) -> Value {
+    json!({ "key": base64(prefix), "range_end": base64(types::KeyRange::prefix(prefix).end) })
 }
 
 pub fn revision(answer: &Value) -> i64 {
@@ -64,6 +72,26 @@ impl Endpoint {
     /// The first answer of a call. `path` is the gateway's, behind `/v3/`.
     pub async fn call(&self, path: &str, request: Value) -> Value {
         self.stream(path, &[request]).await.next().await.unwrap()
+    }
+
+    /// Puts a key until the port acknowledges it.
+    pub async fn insist(&self, key: &str, value: &str) {
+        until("the port takes a put", async || {
+            let put = self.call("kv/put", json!({ "key": base64(key), "value": base64(value) }));
+            let answer = tokio::time::timeout(Duration::from_secs(10), put).await.map_err(|error| error.to_string())?;
+            if answer["error"].is_null() { Ok(()) } else { Err(answer.to_string()) }
+        })
+        .await;
+    }
+
+    /// The pairs with a prefix.
+    pub async fn pairs(&self, prefix: &str) -> Vec<Value> {
+        until("the port answers a range", async || {
+            let answer = self.call("kv/range", with_prefix(prefix)).await;
+            let pairs = answer["kvs"].as_array().cloned().unwrap_or_default();
+            if answer["error"].is_null() { Ok(pairs) } else { Err(answer.to_string()) }
+        })
+        .await
     }
 
     /// Puts a key, and gives its revision.

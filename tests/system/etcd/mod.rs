@@ -2,7 +2,7 @@
 //! bounds. Without `etcd`, `etcdctl` or `curl` the tests that need them print that they skip.
 
 mod bounds;
-mod calls;
+pub mod calls;
 mod kubernetes;
 mod memory;
 mod model;
@@ -20,6 +20,8 @@ use crate::support::process::Process;
 use crate::support::program::Program;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape};
+
+const PORT: &str = "ETCD__ADDR";
 
 pub fn is_missing(tool: &str) -> bool {
     let is_missing = Command::new(tool).arg("--help").output().is_err();
@@ -40,7 +42,7 @@ impl Fronts {
     /// The clients' keys are divided among regions at these keys.
     pub async fn start(shape: ClusterShape, borders: &[&str]) -> Self {
         let addresses: Vec<String> = (0..shape.stores).map(|_| free_address()).collect();
-        let place = |process: Process, at: Option<usize>| process.flag("--etcd-addr", &addresses[at.unwrap()]);
+        let place = |process: Process, at: Option<usize>| process.setting(PORT, &addresses[at.unwrap()]);
         let cluster = Cluster::start_placed(ClusterShape { split_keys: Vec::new(), ..shape.hosted() }, place).await;
         let fronts = Self { cluster, addresses };
         if !fronts.cluster.shape.is_encrypted {
@@ -52,6 +54,36 @@ impl Fronts {
             until("the region splits", async || fronts.cluster.ctl(&["split", &format!("etcd/k/{border}")])).await;
         }
         fronts
+    }
+
+    /// Starts the running stores of a cluster again, now with ports.
+    pub async fn turn_on(mut cluster: Cluster) -> Self {
+        let addresses = Vec::from_iter(cluster.stores.iter().map(|_| free_address()));
+        for (store, address) in cluster.stores.iter_mut().zip(&addresses) {
+            store.kill();
+            store.set(PORT, address);
+            store.start();
+        }
+        for address in &addresses {
+            await_health(address).await;
+        }
+        Self { cluster, addresses }
+    }
+
+    /// Starts the stores again without their ports.
+    pub async fn turn_off(mut self) -> Cluster {
+        for store in &mut self.cluster.stores {
+            store.kill();
+            store.unset(PORT);
+            store.start();
+        }
+        self.cluster.ready().await;
+        self.cluster
+    }
+
+    /// A client of the port of one store.
+    pub fn at(&self, store: usize) -> Endpoint {
+        Endpoint::new(&self.addresses[store], Wire::Json)
     }
 
     /// One store, and one region.

@@ -3,12 +3,13 @@
 //! `make test` runs the first test. Each test waits ten seconds for the silence of the failed stores, so `make chaos`
 //! runs the others.
 //!
-//! Reading order: this file, [`disaster`], then [`two_of_three`], [`three_of_five`], [`interrupted`], [`late_disk`] and
-//! [`released`].
+//! Reading order: this file, [`disaster`], then [`two_of_three`], [`three_of_five`], [`interrupted`], [`late_disk`],
+//! [`manual`] and [`released`].
 
 mod disaster;
 mod interrupted;
 mod late_disk;
+mod manual;
 mod released;
 mod three_of_five;
 mod two_of_three;

@@ -12,17 +12,21 @@ use crate::support::{Cluster, ClusterShape, run};
 /// The SHA-256 of the released version's export begins so.
 const EXPORT_HASH: &str = "b78320567fc742e5";
 
-fn export(cluster: &Cluster) -> Vec<String> {
+pub fn export(cluster: &Cluster) -> Vec<String> {
     cluster.ctl(&["export"]).unwrap().lines().filter(|line| line.starts_with('{')).map(str::to_owned).collect()
 }
 
 fn check_is_released_export(lines: &[String]) {
+    assert_eq!((lines.len(), &*hash(lines)), (1500, EXPORT_HASH));
+}
+
+/// The first 16 digits of the SHA-256.
+pub fn hash(lines: &[String]) -> String {
     let mut sum = Command::new("sha256sum").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut input = sum.stdin.take().unwrap();
     lines.iter().for_each(|line| writeln!(input, "{line}").unwrap());
     drop(input);
-    let hash = String::from_utf8(sum.wait_with_output().unwrap().stdout).unwrap();
-    assert_eq!((lines.len(), &hash[..EXPORT_HASH.len()]), (1500, EXPORT_HASH));
+    String::from_utf8(sum.wait_with_output().unwrap().stdout).unwrap()[..16].to_owned()
 }
 
 async fn go_on(kind: &str) {

@@ -6,5 +6,6 @@
 
 mod archive;
 mod embedded;
+mod features;
 mod hosted;
 mod processes;

@@ -10,6 +10,7 @@ use types::{KeyRange, StoreId};
 use super::certificates::{Authority, open};
 use super::http;
 use super::process::{Limits, Process};
+use super::settings::seed;
 use super::wait::until;
 
 /// What a cluster is made of.
@@ -155,6 +156,9 @@ impl Cluster {
         let store = Process::new(&format!("store-{}", self.made), "server", self.dir.path());
         let store = if self.shape.is_hosted { self.shape.seed(store) } else { store };
         let store = self.certificates.iter().fold(store, Process::secured);
+        // Only large machines have log writers and several apply pollers.
+        let store =
+            store.setting("SERVER__CORES", if (seed() + self.made as u64).is_multiple_of(3) { "32" } else { "2" });
         self.shape.settings.iter().fold(store, |store, (name, value)| store.setting(name, value))
     }
 

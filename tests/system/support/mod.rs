@@ -12,6 +12,7 @@ pub mod certificates;
 pub mod cluster;
 pub mod contents;
 pub mod counter;
+pub mod disks;
 pub mod errors;
 pub mod foreign;
 pub mod history;

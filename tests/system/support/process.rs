@@ -206,6 +206,10 @@ impl Process {
         }
         command.arg("--data-dir").arg(&self.data_dir).args(&self.arguments);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        if self.program != this_version() {
+            // The first releases refuse this setting.
+            command.env_remove("RAFTYARD__SERVER__CORES");
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         let namespace = self.namespace.as_ref().map(|file| file.as_raw_fd());
         // SAFETY: the closure makes system calls alone, which is all that is allowed between fork and exec, and the
