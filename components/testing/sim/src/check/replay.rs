@@ -126,7 +126,9 @@ impl Checker for Replayed {
                 let frontier = truth.frontier();
                 let Some(account) = ledger.store(store).filter(|account| account.is_open) else { continue };
                 let Some(state) = account.state.regions().get(&region) else { continue };
-                if !truth.counts_on(peer.id, account.instance()) {
+                // An emptied disk may still have an earlier peer of its store.
+                let mut peers = state.descriptor.peer_on(store).into_iter().chain([peer]);
+                if !peers.all(|peer| truth.counts_on(peer.id, account.instance())) {
                     continue;
                 }
                 let applied = state.apply_state.applied;

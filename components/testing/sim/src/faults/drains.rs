@@ -87,7 +87,7 @@ impl Drains {
         }
         if self.burial_race.is_some() {
             let at = store.0 as usize - 1;
-            world.nodes[at].is_away = false;
+            world.nodes[at].end_absence();
             world.plan_start(Duration::ZERO, at);
         }
         directives.order(Directive::RestoreStore(store));

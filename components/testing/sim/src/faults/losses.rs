@@ -117,7 +117,7 @@ pub(super) fn possible_configurations(world: &World) -> Vec<RegionDescriptor> {
 
 /// The store that was away is lost, or comes back.
 fn lose(world: &mut World, at: usize, loss: Loss) {
-    world.nodes[at].is_away = false;
+    world.nodes[at].end_absence();
     let is_bearable = !world.faults_are_over
         && world.nodes[at].is_down()
         && may_be_lost(world, at, loss)

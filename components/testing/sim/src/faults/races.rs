@@ -252,7 +252,7 @@ impl Races {
     fn rise(&mut self, world: &mut World, fallen: &Fallen) {
         let at = fallen.peer.store_id.0 as usize - 1;
         self.is_someone_absent = false;
-        world.nodes[at].is_away = false;
+        world.nodes[at].end_absence();
         let after = world.dice.millis(1, 100);
         if !world.faults_are_over {
             faults::rest_apply(world, at, after + fallen.replays);

@@ -205,6 +205,11 @@ impl Node {
         self.loss.is_none() && self.is_in_service
     }
 
+    /// A store that has failed meanwhile comes back only when its disaster says so.
+    pub(crate) fn end_absence(&mut self) {
+        self.is_away &= self.loss == Some(Loss::Failed);
+    }
+
     pub(crate) fn is_down(&self) -> bool {
         matches!(self.process, Process::Down)
     }
