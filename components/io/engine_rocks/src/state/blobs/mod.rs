@@ -3,7 +3,7 @@
 //! A flush writes a blob once, and compactions move only its pointer. A blob becomes *garbage* when a compaction drops
 //! its pointer. RocksDB deletes a file that holds only garbage. The [`collector`] frees the other files.
 //!
-//! Reading order: this file, [`collector`], [`pointers`], [`sizes`].
+//! Reading order: this file, [`collector`], [`sizes`].
 
 mod collector;
 mod sizes;
