@@ -34,7 +34,7 @@ pub fn mount_small(disk: &Path, bytes: u64) {
     mount(&["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs", &disk.to_string_lossy()]).unwrap();
 }
 
-/// Lets the calling thread, and what it starts from now on, mount what no other process sees.
+/// Gives the calling thread and its later children a mount namespace. No other process sees their mounts.
 pub fn enter_namespace() -> io::Result<()> {
     // SAFETY: a plain system call that concerns the calling thread alone.
     if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
