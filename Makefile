@@ -71,10 +71,12 @@ PACKAGE = $(shell sed -n 's/^name = "\(raftyard.*\)"/\1/p' components/*/$(CRATE)
 SELECTION = --package raftyard-features --package $(if $(filter raftyard,$(CRATE)),raftyard,$(or $(PACKAGE), \
   $(error CRATE=$(CRATE) is unknown: choose raftyard or one of $(notdir $(wildcard components/*/*)))))
 
-# Machines and drivers do not wait for RocksDB.
+# Machines and drivers do not wait for RocksDB. Once it is there, they take its Zstandard, and so share the one build.
+ifeq ($(ROCKSDB_LIB_DIR)$(wildcard $(or $(CARGO_TARGET_DIR),target)/rocksdb/*/complete),)
 sim sim-soak hunts protocol: export ROCKSDB := none
 ifneq ($(filter-out engine_rocks embed server raftyard,$(CRATE)),)
 test: export ROCKSDB := none
+endif
 endif
 
 test: $(if $(CRATE),setup,build) ## run the tests that CI runs, or those of CRATE=region; ARGS has parts of tests' names, --show-output, --list or --no-run
