@@ -10,6 +10,7 @@ use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
 
 thread_local! {
     static IS_STOPPED: Cell<bool> = const { Cell::new(false) };
+    static COUNTERS: Handle = Handle::new();
 }
 
 /// Turns the counters of this thread off. Each read and each write begins with it.
@@ -28,17 +29,35 @@ pub(crate) enum Counter {
     BlobBytes = ffi::rocksdb_blob_read_byte as isize,
 }
 
+/// Points to the counters of the thread that has made it.
+struct Handle(*mut ffi::rocksdb_perfcontext_t);
+
+impl Handle {
+    fn new() -> Self {
+        // SAFETY: the call only allocates the handle.
+        Self(unsafe { ffi::rocksdb_perfcontext_create() })
+    }
+
+    fn get(&self, counter: Counter) -> u64 {
+        // SAFETY: the handle cannot leave its thread, so the counters live.
+        unsafe { ffi::rocksdb_perfcontext_metric(self.0, counter as i32) }
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // SAFETY: this frees the handle alone, after its last use.
+        unsafe { ffi::rocksdb_perfcontext_destroy(self.0) }
+    }
+}
+
 /// The result of some work, and by how much the work has raised a counter.
 pub(crate) fn count<T>(counter: Counter, work: impl FnOnce() -> T) -> (T, u64) {
-    // SAFETY: the handle only points to the counters of this thread, and is destroyed after its last use.
-    unsafe {
-        let counters = ffi::rocksdb_perfcontext_create();
-        let before = ffi::rocksdb_perfcontext_metric(counters, counter as i32);
+    COUNTERS.with(|counters| {
+        let before = counters.get(counter);
         set_perf_stats(PerfStatsLevel::EnableCount);
         let result = work();
         set_perf_stats(PerfStatsLevel::Disable);
-        let after = ffi::rocksdb_perfcontext_metric(counters, counter as i32);
-        ffi::rocksdb_perfcontext_destroy(counters);
-        (result, after - before)
-    }
+        (result, counters.get(counter) - before)
+    })
 }
