@@ -47,21 +47,24 @@ impl<K, V> TypedWatch<K, V> {
         self.watch.handle()
     }
 
-    fn batch(&self, batch: Batch, errors: &mut VecDeque<Error>) -> Batch<K, V> {
-        let Batch { changes, resolved, cursor, order, is_snapshot, misses_range_deletes, stall } = batch;
-        let changes = changes.into_iter().filter_map(|change| self.change(change, errors)).collect();
-        Batch { changes, resolved, cursor, order, is_snapshot, misses_range_deletes, stall }
+    fn changes(&self, batch: &Batch, errors: &mut VecDeque<Error>) -> Vec<Change<K, V>> {
+        batch.changes.iter().filter_map(|change| self.change(change, errors)).collect()
     }
 
-    fn change(&self, change: Change, errors: &mut VecDeque<Error>) -> Option<Change<K, V>> {
-        let Change { key: stored, value, start, commit, previous } = change;
+    fn change(&self, change: &Change, errors: &mut VecDeque<Error>) -> Option<Change<K, V>> {
         let mut note = |error| errors.push_back(error);
-        let decode = |value| self.codec.value(&stored, value);
-        let key = self.codec.key(&stored).map_err(&mut note).ok()?;
-        let value = value.map(decode).transpose().map_err(&mut note).ok()?;
-        let previous = previous.map(|Previous { value, commit }| decode(value).map(|value| Previous { value, commit }));
-        Some(Change { key, value, start, commit, previous: previous.and_then(|previous| previous.map_err(note).ok()) })
+        let decode = |value| self.codec.value(&change.key, value);
+        let key = self.codec.key(&change.key).map_err(&mut note).ok()?;
+        let value = change.value.clone().map(decode).transpose().map_err(&mut note).ok()?;
+        let typed = |Previous { value, commit }| Some(Previous { value: decode(value).map_err(note).ok()?, commit });
+        let previous = change.previous.clone().and_then(typed);
+        Some(Change { key, value, start: change.start, commit: change.commit, previous })
     }
+}
+
+fn with_changes<K, V>(batch: Batch, changes: Vec<Change<K, V>>) -> Batch<K, V> {
+    let Batch { resolved, cursor, order, is_snapshot, misses_range_deletes, stall, .. } = batch;
+    Batch { changes, resolved, cursor, order, is_snapshot, misses_range_deletes, stall }
 }
 
 impl<K, V> Stream for TypedWatch<K, V> {
@@ -73,15 +76,18 @@ impl<K, V> Stream for TypedWatch<K, V> {
             None => {
                 let Some(batch) = ready!(self.watch.poll_next_unpin(context)?) else { return Poll::Ready(None) };
                 let mut errors = VecDeque::new();
-                let typed = self.batch(batch.clone(), &mut errors);
+                let changes = self.changes(&batch, &mut errors);
                 if errors.is_empty() {
-                    return Poll::Ready(Some(Ok(typed)));
+                    return Poll::Ready(Some(Ok(with_changes(batch, changes))));
                 }
                 (errors, batch)
             }
         };
         // The errors come first: a consumer that stops at one has no cursor behind the change (W14).
-        let Some(error) = errors.pop_front() else { return Poll::Ready(Some(Ok(self.batch(batch, &mut errors)))) };
+        let Some(error) = errors.pop_front() else {
+            let changes = self.changes(&batch, &mut errors);
+            return Poll::Ready(Some(Ok(with_changes(batch, changes))));
+        };
         self.delayed = Some((errors, batch));
         Poll::Ready(Some(Err(error.into())))
     }
