@@ -16,7 +16,8 @@ use crate::shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
 /// The bounds of the first pause between two tries, and of all pauses.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-const LATE: RequestError = RequestError::Undetermined { reason: "the answer did not come in time" };
+/// The outcome of a request whose deadline has passed on its way.
+pub const LATE: RequestError = RequestError::Undetermined { reason: "the answer did not come in time" };
 
 /// An answer from another part of the cluster. Every error but `Undetermined` promises that the request had no effect.
 pub type Reply<T> = BoxFuture<'static, Result<T, RequestError>>;

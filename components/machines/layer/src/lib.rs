@@ -36,7 +36,7 @@ pub use batch::{Mutation, WriteBatch};
 pub use check::RowOf;
 pub use contract::{Access, Call, Layer, Step, Wire, WireError};
 pub use executor::{BoxFuture, Executor, in_parallel, strict_timeout, timeout_at, unless};
-pub use host::{Host, Led, Links, Reply, Space, Target};
+pub use host::{Host, LATE, Led, Links, Reply, Space, Target};
 pub use local::{Cover, CoverChanges, Local, Room, Tap};
 pub use retry::{Pauses, Retry};
 pub use sandbox::Sandbox;

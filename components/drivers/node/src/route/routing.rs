@@ -10,7 +10,7 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use layer::{LOCATE_TIMEOUT, SharedRegionCache};
+use layer::{LATE, LOCATE_TIMEOUT, SharedRegionCache};
 use proto::log::{Command, command};
 use routes::{Caller, Miss, Next, Route, Seek, Tries};
 use store::{Query, ReadResponder, RegionView, StoreHandle, StoreState};
@@ -62,8 +62,6 @@ enum Source {
     /// An earlier answer. The region may have split or merged since.
     Cache,
 }
-
-const LATE: RequestError = RequestError::Undetermined { reason: "the answer did not come in time" };
 
 impl Routing {
     pub(crate) fn deadline(&self) -> Instant {
