@@ -13,6 +13,7 @@ use crate::client_go::program::Program;
 use crate::expiry;
 use crate::support::placement::Placement;
 use crate::support::process::this_version;
+use crate::support::settings::is_of_version;
 use crate::support::wait::until;
 use crate::support::watcher::Watcher;
 use crate::support::{Cluster, ClusterShape, foreign};
@@ -39,6 +40,16 @@ pub async fn raw(seed: u64, released: &Path) {
     assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
     check_logs(&cluster);
 
+    if is_of_version(released, "0.2") {
+        check_refusal(&mut cluster, released).await;
+    } else {
+        replace(&mut cluster.stores[0], released).await;
+        cluster.healthy().await;
+    }
+}
+
+/// Version 0.2 knows no blob files and no TTL, and must not open their data.
+async fn check_refusal(cluster: &mut Cluster, released: &Path) {
     cluster.stores[0].stop().await;
     released.clone_into(&mut cluster.stores[0].program);
     // Before the start: that version refuses these settings, and would not look at the data.

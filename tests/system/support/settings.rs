@@ -62,8 +62,12 @@ fn release_if(fits: fn(&Path) -> bool, wanted: &str) -> Option<PathBuf> {
 /// Whether a released program is of version 0.1, which has no hosted coordinator, schedulers, transactions, backups or
 /// recovery.
 pub fn is_first_version(program: &Path) -> bool {
-    let version = Command::new(program).arg("--version").output().unwrap().stdout;
-    String::from_utf8_lossy(&version).contains(" 0.1.")
+    is_of_version(program, "0.1")
+}
+
+pub fn is_of_version(program: &Path, version: &str) -> bool {
+    let said = Command::new(program).arg("--version").output().unwrap().stdout;
+    String::from_utf8_lossy(&said).contains(&format!(" {version}."))
 }
 
 /// A number from the environment.
