@@ -102,6 +102,20 @@ fn a_watch_outlasts_each_server_and_goes_on_from_its_file() {
         }
         assert!(refusal(&cluster, &["watch", "--after", "9000000000000000000"], 4).contains("lies in the future"));
 
+        // A full disk has cut the last line. The second run finds a whole one.
+        let output = dir.path().join("output");
+        fs::write(&output, "{").unwrap();
+        for _ in 0..2 {
+            let mut command = Command::new(this_version());
+            command.args(["ctl", "--pd", &cluster.endpoints().join(",")]);
+            command.args(["watch", "--snapshot", "--once", "--to", "jobs/1"]);
+            assert!(
+                command.stdout(fs::File::options().append(true).open(&output).unwrap()).status().unwrap().success()
+            );
+        }
+        let written = fs::read_to_string(&output).unwrap();
+        assert_eq!((changes(&written).len(), written.lines().count()), (2, 3), "{written}");
+
         // As `| head -1` does in a quiet range.
         let mut command = Command::new(this_version());
         command.args(["ctl", "--pd", &cluster.endpoints().join(","), "watch", "--snapshot", "--to", "jobs/1"]);

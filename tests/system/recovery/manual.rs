@@ -2,6 +2,7 @@
 //! follower are on. The chaos test `everything` has the full disk and the broken link.
 
 use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -11,7 +12,8 @@ use tempfile::TempDir;
 use super::disaster::{Failed, heal};
 use crate::etcd::calls::{Answers, base64, revision, with_prefix};
 use crate::etcd::{Fronts, await_health};
-use crate::support::process::Process;
+use crate::support::noise::noise;
+use crate::support::process::{Process, this_version};
 use crate::support::program::Program;
 use crate::support::wait::until;
 use crate::support::watcher::Watcher;
@@ -147,6 +149,38 @@ fn a_part_of_the_port_leaves_no_leased_key_and_no_old_revision() {
         let file = format!("{}.jsonl", site.folder);
         fronts.cluster.ctl(&["export", &file]).unwrap();
         assert!(new.cluster.ctl(&["import", &file]).unwrap_err().contains("nothing was written"));
+    });
+}
+
+/// E9: a recovery can lose the record alone, while other fronts serve the leases.
+#[test]
+fn a_start_without_the_record_of_the_owner_ends_no_lease() {
+    run(async {
+        let Site { fronts, client, .. } = Site::start(1).await;
+        let lose = |txn: txn::Transaction| async move {
+            txn.delete(etcd::OWNER);
+            Ok::<_, txn::Error>(())
+        };
+        client.transact(lose).await.unwrap();
+        check_keys(&Fronts::turn_on(fronts.cluster).await, &["/app/leader"]).await;
+    });
+}
+
+/// K17
+#[test]
+fn a_follower_whose_first_base_keeps_failing_is_reported() {
+    run(async {
+        let cluster =
+            Cluster::start(ClusterShape { stores: 1, ..ClusterShape::default().transactional().hosted() }).await;
+        cluster.ctl(&["put", "large", &base64(noise(1, 50_000))]).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        // Only small files can be written, as on a disk that is nearly full.
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"trap '' XFSZ; ulimit -f 16; exec "$0" "$@""#]).arg(this_version());
+        command.args(["ctl", "--pd", &cluster.endpoints().join(","), "backup", "follow"]).arg(folder.path());
+        let mut follower = Program::run(command, "");
+        follower.wait_for("the follower begins again");
+        await_problem(&cluster, "A log backup has stopped").await;
     });
 }
 

@@ -616,6 +616,28 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
     assert_eq!(rounds(&mut world, &mut third, 12), 2);
 }
 
+/// W18
+#[test]
+fn a_reader_waits_for_a_loan_when_its_small_plan_was_slow() {
+    let mut world = World::new(&[]);
+    let start = world.present();
+    (0..12).for_each(|_| world.put(&["a"], "v"));
+    let options = WatchOptions { limits: TINY, slow: true, spare: Some(Spare::new(0)), ..options() };
+    let [mut borrower, mut waiter] = [(); 2].map(|()| world.watch(Start::After(start), options.clone()));
+    assert_eq!(world.batch(&mut borrower).changes.len(), 1);
+    let mut refusals = 0..30;
+    world.rule(move |request| match request {
+        Request::Changes(page) if page.key_only && refusals.next().is_some() => Fate::Refuse,
+        _ => Fate::Serve,
+    });
+    let planned: usize = (0..30).map(|_| world.batch(&mut waiter).changes.len()).sum();
+    assert_eq!(planned, 4, "the changes of one small plan");
+    drop(borrower);
+    let freed = world.present();
+    assert_eq!(world.changes(&mut waiter).len(), 8);
+    assert!(world.present().since(freed) < 2 * SECOND);
+}
+
 /// W15
 #[test]
 fn a_backlog_of_many_rounds_takes_one_scan_of_its_keys() {
