@@ -187,6 +187,15 @@ impl Watched {
         self.store.pass_tap();
     }
 
+    /// One transaction of numbered keys.
+    fn write_many(&mut self, prefix: &str, numbers: std::ops::Range<usize>, start_ts: u64, commit_ts: u64) {
+        let names = Vec::from_iter(numbers.map(|number| format!("{prefix}{number}")));
+        let keys = Vec::from_iter(names.iter().map(String::as_str));
+        assert_eq!(self.region.call(prewrite(keys.iter().map(|key| put(key, "1")).collect(), start_ts)).errors, []);
+        assert_eq!(self.region.commit(&keys, start_ts, commit_ts), None);
+        self.store.pass_tap();
+    }
+
     fn lock(&mut self, key: &str, start_ts: u64, min_commit_ts: u64) {
         assert_eq!(
             self.region.call(PrewriteRequest { min_commit_ts, ..prewrite(vec![put(key, "1")], start_ts) }).errors,
@@ -702,10 +711,10 @@ fn a_scan_fills_the_journal_for_its_whole_rows() {
 #[test]
 fn a_sparse_scan_beside_a_long_journal_has_all_its_changes() {
     let mut watched = Watched::idle(JournalBounds::default());
-    (100..700).for_each(|number| watched.write(&format!("b{number}"), 1, 2));
+    watched.write_many("b", 100..700, 1, 2);
     watched.subscribe(all_rows());
     watched.begin(10);
-    (0..1100).for_each(|number| watched.write(&format!("x{number}"), 11, 12));
+    watched.write_many("x", 0..1100, 11, 12);
     ["a", "b356", "b699"].into_iter().for_each(|key| watched.write(key, 13, 14));
     let request =
         ChangesRequest { end_key: bytes("c"), after_ts: 10, at_ts: 20, max_bytes: 1000, ..Default::default() };
