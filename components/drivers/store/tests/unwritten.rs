@@ -149,6 +149,40 @@ fn writes_are_refused_at_the_bound_and_one_above_the_bound_passes_alone() {
     recover(&mut cluster);
 }
 
+/// P11
+#[test]
+fn a_follower_at_the_bound_names_the_leader() {
+    let mut cluster = start(false);
+    cluster.stalled.insert(SLOW);
+    flood(&mut cluster, |_| {});
+    let refusal = cluster.put(SLOW, "a", "v").lock().unwrap().take();
+    assert!(matches!(refusal, Some(Err(RequestError::NotLeader { leader: Some(_), .. }))), "{refusal:?}");
+}
+
+/// P11
+#[test]
+fn a_leader_whose_log_hangs_sends_its_clients_away_unless_it_is_needed() {
+    for stores in [1, 3] {
+        let mut cluster = Cluster::new(stores, 1);
+        cluster.elect_all();
+        let region = cluster.regions[0].id;
+        let leader = cluster.leader(region).unwrap();
+        cluster.stalled.insert(leader);
+        cluster.nodes[leader].stepper.as_ref().unwrap().set_raft_busy(0, true);
+        (0..40).for_each(|_| cluster.tick());
+        assert!(cluster.put(leader, "a", "v").lock().unwrap().is_none(), "a sync of 2 s is only slow");
+        (0..25).for_each(|_| cluster.tick());
+        let away = (stores == 3).then_some(RequestError::NotLeader { region, leader: None });
+        assert_eq!(cluster.put(leader, "a", "v").lock().unwrap().take().map(Result::unwrap_err), away);
+        let busy = RequestError::ServerIsBusy { reason: "a bound" };
+        assert_eq!(cluster.handle(leader).redirect(region, busy.clone()), away.unwrap_or(busy));
+
+        cluster.nodes[leader].stepper.as_ref().unwrap().set_raft_busy(0, false);
+        cluster.tick();
+        assert!(cluster.put(leader, "a", "v").lock().unwrap().is_none(), "the mailbox takes the write");
+    }
+}
+
 #[test]
 fn bytes_that_are_never_written_do_not_stay_counted() {
     let mut cluster = start(false);

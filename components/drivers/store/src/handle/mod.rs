@@ -306,6 +306,11 @@ impl StoreHandle {
         self.parts.router.send(region, Input::Lease(LeaseInput::LeaderMissed));
     }
 
+    /// Turns a caller's own "busy" into "not leader", unless this store leads the region and its log works (P11).
+    pub fn redirect(&self, region: RegionId, error: RequestError) -> RequestError {
+        self.parts.router.redirect(region, error)
+    }
+
     /// Asks for a region's status; `None` when it is not here.
     pub fn inspect(&self, region: RegionId, inspector: Inspector) {
         self.parts.router.ask(region, Input::Inspect(inspector));

@@ -77,6 +77,7 @@ impl Layers {
         let _admission = match self.env.kind.check(kind).and_then(|()| self.admit().ok_or(busy)) {
             Ok(admission) => Some(admission),
             Err(error) => {
+                let error = self.router.redirect(header.region_id, error);
                 metrics::refused(&self.env.metrics, &error);
                 return work.finish(Err(error));
             }

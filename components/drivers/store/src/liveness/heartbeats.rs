@@ -15,12 +15,15 @@ use super::Liveness;
 
 /// The sweep comes to each region at least once in this time.
 const SWEEP_PERIOD: Duration = Duration::from_secs(300);
+/// After a round of so many promises the store sends its clients away (P11).
+const HANG_PROMISES: u32 = 5;
 
 impl Liveness {
     /// Counts a tick for the promises, and sends the heartbeats that are due. False if the store is stuck (P8).
     pub(super) fn tick_neighbours(&self) -> bool {
         let (env, neighbours) = (&self.env, &self.neighbours);
         let round_ticks = self.delays.tick();
+        self.router.set_hangs(round_ticks > HANG_PROMISES * neighbours.timing().promise_ticks());
         let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2;
         planted!("stuck-store-beats", is_stuck = false);
         // A stuck store counts the tick too: its promises must end on time (P1).

@@ -49,7 +49,7 @@ impl StoreParts {
     pub(crate) fn new(env: Env, claims: Claims, next_snapshot: u64) -> Result<Self, StoreError> {
         let env = Arc::new(env);
         let regions = Arc::new(Regions::new(&env));
-        let router = Arc::new(Router::new(&env));
+        let router = Arc::new(Router::new(&env, &regions));
         let expiry = Arc::new(Expiry::new(&env, &regions)?);
         let liveness = Arc::new(Liveness::new(&env, &regions, &router, &expiry));
         let disk = Arc::new(DiskWatch::new(&env, &liveness));

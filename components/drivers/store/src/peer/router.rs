@@ -1,16 +1,18 @@
 //! Routes inputs to the mailboxes of regions.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use apply::ApplyTask;
 use proto::log::command;
-use region::{Apply, Completion, Input, RegionMessage, Request};
+use region::{Apply, Completion, Input, RegionMessage, Request, Role};
 use runtime::system::{SendError, System, SystemConfig};
-use types::{Generation, RegionId, RequestError};
+use types::{Generation, PeerRole, RegionId, RequestError};
 
 use super::actor::{ApplyActor, ApplyMessage, RaftActor, RaftMessage};
 use super::unwritten::Unwritten;
 use crate::env::{Env, metrics};
+use crate::regions::Regions;
 
 /// Why a message from another store is in no mailbox.
 pub(crate) enum Undelivered {
@@ -23,13 +25,16 @@ pub(crate) enum Undelivered {
 /// The mailboxes of all peers of a store.
 pub(crate) struct Router {
     env: Arc<Env>,
+    regions: Arc<Regions>,
     raft: Arc<System<RaftActor>>,
     apply: Arc<System<ApplyActor>>,
     unwritten: Arc<Unwritten>,
+    /// The log has hung for so long that other stores have taken the leaders over (P8, P11).
+    hangs: AtomicBool,
 }
 
 impl Router {
-    pub(crate) fn new(env: &Arc<Env>) -> Self {
+    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>) -> Self {
         let config = &env.config;
         let store = env.ident.store;
         let system = SystemConfig {
@@ -40,9 +45,11 @@ impl Router {
         let raft = SystemConfig { actors_per_round: config.regions_per_raft_round(), ..system };
         Self {
             env: Arc::clone(env),
+            regions: Arc::clone(regions),
             raft: System::new(format!("raft-{store}"), raft, env.metrics.raft_system.clone()),
             apply: System::new(format!("apply-{store}"), system, env.metrics.apply_system.clone()),
             unwritten: Unwritten::new(config.max_unwritten_bytes, &env.metrics, env.logger.clone()),
+            hangs: AtomicBool::new(false),
         }
     }
 
@@ -104,6 +111,12 @@ impl Router {
 
     /// Sends a caller's input. If the input is a request that cannot be delivered, the caller gets the reason.
     pub(crate) fn ask(&self, region: RegionId, input: Input) {
+        // A client would otherwise wait for its timeout, once for each region.
+        if self.is_left_to_others(region)
+            && matches!(input, Input::Request(Request::Write(_) | Request::Read(_) | Request::ReplicaRead(_)))
+        {
+            return self.refuse(Some(input), RequestError::NotLeader { region, leader: None });
+        }
         let (input, error) = match self.admit(input) {
             Ok(message) => match self.raft.send(region.0, message) {
                 Ok(()) => return,
@@ -118,6 +131,33 @@ impl Router {
                 (Some(input), RequestError::ServerIsBusy { reason: "too many bytes wait for the store's disk" })
             }
         };
+        self.refuse(input, self.redirect(region, error));
+    }
+
+    /// Only a leader at work may answer "busy": a client then asks the same store again (P11).
+    pub(crate) fn redirect(&self, region: RegionId, error: RequestError) -> RequestError {
+        match self.regions.table().get(region).filter(|_| matches!(error, RequestError::ServerIsBusy { .. })) {
+            Some(view) if view.role != Role::Leader => RequestError::NotLeader { region, leader: view.leader },
+            Some(_) if self.is_left_to_others(region) => RequestError::NotLeader { region, leader: None },
+            _ => error,
+        }
+    }
+
+    /// Each tick tells whether the log hangs for long.
+    pub(crate) fn set_hangs(&self, hangs: bool) {
+        self.hangs.store(hangs, Ordering::Relaxed);
+    }
+
+    /// Whether the log hangs, and the region has users' keys and a quorum of other voters (P11).
+    fn is_left_to_others(&self, region: RegionId) -> bool {
+        self.hangs.load(Ordering::Relaxed)
+            && self.regions.table().get(region).is_some_and(|view| {
+                let voters = view.descriptor.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
+                voters.count() >= 3 && !view.descriptor.is_system()
+            })
+    }
+
+    fn refuse(&self, input: Option<Input>, error: RequestError) {
         metrics::refused(&self.env.metrics, &error);
         // Other inputs have no waiting caller, or tell the caller by being dropped.
         if let Some(Input::Request(request)) = input {

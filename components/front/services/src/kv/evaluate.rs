@@ -165,13 +165,18 @@ impl Evaluator {
         self.admission.admit(0)
     }
 
+    /// The same for a request to a region, with its bytes to write. The refusal may name another leader.
+    pub(super) fn admit_for(&self, region: RegionId, bytes: usize) -> Result<Ticket, RequestError> {
+        self.admission.admit(bytes).map_err(|busy| self.store.redirect(region, busy))
+    }
+
     pub(super) fn store(&self) -> &StoreHandle {
         &self.store
     }
 
     fn prepare<C: RawRequest>(&self, request: C) -> Result<(RequestHeader, Plan<C::Response>, Ticket), RequestError> {
         let header = request_header(request.context(), self.store_id)?;
-        let ticket = self.admission.admit(request.write_bytes())?;
+        let ticket = self.admit_for(header.region_id, request.write_bytes())?;
         let plan = request.plan(&Target { header: &header, store: &self.store })?;
         Ok((header, plan, ticket))
     }

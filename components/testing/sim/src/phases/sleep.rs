@@ -91,7 +91,7 @@ pub(crate) fn check_silence(simulation: &mut Simulation) -> Result<(), Wrong> {
         let counts = |state: &mut State| (state.watchers.quiet_marks, state.watchers.region_calls);
         transactions::with_state(&simulation.world, counts).unwrap_or_default()
     };
-    simulation.clients.start_quiet_watch(&simulation.world);
+    simulation.clients.start_quiet_watches(&simulation.world, false);
     simulation.until(LIVENESS_BOUND, "a watch of all keys has marks", |simulation| counts(simulation).0 > 2)?;
     let mut seen = String::new();
     for _ in 0..QUIET_TRIES {

@@ -37,6 +37,8 @@ pub(crate) struct Hosting {
     pub(crate) outsiders: Outsiders,
     /// The node that all clients ask. Otherwise each question goes to any store.
     pub(crate) entrance: Option<usize>,
+    /// A node whose fault has lasted so long that clients ask the others.
+    pub(crate) avoided: Option<usize>,
     /// The stores with the label `exclusive=coordinator`.
     pub(crate) exclusive: BTreeSet<StoreId>,
     /// The only node whose time of day may be a year off. So most voters' clocks are right (C13).
@@ -61,6 +63,7 @@ impl Hosting {
             strangers: BTreeSet::new(),
             outsiders: Outsiders::new(seed),
             entrance: None,
+            avoided: None,
             exclusive: BTreeSet::new(),
             wrong_clock: dice.place(stores),
             moves_in: false,
@@ -117,7 +120,8 @@ pub(crate) fn entrance(world: &mut World) -> Endpoint {
     }
     // A lost coordinator that returns gives old timestamps, until its store hears of its ban.
     let listens = |node: &Node| node.running().is_some() && node.loss != Some(Loss::Failed);
-    let listeners: Vec<usize> = (0..=home).filter(|at| listens(&world.nodes[*at])).collect();
+    let is_asked = |at: &usize| listens(&world.nodes[*at]) && world.hosting.avoided != Some(*at);
+    let listeners: Vec<usize> = (0..=home).filter(is_asked).collect();
     Endpoint(listeners.get(world.hosting.dice.place(listeners.len().max(1))).copied().unwrap_or(home))
 }
 

@@ -99,7 +99,7 @@ impl Evaluator {
     ) {
         let mut in_flight = InFlight::new(self, messages::describe(&request).0);
         let admitted = header.and_then(|header| {
-            in_flight.ticket = Some(self.admission.admit(messages::write_bytes(&request))?);
+            in_flight.ticket = Some(self.admit_for(header.region_id, messages::write_bytes(&request))?);
             Ok(header)
         });
         let header = match admitted {

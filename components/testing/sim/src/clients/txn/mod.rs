@@ -124,18 +124,15 @@ impl Clients {
         }
     }
 
-    /// Starts a watch of all keys. It runs until `WatcherState::is_quiet` is false again.
-    pub(crate) fn start_quiet_watch(&mut self, world: &World) {
-        if let Some(clients) = &mut self.transactional {
-            transactions::with_state(world, |state| state.watchers.is_quiet = true);
+    /// Starts a watch of all keys, or one of each workload. They run until `WatcherState::is_quiet` is false again.
+    pub(crate) fn start_quiet_watches(&mut self, world: &World, are_narrow: bool) {
+        let Some(clients) = &mut self.transactional else { return };
+        transactions::with_state(world, |state| state.watchers.is_quiet = true);
+        if are_narrow {
+            clients.start_immune(watcher::watch_each_workload);
+        } else {
             clients.start_immune(watcher::watch_quietly);
         }
-    }
-
-    /// The same for one watch of each workload.
-    pub(crate) fn start_narrow_watches(&mut self, world: &World) {
-        transactions::with_state(world, |state| state.watchers.is_quiet = true);
-        self.transactional.iter_mut().for_each(|clients| clients.start_immune(watcher::watch_each_workload));
     }
 
     /// Starts the clients of the kind that has won the race.
