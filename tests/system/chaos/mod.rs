@@ -39,6 +39,7 @@ use std::time::{Duration, Instant};
 use disturber::Disturber;
 use namespaces::Namespaces;
 use network::Network;
+use plan::Party;
 use probes::Probes;
 use proxies::Proxies;
 use runtime::spawn::{Spawner, ThreadSpawner};
@@ -51,11 +52,12 @@ use crate::support::counter::count;
 use crate::support::history;
 use crate::support::ledger::Ledger;
 use crate::support::load::Load;
+use crate::support::placement::Placement;
 use crate::support::process::{Process, start_spawner};
 use crate::support::settings::{minutes, seed};
 use crate::support::timestamps::Timestamps;
 use crate::support::wait::until;
-use crate::support::{ClusterShape, disks, run_within};
+use crate::support::{Cluster, ClusterShape, disks, run_within};
 
 const STORES: usize = 3;
 /// How long a round is disturbed.
@@ -122,6 +124,30 @@ fn everything_under_lasting_faults() {
     // Processes are started by a thread that sees the disks.
     start_spawner();
     rounds("proxies", proxies, async |seed, network| everything::round(&program, seed, network, can_mount).await);
+}
+
+/// B11: the coordinator's new leader gets no report from store 2.
+#[test]
+fn raw_keys_have_routes_while_a_link_to_the_coordinator_is_broken() {
+    run_within(ROUND_BOUND, async {
+        let mut network = Proxies::default();
+        let place = |process, store: Option<usize>| network.place(Party::Store(store.unwrap()), process);
+        let split_keys = ["g", "n", "t"].map(String::from).to_vec();
+        let shape = ClusterShape { split_keys, api: Some("raw"), ..ClusterShape::default() }.hosted();
+        let cluster = Cluster::start_placed(shape, place).await;
+        cluster.ctl(&["put", "a", "found"]).unwrap();
+        cluster.lead_coordinator(0).await;
+        let placement = Placement::of(&cluster).await;
+        placement.pause_schedulers().await;
+        let region = until("the routes", async || placement.routes().await).await[0].descriptor.id.to_string();
+        let store = cluster.store_id(2).await.to_string();
+        until("store 2 leads a region", async || cluster.ctl(&["transfer", &region, &store])).await;
+        network.set_cut(Party::Store(1), Party::Store(2), true);
+        network.set_cut(Party::Store(2), Party::Store(1), true);
+        cluster.lead_coordinator(1).await;
+        let pairs = until("a new client reads all regions", async || cluster.ctl(&["export"])).await;
+        assert!(pairs.contains("found"), "{pairs}");
+    });
 }
 
 fn proxies() -> Result<Box<dyn Network>, String> {

@@ -40,16 +40,18 @@ impl Links {
         self.cut_off_seconds >= PATIENCE_SECONDS
     }
 
-    /// Call it each second. Raw requests need neither the coordinator nor a leader on another store.
+    /// Call it each second.
     pub(super) fn sample(&mut self, now: Instant, env: &AgentEnv) {
-        if !matches!(env.store.kind(), ClusterKind::Layer(_)) || planted!("cut-off-store-leads") {
+        if planted!("cut-off-store-leads") {
             return;
         }
         let contact = self.contact(now);
         let survey = env.store.survey_links(contact);
         self.needs_contact = survey.needs_contact || contact == Contact::Lost;
         let was_cut_off = self.is_cut_off();
-        self.cut_off_seconds = if survey.is_cut_off { self.cut_off_seconds.saturating_add(1) } else { 0 };
+        // Raw requests need no leader on another store. They need only the routes that leaders report.
+        let is_harmed = contact == Contact::Lost || matches!(env.store.kind(), ClusterKind::Layer(_));
+        self.cut_off_seconds = if survey.is_cut_off && is_harmed { self.cut_off_seconds.saturating_add(1) } else { 0 };
         match (was_cut_off, self.is_cut_off()) {
             (false, true) => warn!(env.logger, "this store has a broken link, and gives its leaders to other stores";
                 "silent" => ?env.store.silent_neighbours(), "coordinator" => ?contact),
