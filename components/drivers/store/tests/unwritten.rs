@@ -162,7 +162,7 @@ fn a_follower_at_the_bound_names_the_leader() {
 /// P11
 #[test]
 fn a_leader_whose_log_hangs_sends_its_clients_away_unless_it_is_needed() {
-    for stores in [1, 3] {
+    for stores in [1, 2, 3] {
         let mut cluster = Cluster::new(stores, 1);
         cluster.elect_all();
         let region = cluster.regions[0].id;

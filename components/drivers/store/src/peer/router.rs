@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use apply::ApplyTask;
 use proto::log::command;
-use region::{Apply, Completion, Input, RegionMessage, Request, Role};
+use region::{Apply, Completion, Input, RegionMessage, Request, Role, is_quorum};
 use runtime::system::{SendError, System, SystemConfig};
-use types::{Generation, PeerRole, RegionId, RequestError};
+use types::{Generation, RegionDescriptor, RegionId, RequestError};
 
 use super::actor::{ApplyActor, ApplyMessage, RaftActor, RaftMessage};
 use super::unwritten::Unwritten;
@@ -112,8 +112,9 @@ impl Router {
     /// Sends a caller's input. If the input is a request that cannot be delivered, the caller gets the reason.
     pub(crate) fn ask(&self, region: RegionId, input: Input) {
         // A client would otherwise wait for its timeout, once for each region.
-        if self.is_left_to_others(region)
+        if self.hangs()
             && matches!(input, Input::Request(Request::Write(_) | Request::Read(_) | Request::ReplicaRead(_)))
+            && self.regions.table().get(region).is_some_and(|view| self.others_can_serve(&view.descriptor))
         {
             return self.refuse(Some(input), RequestError::NotLeader { region, leader: None });
         }
@@ -136,9 +137,14 @@ impl Router {
 
     /// Only a leader at work may answer "busy": a client then asks the same store again (P11).
     pub(crate) fn redirect(&self, region: RegionId, error: RequestError) -> RequestError {
-        match self.regions.table().get(region).filter(|_| matches!(error, RequestError::ServerIsBusy { .. })) {
+        if !matches!(error, RequestError::ServerIsBusy { .. }) {
+            return error;
+        }
+        match self.regions.table().get(region) {
             Some(view) if view.role != Role::Leader => RequestError::NotLeader { region, leader: view.leader },
-            Some(_) if self.is_left_to_others(region) => RequestError::NotLeader { region, leader: None },
+            Some(view) if self.hangs() && self.others_can_serve(&view.descriptor) => {
+                RequestError::NotLeader { region, leader: None }
+            }
             _ => error,
         }
     }
@@ -148,13 +154,13 @@ impl Router {
         self.hangs.store(hangs, Ordering::Relaxed);
     }
 
-    /// Whether the log hangs, and the region has users' keys and a quorum of other voters (P11).
-    fn is_left_to_others(&self, region: RegionId) -> bool {
+    fn hangs(&self) -> bool {
         self.hangs.load(Ordering::Relaxed)
-            && self.regions.table().get(region).is_some_and(|view| {
-                let voters = view.descriptor.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
-                voters.count() >= 3 && !view.descriptor.is_system()
-            })
+    }
+
+    /// Whether the region has users' keys, and a quorum without this store (P11).
+    fn others_can_serve(&self, region: &RegionDescriptor) -> bool {
+        !region.is_system() && is_quorum(&region.peers, |_, peer| peer.store_id != self.env.ident.store)
     }
 
     fn refuse(&self, input: Option<Input>, error: RequestError) {

@@ -167,7 +167,7 @@ impl Evaluator {
 
     /// The same for a request to a region, with its bytes to write. The refusal may name another leader.
     pub(super) fn admit_for(&self, region: RegionId, bytes: usize) -> Result<Ticket, RequestError> {
-        self.admission.admit(bytes).map_err(|busy| self.store.redirect(region, busy))
+        self.admission.admit(bytes).map_err(|busy| self.send_away(region, busy))
     }
 
     pub(super) fn store(&self) -> &StoreHandle {
@@ -182,11 +182,12 @@ impl Evaluator {
     }
 
     /// A store that stops or has failed is not busy, which some clients take for final: others lead its regions soon.
+    /// Nor is a follower, or a leader whose log hangs (P11).
     pub(super) fn send_away(&self, region: RegionId, error: RequestError) -> RequestError {
         let takes_requests = matches!(self.store.state(), StoreState::Starting | StoreState::Serving);
         match error {
             RequestError::ServerIsBusy { .. } if !takes_requests => not_here(region),
-            other => other,
+            other => self.store.redirect(region, other),
         }
     }
 

@@ -250,7 +250,7 @@ impl ReadLease {
 pub struct Backing(Vec<(usize, [bool; 3])>);
 
 /// Whether the members that count are a majority of the voters; in a joint configuration, of both halves.
-pub(crate) fn is_quorum(members: &[Peer], counts: impl Fn(usize, &Peer) -> bool) -> bool {
+pub fn is_quorum(members: &[Peer], counts: impl Fn(usize, &Peer) -> bool) -> bool {
     let mut before = 0;
     let mut afterwards = 0;
     for (position, member) in members.iter().enumerate() {
