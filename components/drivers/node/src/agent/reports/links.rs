@@ -50,7 +50,7 @@ impl Links {
         self.needs_contact = survey.needs_contact || contact == Contact::Lost;
         let was_cut_off = self.is_cut_off();
         // Raw requests need no leader on another store. They need only the routes that leaders report.
-        let is_harmed = contact == Contact::Lost || matches!(env.store.kind(), ClusterKind::Layer(_));
+        let is_harmed = env.store.is_cut_from_coordinator() || matches!(env.store.kind(), ClusterKind::Layer(_));
         self.cut_off_seconds = if survey.is_cut_off && is_harmed { self.cut_off_seconds.saturating_add(1) } else { 0 };
         match (was_cut_off, self.is_cut_off()) {
             (false, true) => warn!(env.logger, "this store has a broken link, and gives its leaders to other stores";
