@@ -3,6 +3,7 @@
 
 mod bounds;
 pub mod calls;
+mod contention;
 mod kubernetes;
 mod memory;
 mod model;
@@ -41,8 +42,14 @@ pub struct Fronts {
 impl Fronts {
     /// The clients' keys are divided among regions at these keys.
     pub async fn start(shape: ClusterShape, borders: &[&str]) -> Self {
+        Self::start_placed(shape, borders, |process, _| process).await
+    }
+
+    /// The same with a change to the process of each store.
+    pub async fn start_placed(shape: ClusterShape, borders: &[&str], fit: impl Fn(Process, usize) -> Process) -> Self {
         let addresses: Vec<String> = (0..shape.stores).map(|_| free_address()).collect();
-        let place = |process: Process, at: Option<usize>| process.setting(PORT, &addresses[at.unwrap()]);
+        let place =
+            |process: Process, at: Option<usize>| fit(process, at.unwrap()).setting(PORT, &addresses[at.unwrap()]);
         let cluster = Cluster::start_placed(ClusterShape { split_keys: Vec::new(), ..shape.hosted() }, place).await;
         let fronts = Self { cluster, addresses };
         if !fronts.cluster.shape.is_encrypted {

@@ -24,7 +24,9 @@ mod wiped;
 use std::time::{Duration, Instant};
 
 use crate::client_go::program::Program;
-use crate::support::settings::{first_release, later_release, minutes, released, seed, short_or_long};
+use crate::support::settings::{
+    first_release, later_release, minutes, release_with_etcd_port, released, seed, short_or_long,
+};
 use crate::support::{ClusterShape, run_within};
 
 /// Only a test that hangs takes longer.
@@ -118,6 +120,14 @@ fn a_released_version_is_upgraded_under_a_new_watch() {
     let Some(released) = later_release() else { return };
     let Some(client) = Program::build() else { return };
     run_within(BOUND, upgrade_hosted::watched(&released, &client));
+}
+
+#[test]
+#[ignore = "make upgrade runs it"]
+fn a_released_version_is_upgraded_under_etcd_clients() {
+    let Some(released) = release_with_etcd_port() else { return };
+    let Some(client) = Program::build_and_test("./etcd", "client_go_etcd") else { return };
+    run_within(BOUND, upgrade_hosted::etcd(seed(), &released, &client));
 }
 
 /// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.

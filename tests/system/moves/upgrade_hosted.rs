@@ -3,6 +3,7 @@
 //! store by store. A raw cluster turns TTL on in the same way.
 
 use std::path::Path;
+use std::time::Duration;
 
 use types::seed::Rng;
 
@@ -10,9 +11,10 @@ use super::ending::{Clients, check_logs};
 use super::restless;
 use super::upgrade::replace;
 use crate::client_go::program::Program;
+use crate::etcd::Fronts;
 use crate::expiry;
 use crate::support::placement::Placement;
-use crate::support::process::this_version;
+use crate::support::process::{Process, this_version};
 use crate::support::settings::is_of_version;
 use crate::support::wait::until;
 use crate::support::watcher::Watcher;
@@ -112,6 +114,31 @@ pub async fn watched(released: &Path, program: &Program) {
     })
     .await;
     watcher.unwrap().finish(&client).await;
+    check_logs(&cluster);
+}
+
+/// etcd's Go client writes, locks and renews at old and new fronts, under old and new leaders.
+pub async fn etcd(seed: u64, released: &Path, client: &Program) {
+    let fit = |process: Process, _| process.of_version(released);
+    let Fronts { mut cluster, addresses } =
+        Fronts::start_placed(ClusterShape::default(), &["key/3", "key/6"], fit).await;
+    let mut load = client.bare_command();
+    load.args(["-endpoints", &addresses.join(","), "-seed", &seed.to_string()]);
+    foreign::under_load(load, async {
+        let new = this_version();
+        let placement = Placement::of(&cluster).await;
+        let mut rng = Rng::new(seed);
+        for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new)] {
+            replace(&mut cluster.stores[store], program).await;
+            // Together longer than a front avoids commands after an old leader's refusal.
+            for _ in 0..4 {
+                cluster.leaders_known().await;
+                placement.hand_over(&mut rng, MOVES).await;
+                tokio::time::sleep(Duration::from_secs(3)).await;
+            }
+        }
+    })
+    .await;
     check_logs(&cluster);
 }
 

@@ -48,3 +48,9 @@ fn mount(arguments: &[&str]) -> io::Result<()> {
     let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     if output.status.success() { Ok(()) } else { Err(io::Error::other(said)) }
 }
+
+/// The bytes that a disk still takes.
+pub fn free_bytes(disk: &Path) -> usize {
+    let output = Command::new("df").args(["--output=avail", "-B1"]).arg(disk).output().unwrap();
+    String::from_utf8(output.stdout).unwrap().split_whitespace().last().unwrap().parse().unwrap()
+}

@@ -50,6 +50,11 @@ pub fn later_release() -> Option<PathBuf> {
     release_if(|program| !is_first_version(program), "version 0.2 or newer")
 }
 
+/// The released program, if it is newer than version 0.2.
+pub fn release_with_etcd_port() -> Option<PathBuf> {
+    release_if(|program| !is_first_version(program) && !is_of_version(program, "0.2"), "version 0.3 or newer")
+}
+
 fn release_if(fits: fn(&Path) -> bool, wanted: &str) -> Option<PathBuf> {
     let program = released()?;
     if !fits(&program) {

@@ -61,13 +61,12 @@ fn operations(request: &TxnRequest, most: usize) -> Result<(), Error> {
     })
 }
 
-/// The first key that a Txn may write; `None` if the Txn only reads.
-pub fn first_write(request: &TxnRequest) -> Option<&Bytes> {
-    request.success.iter().chain(&request.failure).find_map(|operation| match operation.request.as_ref()? {
-        Request::RequestRange(_) => None,
-        Request::RequestPut(put) => Some(&put.key),
-        Request::RequestDeleteRange(delete) => Some(&delete.key),
-        Request::RequestTxn(nested) => first_write(nested),
+/// Whether a Txn has a put or a delete in any branch.
+pub fn may_write(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
+        Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => true,
+        Some(Request::RequestTxn(nested)) => may_write(nested),
+        Some(Request::RequestRange(_)) | None => false,
     })
 }
 

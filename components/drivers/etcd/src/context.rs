@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::Shared;
-use layer::{Host, Pauses, Retry};
+use layer::Host;
 use mvcc::Mvcc;
 use observe::metrics::etcd::EtcdMetrics;
 use parking_lot::Mutex;
@@ -26,10 +26,10 @@ use crate::turns::Turns;
 pub const TIMEOUT: Duration = Duration::from_secs(7);
 /// The locks of a dead server stop all watches until they expire (E6).
 const LOCK_TTL: Duration = Duration::from_secs(1);
+/// A local read shows each write that has returned so long before.
+const LOCAL_READ_AGE: Duration = Duration::from_millis(100);
 /// Some clients take a server with a lower term for a stale one. No front is stale, so all name one term for ever.
 pub const TERM: u64 = 1;
-/// The pauses between the runs of a write that meets conflicts.
-const PAUSES: Pauses = Pauses::growing_ms(2, 100);
 
 /// The identity and the bounds of a front.
 #[derive(Clone, Debug)]
@@ -48,6 +48,8 @@ pub struct Config {
     pub max_watchers: usize,
     /// The memory for recent events. Watches that are further behind share as much again.
     pub ring_bytes: usize,
+    /// Whether a `serializable` Range may be stale, and reads at the nearest replica (E4).
+    pub has_local_reads: bool,
 }
 
 impl Config {
@@ -61,7 +63,7 @@ pub struct Context {
     pub config: Config,
     pub metrics: EtcdMetrics,
     pub leases: Leases,
-    /// Writers of one key would only make each other run again, so they wait here.
+    /// Under a leader of release 0.3, the writers of one key wait here.
     pub writers: Turns<Bytes>,
     /// How many keys follow the last pages that were given out, the newest first (E4).
     pub counts: Mutex<VecDeque<(Timestamp, KeyRange, i64)>>,
@@ -105,11 +107,6 @@ impl Context {
         TxnOptions { lock_ttl: Some(LOCK_TTL), ..TxnOptions::default() }
     }
 
-    /// For the runs of a write that begins now.
-    pub fn retry(&self) -> Retry<'_> {
-        Retry::until(&**self.host().executor(), PAUSES, self.host().now() + TIMEOUT)
-    }
-
     pub fn is_ready(&self) -> bool {
         matches!(self.origin.clone().now_or_never(), Some(Ok(_)))
     }
@@ -127,6 +124,14 @@ impl Context {
     pub async fn present(&self) -> Result<Snapshot, Error> {
         self.ready().await?;
         Ok(self.client().snapshot(self.client().timestamp().await?))
+    }
+
+    /// Recent data at the nearest replica. They have each write that this front has answered.
+    pub async fn recent(&self) -> Result<Snapshot, Error> {
+        self.ready().await?;
+        // A new timestamp raises the newest revision.
+        self.client().stale_snapshot(LOCAL_READ_AGE).await?;
+        Ok(self.client().snapshot(revision::timestamp(self.newest_revision())).at_replica(true))
     }
 
     /// A request for a revision below the result is refused as compacted. A small number still means the whole history,
@@ -147,8 +152,13 @@ impl Context {
         Some(ResponseHeader { cluster_id: cluster.0, member_id: store.0, revision, raft_term: TERM })
     }
 
+    fn newest_revision(&self) -> i64 {
+        let of_commands = Timestamp(self.leases.records().last_command.load(Ordering::Relaxed));
+        self.newest.load(Ordering::Relaxed).max(revision::of(of_commands))
+    }
+
     /// For an answer that shows no keys. Its revision is at least that of each timestamp which the request has used.
     pub fn newest_header(&self) -> Option<ResponseHeader> {
-        self.header(self.newest.load(Ordering::Relaxed))
+        self.header(self.newest_revision())
     }
 }

@@ -91,6 +91,8 @@ impl From<txn::Error> for Error {
             txn::Error::Request(RequestError::Invalid { reason }) | txn::Error::Aborted { reason } => {
                 Self::Invalid(reason)
             }
+            // A timeout would leave the outcome open.
+            txn::Error::Conflict { .. } => Self::TooManyRequests,
             _ => Self::Timeout,
         }
     }

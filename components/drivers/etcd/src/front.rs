@@ -134,10 +134,12 @@ impl Front {
     /// `KV.Range`.
     pub async fn range(&self, request: RangeRequest, budget: Budget<'_>) -> Result<RangeResponse, Error> {
         check::range(&request)?;
-        let present = self.context.present().await?;
+        // Only a new timestamp can prove that a revision lies in the future.
+        let is_local = self.config().has_local_reads && request.serializable && request.revision <= 0;
+        let present = if is_local { self.context.recent().await? } else { self.context.present().await? };
         let header = self.context.header(revision::of(present.timestamp()));
         let response =
-            range::range(&self.context, &mut View::new(present, None), &request, &mut Room::new(budget)).await?;
+            range::range(Some(&self.context), &mut View::new(present, None), &request, &mut Room::new(budget)).await?;
         Ok(RangeResponse { header, ..response })
     }
 
@@ -178,7 +180,7 @@ impl Front {
 
     /// Whether a Txn has a put or a delete in any branch.
     pub fn may_write(request: &TxnRequest) -> bool {
-        check::first_write(request).is_some()
+        check::may_write(request)
     }
 
     /// `KV.Compact`.

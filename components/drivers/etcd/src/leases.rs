@@ -40,7 +40,11 @@ pub async fn grant(context: &Context, request: LeaseGrantRequest) -> Result<Leas
 
 pub async fn revoke(context: &Context, id: i64) -> Result<LeaseRevokeResponse, Error> {
     context.ready().await?;
-    let commit_ts = context.leases.revoke(LeaseId(id as u64)).await?.ok_or(Error::LeaseNotFound)?;
+    let commit_ts = match context.leases.revoke(LeaseId(id as u64)).await {
+        // An earlier step may have ended the lease.
+        Err(error) if error.is_conflict() => return Err(Error::Timeout),
+        result => result?.ok_or(Error::LeaseNotFound)?,
+    };
     Ok(LeaseRevokeResponse { header: context.header(revision::of(commit_ts)) })
 }
 

@@ -10,14 +10,18 @@
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
-//! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `write`; `leases`,
-//! `adoption`, `watch`, `front`.
+//! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `evaluate`, `write`;
+//! `leases`, `adoption`, `watch`, `front`.
 
 mod adoption;
 mod check;
 mod context;
 mod error;
+mod evaluate;
 mod front;
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod fuzz;
 mod leases;
 mod range;
 mod records;
@@ -30,6 +34,7 @@ mod write;
 pub use adoption::{delete_leased_keys, is_adopted, reset};
 pub use context::Config;
 pub use error::Error;
+pub use evaluate::TXN;
 pub use front::{Front, VERSION};
 pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased};
 pub use view::Budget;

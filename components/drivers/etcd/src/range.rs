@@ -5,11 +5,11 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{KeyValue, RangeRequest, RangeResponse};
-use types::{KeyRange, successor};
+use types::{KeyRange, Timestamp, successor};
 
 use crate::context::Context;
 use crate::error::{Error, Stop};
-use crate::view::{Pages, Room, View};
+use crate::view::{Room, View};
 use crate::{records, revision};
 
 /// The most lists in pages whose counts a front remembers.
@@ -17,14 +17,15 @@ const MAX_COUNTS: usize = 256;
 
 /// Answers without a header. `present` is the view at the request's own timestamp.
 pub async fn range(
-    context: &Context,
+    front: Option<&Context>,
     present: &mut View,
     request: &RangeRequest,
     room: &mut Room<'_>,
 ) -> Result<RangeResponse, Stop> {
     if request.revision <= 0 {
-        return read(context, present, request, room).await;
+        return read(front, present, request, room).await;
     }
+    let context = front.ok_or_else(|| Error::Unserved("only a front reads old revisions".to_owned()))?;
     if request.revision > revision::of(present.snapshot().timestamp()) {
         return Err(Error::FutureRevision.into());
     }
@@ -32,7 +33,13 @@ pub async fn range(
         return Err(Error::Compacted.into());
     }
     let at = context.timestamp_of(request.revision).await?;
-    let result = read(context, &mut View::new(context.client().snapshot(at), None), request, room).await;
+    let result = read(
+        front,
+        &mut View::new(context.client().snapshot(at).at_replica(context.config.has_local_reads), None),
+        request,
+        room,
+    )
+    .await;
     if matches!(result, Err(Stop::Failed(txn::Error::Aborted { .. }))) && at < context.client().safe_points().await?.txn
     {
         return Err(Error::Compacted.into());
@@ -41,7 +48,7 @@ pub async fn range(
 }
 
 async fn read(
-    context: &Context,
+    front: Option<&Context>,
     view: &mut View,
     request: &RangeRequest,
     room: &mut Room<'_>,
@@ -60,16 +67,18 @@ async fn read(
         let Some(pairs) = view.next(&mut pages, answer.missing(), false).await? else { break };
         answer.add(pairs)?;
     }
-    let at = view.plain_timestamp();
-    let known =
-        context.counts.lock().iter().find(|(when, rest, _)| Some(*when) == at && *rest == keys).map(|known| known.2);
-    answer.count = match known {
-        Some(count) => count,
-        None => answer.count + count(view, &mut pages).await?,
+    let plain = front.zip(view.plain_timestamp());
+    answer.count = match plain
+        .filter(|_| !pages.has_ended())
+        .and_then(|(context, at)| nearest_count(context, at, &keys))
+    {
+        // Go's client sends each page to the next front.
+        Some((from, count)) => count - view.count(view.pages(&KeyRange::new(from, keys.start.clone()), false)).await?,
+        None => answer.count + view.count(pages).await?,
     };
     let is_prefix = !is_backward && !answer.is_filtered && request.sort_target() == SortTarget::Key;
     let response = answer.finish();
-    if let (Some(at), Some(last), true) = (at, response.kvs.last(), is_prefix && response.more) {
+    if let (Some((context, at)), Some(last), true) = (plain, response.kvs.last(), is_prefix && response.more) {
         let mut counts = context.counts.lock();
         // A copy: the request's bytes may be a part of a large buffer.
         let rest = KeyRange::new(successor(&last.key), Bytes::copy_from_slice(&keys.end));
@@ -79,13 +88,12 @@ async fn read(
     Ok(response)
 }
 
-/// How many keys a walk still has.
-async fn count(view: &View, pages: &mut Pages) -> Result<i64, txn::Error> {
-    let mut count = 0;
-    while let Some(pairs) = view.next(pages, usize::MAX, true).await? {
-        count += pairs.len() as i64;
-    }
-    Ok(count)
+/// The remembered count of the smallest range that ends like `keys` and encloses them, with that range's start.
+fn nearest_count(context: &Context, at: Timestamp, keys: &KeyRange) -> Option<(Bytes, i64)> {
+    let counts = context.counts.lock();
+    let fitting =
+        counts.iter().filter(|(when, rest, _)| *when == at && rest.end == keys.end && rest.start <= keys.start);
+    fitting.map(|(_, rest, count)| (rest.start.clone(), *count)).max()
 }
 
 /// An answer that grows by pages.

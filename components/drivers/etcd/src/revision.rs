@@ -15,6 +15,8 @@ const LOGICAL_BITS: u32 = 12;
 /// Stands for itself and for all larger logical parts of its millisecond. No write of a front has it.
 const LAST_LOGICAL: u32 = (1 << LOGICAL_BITS) - 1;
 
+const _: () = assert!(txn::LOGICAL_BOUND <= LAST_LOGICAL, "each command needs a revision of its own");
+
 /// A revision of January 2020. No cluster has given a smaller one.
 pub const LEAST_REAL: i64 = 1 << 40;
 

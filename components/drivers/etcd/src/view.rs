@@ -36,7 +36,12 @@ pub struct Room<'a> {
 
 impl<'a> Room<'a> {
     pub fn new(budget: Budget<'a>) -> Self {
-        Self { budget, used: 0, granted: FREE_BYTES }
+        Self::with(FREE_BYTES, budget)
+    }
+
+    /// A room that asks its budget only beyond so many bytes.
+    pub fn with(granted: usize, budget: Budget<'a>) -> Self {
+        Self { budget, used: 0, granted }
     }
 
     pub fn take(&mut self, bytes: usize) -> Result<(), Error> {
@@ -68,6 +73,12 @@ pub struct Pages {
     is_backward: bool,
     /// The most pairs of the next page.
     length: usize,
+}
+
+impl Pages {
+    pub fn has_ended(&self) -> bool {
+        self.rest.is_none()
+    }
 }
 
 impl View {
@@ -141,6 +152,18 @@ impl View {
             txn.depend_on(range.clone());
         }
         Pages { rest, is_backward, length: FIRST_PAGE_PAIRS }
+    }
+
+    /// How many keys a walk still has.
+    pub async fn count(&self, mut pages: Pages) -> Result<i64, txn::Error> {
+        if let Some(rest) = pages.rest.take_if(|_| !self.has_writes()) {
+            return Ok(self.snapshot.count(rest).await? as i64);
+        }
+        let mut count = 0;
+        while let Some(pairs) = self.next(&mut pages, usize::MAX, true).await? {
+            count += pairs.len() as i64;
+        }
+        Ok(count)
     }
 
     /// The next pairs of a walk, as a rule at most `limit`; `None` at its end. With `keys_only` all other fields are

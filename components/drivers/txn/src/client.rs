@@ -19,7 +19,7 @@ use crate::lease_records::Records;
 use crate::oracle::Oracle;
 use crate::resolve_locks::{OldLocks, resolve_locks};
 use crate::snapshot::Snapshot;
-use crate::transaction::{Isolation, Transaction, TxnOptions};
+use crate::transaction::{Isolation, Runs, Transaction, TxnOptions};
 
 /// Most keys that one transaction of a range's deletion removes: as many as fit one request (T22).
 const DELETES_AT_ONCE: usize = 512;
@@ -74,6 +74,11 @@ impl Client {
     /// The prefix of the records of leases, if this client has leases.
     pub fn lease_prefix(&self) -> Option<&Bytes> {
         self.cluster.lease_records().ok().map(|records| records.prefix())
+    }
+
+    /// Whether a leader of release 0.3 has refused a command or a range lock within the last ten seconds.
+    pub fn has_met_old_store(&self) -> bool {
+        self.cluster.has_met_old_store()
     }
 
     /// The client's host.
@@ -187,15 +192,20 @@ impl Client {
         F: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        let mut retry = self.cluster.retry();
+        let mut runs = self.runs(options);
         loop {
-            let txn = Transaction::new(self.cluster.clone(), options.clone(), None);
+            let txn = runs.begin().await?;
             let result = body(txn.clone()).await;
-            match txn.conclude(result).await {
+            match txn.clone().conclude(result).await {
                 ControlFlow::Break(result) => return result,
-                ControlFlow::Continue(conflict) => retry.pause_or(conflict).await?,
+                ControlFlow::Continue(conflict) => runs.lose(&txn, conflict).await?,
             }
         }
+    }
+
+    /// For a caller that has the loop of [`transact_with`](Self::transact_with) itself.
+    pub fn runs(&self, options: TxnOptions) -> Runs<'_> {
+        Runs::new(&self.cluster, options)
     }
 
     /// Deletes the keys of a range in transactions of at most 512 deletes, so snapshots keep the keys and watches show

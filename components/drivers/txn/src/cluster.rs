@@ -1,11 +1,11 @@
 //! Sends commands to the regions of plain keys and ranges, in bounded batches.
 //!
-//! Every command of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must
+//! These commands of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must
 //! know of such a try pass an [`UndeterminedFlag`].
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -73,6 +73,10 @@ pub struct ClusterSession {
     is_background: bool,
     /// Each commit gets a timestamp of its own from the oracle (E1).
     pub has_unique_commits: bool,
+    /// The owner of the advisory range lock that the session's writes name, or zero (A2).
+    pub range_lock: u64,
+    /// Until this moment the client sends no commands.
+    pub old_store_until: Arc<AtomicU64>,
     lease_records: Option<Arc<Records>>,
 }
 
@@ -84,6 +88,8 @@ impl ClusterSession {
             timeout: DEFAULT_TIMEOUT,
             is_background: false,
             has_unique_commits: false,
+            range_lock: 0,
+            old_store_until: Arc::default(),
             lease_records: None,
         }
     }
@@ -126,6 +132,11 @@ impl ClusterSession {
     /// For the tries of an operation that begins now.
     pub fn retry(&self) -> Retry<'_> {
         Retry::until(&**self.host.executor(), PAUSES, self.deadline())
+    }
+
+    /// The deadline of a try that begins now.
+    pub fn end_of_try(&self, retry: &Retry<'_>) -> Instant {
+        self.host.now() + retry.left().min(MIN_TRY.max(self.timeout / 3))
     }
 
     pub fn timestamp(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
@@ -274,7 +285,7 @@ impl ClusterSession {
         Box::pin(async move {
             let mut retry = self.retry();
             loop {
-                let deadline = self.host.now() + retry.left().min(MIN_TRY.max(self.timeout / 3));
+                let deadline = self.end_of_try(&retry);
                 let target = match direction {
                     Direction::Forward => Target::at(stored_key.clone(), deadline),
                     Direction::Backward => Target::before(stored_key.clone(), deadline),
@@ -285,17 +296,23 @@ impl ClusterSession {
                 };
                 let is_unknown = matches!(error, RequestError::Undetermined { .. });
                 undetermined.0.fetch_or(is_unknown, Ordering::Relaxed);
-                let may_pass = is_unknown || error.is_retryable() && !matches!(error, RequestError::DiskFull { .. });
-                if !may_pass || retry.left() < LAST_TRY {
-                    return Err(error.into());
-                }
-                retry.pause_or(error).await?;
+                pause_after(error, &mut retry).await?;
             }
         })
     }
 }
 
-fn response<C: Command>(answer: Option<Answer>) -> Result<C::Response, Error> {
+/// Waits before the next try of a request, or gives its error back.
+pub async fn pause_after(error: RequestError, retry: &mut Retry<'_>) -> Result<(), RequestError> {
+    let is_unknown = matches!(error, RequestError::Undetermined { .. });
+    let may_pass = is_unknown || error.is_retryable() && !matches!(error, RequestError::DiskFull { .. });
+    if !may_pass || retry.left() < LAST_TRY {
+        return Err(error);
+    }
+    retry.pause_or(error).await
+}
+
+pub fn response<C: Command>(answer: Option<Answer>) -> Result<C::Response, Error> {
     answer.and_then(C::response).ok_or_else(|| Error::aborted("a store gave the answer to another kind of request"))
 }
 

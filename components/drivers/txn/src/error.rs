@@ -122,6 +122,11 @@ impl Error {
         }
     }
 
+    /// Whether a store of an earlier release has refused a request that it does not know.
+    pub(crate) fn is_unknown_request(&self) -> bool {
+        matches!(self, Self::Request(error) if layer::WireError::is_unknown_request(error))
+    }
+
     pub(crate) fn aborted(reason: impl Into<String>) -> Self {
         Self::Aborted { reason: reason.into() }
     }

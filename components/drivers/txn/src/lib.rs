@@ -4,7 +4,7 @@
 //! [`Oracle`]. A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its
 //! [`Gate`] keeps invented timestamps away from the store. [`Leases`] are keys that expire, with locks and elections on
 //! top. [Tables](table) give types to keys and values. `docs/internals/design/transactions.md` has the rules T9 to T26,
-//! and `queues.md` beside it T32 to T36.
+//! and `queues.md` beside it T32 to T36. `contention.md` has commands and range locks.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).
@@ -20,6 +20,7 @@
 
 mod client;
 mod cluster;
+mod command;
 mod consumer;
 mod error;
 mod gate;
@@ -29,6 +30,8 @@ mod long_read;
 mod oracle;
 mod page;
 mod pending;
+mod range_lock;
+mod ranges;
 mod resolve_locks;
 mod resolver;
 mod scan;
@@ -47,13 +50,16 @@ pub use consumer::Consumer;
 pub use error::Error;
 pub use gate::{Gate, Refusal};
 pub use lease_records::{LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Records as LeaseRecords};
-pub use leases::{Election, Keeper, Leader, Lease, Leases, Lock, Loss, Observer, Reaper, TimeToLive, Token};
+pub use leases::{
+    Answering, Done, Election, Footprint, Keeper, Leader, Lease, Leases, Lock, Loss, Observer, Procedure, Reaper,
+    TimeToLive, Token, procedures,
+};
 pub use long_read::LongRead;
 pub use oracle::Oracle;
 pub use pending::{Pending, TxnOperation};
 pub use resolver::LockResolver;
 pub use scan::{Readable, Scan, ScanStream};
 pub use snapshot::{Snapshot, VersionScan, Versioned};
-pub use tasks::{GcConfig, GcStatus, Tasks, start};
-pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Transaction, TxnOptions};
+pub use tasks::{GcConfig, GcStatus, LOGICAL_BOUND, Tasks, start};
+pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Runs, Transaction, TxnOptions};
 pub use typed::{IntoRange, TypedRange};

@@ -1,6 +1,7 @@
 //! The source of timestamps and safe points, and how callers share their questions to it (T17).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,8 +15,11 @@ use types::{Instant, RequestError, SafePoints, Timestamp};
 
 /// The pauses between the tries of a command or a question. Most locks go within a few milliseconds.
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
-/// The most callers that share one question.
-const MAX_SHARERS: usize = 1024;
+/// The most timestamps of one question, and the most callers that share one.
+const MAX_SHARES: u32 = 1024;
+/// A client takes so many start timestamps of commands at a time, and uses them for so long (N1).
+const STOCK: u32 = 256;
+const STOCK_AGE: Duration = Duration::from_secs(1);
 /// The longest wait for one answer. All later callers wait behind this question.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 const SILENT: RequestError = RequestError::ServerIsBusy { reason: "the coordinator has not answered in time" };
@@ -62,10 +66,23 @@ pub struct SharedOracle {
     /// The timestamp that stale reads share, and when its question began.
     stale: Mutex<Option<(Timestamp, Instant)>>,
     birth: OnceLock<Timestamp>,
+    stock: Mutex<Stock>,
 }
 
+/// Timestamps that no caller has got yet.
+#[derive(Default)]
+struct Stock {
+    unused: Range<u64>,
+    usable_until: Instant,
+    /// Whether a caller asks for the next ones.
+    is_ordered: bool,
+}
+
+/// A caller, with the number of timestamps that it wants.
+type Caller<T> = (u32, oneshot::Sender<Result<T, RequestError>>);
+
 /// The callers that wait for the next question. `None` while no task asks.
-type Queue<T> = Mutex<Option<VecDeque<oneshot::Sender<Result<T, RequestError>>>>>;
+type Queue<T> = Mutex<Option<VecDeque<Caller<T>>>>;
 
 /// Belongs to the task that asks. An executor drops its tasks when its store closes, and the callers then need a final
 /// error.
@@ -92,9 +109,9 @@ impl Drop for Asker {
 /// An answer that several callers can share.
 trait Shareable: Copy + Send + 'static {
     fn queue(shared: &SharedOracle) -> &Queue<Self>;
-    fn ask(oracle: &dyn Oracle, callers: u32) -> Reply<Self>;
+    fn ask(oracle: &dyn Oracle, count: u32) -> Reply<Self>;
     fn note(self, _shared: &SharedOracle) {}
-    /// One caller's part of the answer. `behind` is the number of callers after this one.
+    /// One caller's part of the answer. `behind` is the number of timestamps for the later callers.
     fn share(self, _behind: u64) -> Self {
         self
     }
@@ -105,8 +122,8 @@ impl Shareable for Timestamp {
         &shared.timestamps
     }
 
-    fn ask(oracle: &dyn Oracle, callers: u32) -> Reply<Self> {
-        oracle.timestamps(callers)
+    fn ask(oracle: &dyn Oracle, count: u32) -> Reply<Self> {
+        oracle.timestamps(count)
     }
 
     fn note(self, shared: &SharedOracle) {
@@ -126,20 +143,48 @@ impl Shareable for SafePoints {
         &shared.safe_points
     }
 
-    fn ask(oracle: &dyn Oracle, _callers: u32) -> Reply<Self> {
+    fn ask(oracle: &dyn Oracle, _count: u32) -> Reply<Self> {
         oracle.safe_points()
     }
 }
 
 impl SharedOracle {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Arc<Self> {
-        let (timestamps, safe_points, last, last_came, stale, birth) = Default::default();
-        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale, birth })
+        let (timestamps, safe_points, last, last_came, stale, birth, stock) = Default::default();
+        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale, birth, stock })
     }
 
     /// A new timestamp, from a question that leaves after this call.
     pub async fn timestamp(self: &Arc<Self>, deadline: Instant) -> Result<Timestamp, RequestError> {
-        self.retry(deadline, &|| self.join()).await
+        self.retry(deadline, &|| self.join(1)).await
+    }
+
+    /// The same with the last of several consecutive timestamps.
+    pub async fn timestamps(self: &Arc<Self>, count: u32, deadline: Instant) -> Result<Timestamp, RequestError> {
+        self.retry(deadline, &|| self.join(count)).await
+    }
+
+    /// A timestamp that no other caller gets, as a rule without a question. It lies above `fence`, if the oracle has
+    /// given that one.
+    pub async fn name(self: &Arc<Self>, fence: Timestamp, deadline: Instant) -> Result<Timestamp, RequestError> {
+        let now = self.host.now();
+        let is_ordered = {
+            let mut stock = self.stock.lock();
+            if now >= stock.usable_until {
+                *stock = Stock { usable_until: now + STOCK_AGE, ..Stock::default() };
+            }
+            if let Some(name) = stock.unused.find(|name| *name > fence.0) {
+                return Ok(Timestamp(name));
+            }
+            std::mem::replace(&mut stock.is_ordered, true)
+        };
+        if is_ordered {
+            return self.timestamp(deadline).await;
+        }
+        let end = self.timestamps(STOCK, deadline).await?.0 + 1;
+        let first = end.saturating_sub(STOCK.into());
+        *self.stock.lock() = Stock { unused: first + 1..end, usable_until: now + STOCK_AGE, is_ordered: false };
+        Ok(Timestamp(first))
     }
 
     /// A timestamp from a question that has left at most `max_age` ago. Callers get the same one for as long as
@@ -158,12 +203,12 @@ impl SharedOracle {
 
     /// A new timestamp with one try, which begins before the first poll.
     pub fn ask(self: &Arc<Self>) -> Reply<Timestamp> {
-        self.join()
+        self.join(1)
     }
 
     /// The safe points, from a question that leaves after this call.
     pub async fn safe_points(self: &Arc<Self>, deadline: Instant) -> Result<SafePoints, RequestError> {
-        self.retry(deadline, &|| self.join()).await
+        self.retry(deadline, &|| self.join(1)).await
     }
 
     /// See [`Oracle::advance`].
@@ -215,11 +260,11 @@ impl SharedOracle {
     }
 
     /// Joins the next question. A task asks it, so that a caller that is slow or gone stops no other caller.
-    fn join<T: Shareable>(self: &Arc<Self>) -> Reply<T> {
+    fn join<T: Shareable>(self: &Arc<Self>, count: u32) -> Reply<T> {
         let (sender, receiver) = oneshot::channel();
         let mut queue = T::queue(self).lock();
         let is_first = queue.is_none();
-        queue.get_or_insert_default().push_back(sender);
+        queue.get_or_insert_default().push_back((count, sender));
         drop(queue);
         if is_first {
             let mut asker = Asker { shared: Arc::clone(self), on_drop: Some(Self::refuse_callers::<T>) };
@@ -233,7 +278,7 @@ impl SharedOracle {
 
     fn refuse_callers<T: Shareable>(&self) {
         let callers = T::queue(self).lock().take();
-        for caller in callers.into_iter().flatten() {
+        for (_, caller) in callers.into_iter().flatten() {
             let reason = "the store is closed: open it, and begin a new transaction".to_owned();
             let _ = caller.send(Err(RequestError::Invalid { reason }));
         }
@@ -242,26 +287,33 @@ impl SharedOracle {
     async fn serve<T: Shareable>(&self) {
         // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
         while let Some(callers) = self.next_callers::<T>() {
-            let question = T::ask(&*self.oracle, callers.len() as u32);
+            let mut behind = callers.iter().map(|(count, _)| count).sum();
+            let question = T::ask(&*self.oracle, behind);
             let answer = self.host.before(self.host.now() + QUESTION_TIMEOUT, question).await.unwrap_or(Err(SILENT));
             if let Ok(answer) = &answer {
                 answer.note(self);
             }
-            for (behind, caller) in (0..callers.len() as u64).rev().zip(callers) {
-                let _ = caller.send(answer.clone().map(|answer| answer.share(behind)));
+            for (count, caller) in callers {
+                behind -= count;
+                let _ = caller.send(answer.clone().map(|answer| answer.share(behind.into())));
             }
         }
     }
 
     /// The callers of the next question. Without any, the task must end.
-    fn next_callers<T: Shareable>(&self) -> Option<Vec<oneshot::Sender<Result<T, RequestError>>>> {
+    fn next_callers<T: Shareable>(&self) -> Option<Vec<Caller<T>>> {
         let mut queue = T::queue(self).lock();
         let waiting = queue.as_mut()?;
-        waiting.retain(|caller| !caller.is_canceled());
+        waiting.retain(|(_, caller)| !caller.is_canceled());
         if waiting.is_empty() {
             *queue = None;
             return None;
         }
-        Some(waiting.drain(..waiting.len().min(MAX_SHARERS)).collect())
+        let mut shares = 0;
+        let beyond = waiting.iter().position(|(count, _)| {
+            shares += count;
+            shares > MAX_SHARES
+        });
+        Some(waiting.drain(..beyond.unwrap_or(waiting.len())).collect())
     }
 }

@@ -13,6 +13,8 @@ use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
 use crate::resolver::LockResolver;
 
 const FIRST_PAGE_PAIRS: usize = 128;
+/// The most keys that one request counts, so that it ends within its time.
+const MAX_COUNTED: u32 = if cfg!(test) { 100 } else { 256 << 10 };
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 /// Pairs, and the rest of their range.
@@ -215,6 +217,39 @@ impl Snapshot {
         let first_page = if keys_only { MAX_PAGE_LENGTH } else { FIRST_PAGE_PAIRS };
         let limits = Limits { first_page, pairs: limit, bytes: PAGE_BYTES, keys_only };
         self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
+    }
+
+    /// How many keys of a range have a value. The stores count them.
+    pub async fn count(&self, range: KeyRange) -> Result<u64, Error> {
+        let mut resolver = self.lock_resolver();
+        let mut rest = Some(range).filter(|range| !range.is_empty());
+        let mut page = PageSize::new(FIRST_PAGE_PAIRS);
+        let mut count = 0;
+        while let Some(range) = rest {
+            let asked = page.at_most(MAX_PAGE_LENGTH);
+            let request = |part| ScanRequest {
+                key_only: true,
+                skip: MAX_COUNTED,
+                ..self.scan_request(part, asked, Direction::Forward, self.context(&resolver))
+            };
+            let (response, beyond) = self.cluster.call_range(&range, Direction::Forward, &request).await?;
+            Error::check(response.error)?;
+            check_page(&response.pairs, &range, Direction::Forward, self.timestamp)?;
+            page.fit(response.pairs.iter().map(pair_bytes), response.pairs.len());
+            let (keys, locks) = until_lock::<(Bytes, Bytes)>(response.pairs, usize::MAX)?;
+            rest = match (locks.first(), keys.last()) {
+                (Some(lock), _) => Some(from(range, &lock.key, Direction::Forward)),
+                (None, Some((last, _))) if keys.len() >= asked => behind(range, last, Direction::Forward),
+                (None, _) => beyond,
+            };
+            let found = u64::from(response.skipped) + keys.len() as u64;
+            if found > 0 || locks.is_empty() {
+                resolver.renew();
+            }
+            count += found;
+            resolver.resolve(locks).await?;
+        }
+        Ok(count)
     }
 
     pub(crate) fn read(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {

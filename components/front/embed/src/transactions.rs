@@ -105,7 +105,7 @@ impl Unstarted {
         // The tasks keep the default timeout: the program's may be too short for the requests that resolve old locks.
         let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
         let life_time = self.gc.life_time;
-        let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, logger);
+        let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, &[], logger);
         let leases = self.leases.map(|(prefix, metrics)| {
             let leases = Leases::new(&client, node.store().ident().cluster, prefix);
             (leases.with_timeout(timeout), leases.start_reaper(metrics, logger))

@@ -111,6 +111,17 @@ pub trait Layer: Send + Sync + 'static {
     ) {
         responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id }));
     }
+
+    /// Whether the store hands a request to [`enqueue`](Self::enqueue), and does not evaluate it.
+    #[doc(hidden)]
+    fn is_queued(_request: &Self::Request) -> bool {
+        false
+    }
+
+    /// Takes a call that the layer joins with others. The store has not checked its header. This runs on the caller's
+    /// thread, and must not block.
+    #[doc(hidden)]
+    fn enqueue(&self, _: Call<Self::Request>, _now: Instant, _: Responder<Result<Self::Answer, RequestError>>) {}
 }
 
 /// What an evaluation reads or writes. Rows outside of the region are refused with `KeyNotInRegion`.
@@ -156,6 +167,11 @@ pub enum Step<A> {
     Again,
     /// Evaluate again on the same snapshot and with the same latches, on a worker for long reads.
     More,
+    /// Like [`Wait`](Self::Wait), but a writer keeps its latches. The next declaration must be a read, and waits only
+    /// for other writers. Then the store confirms the tenure again, and takes a new snapshot.
+    ///
+    /// Two such writers must not read each other's rows, or they would wait for ever.
+    Hold(Instant),
 }
 
 impl<A> Step<A> {
@@ -167,6 +183,7 @@ impl<A> Step<A> {
             Self::Wait(until) => Step::Wait(until),
             Self::Again => Step::Again,
             Self::More => Step::More,
+            Self::Hold(until) => Step::Hold(until),
         }
     }
 }

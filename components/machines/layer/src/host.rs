@@ -178,6 +178,20 @@ impl<L: Layer> Host<L> {
         deadline: Instant,
     ) -> Result<L::Answer, RequestError> {
         let call = Call { header: RequestHeader::default(), deadline: Some(deadline), is_background: true, request };
+        self.send(to, call, deadline).await
+    }
+
+    /// Delivers a call to one store, with one try.
+    ///
+    /// # Errors
+    /// As for [`call_store`](Self::call_store).
+    #[doc(hidden)]
+    pub async fn send(
+        &self,
+        to: StoreId,
+        call: Call<L::Request>,
+        deadline: Instant,
+    ) -> Result<L::Answer, RequestError> {
         self.before(deadline, self.links.send(to, call)).await.unwrap_or(Err(LATE))
     }
 

@@ -82,24 +82,20 @@ impl<T> Latches<T> {
     /// Grants a claim at once, or keeps its request for a later [`release`](Self::release).
     pub fn acquire(&mut self, claim: Claim, request: T) -> Option<Granted<T>> {
         match claim {
-            Claim::Read(rows, at) => {
-                let blocking = self.blocking(rows.iter().filter_map(|row| self.queues.get(row)), at);
-                self.read_after(&blocking, request)
-            }
-            Claim::Scan(ranges, at) => {
-                let within = |range: &KeyRange| {
-                    let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
-                    self.queues.range::<[u8], _>((Bound::Included(&range.start[..]), end)).map(|(_, queue)| queue)
-                };
-                let blocking = self.blocking(ranges.iter().filter(|range| !range.is_empty()).flat_map(within), at);
-                self.read_after(&blocking, request)
-            }
+            Claim::Read(..) | Claim::Scan(..) => self.read_after(&self.awaited(&claim), request),
             claim if self.line.is_empty() && self.may_enter(&claim) => self.enter(claim, request),
             claim => {
                 self.line.push_back((claim, request));
                 None
             }
         }
+    }
+
+    /// The same for a read by the holder of a ticket, which does not wait for itself.
+    pub fn read_as(&mut self, holder: Ticket, claim: &Claim, request: T) -> Option<Granted<T>> {
+        let mut writers = self.awaited(claim);
+        writers.remove(&holder);
+        self.read_after(&writers, request)
     }
 
     /// Frees a writer's latches, and returns the requests that may evaluate now. A ticket from before
@@ -134,6 +130,21 @@ impl<T> Latches<T> {
         let writers = writers.into_values().filter_map(|writer| writer.waiting);
         let waiting = writers.chain(readers.into_values()).map(|(request, _)| request);
         waiting.chain(line.into_iter().map(|(_, request)| request)).collect()
+    }
+
+    /// The writers that a read waits for.
+    fn awaited(&self, claim: &Claim) -> BTreeSet<Ticket> {
+        match claim {
+            Claim::Read(rows, at) => self.blocking(rows.iter().filter_map(|row| self.queues.get(row)), *at),
+            Claim::Scan(ranges, at) => {
+                let within = |range: &KeyRange| {
+                    let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
+                    self.queues.range::<[u8], _>((Bound::Included(&range.start[..]), end)).map(|(_, queue)| queue)
+                };
+                self.blocking(ranges.iter().filter(|range| !range.is_empty()).flat_map(within), *at)
+            }
+            Claim::Write(..) | Claim::Region => panic!("a request that holds its latches declares a write"),
+        }
     }
 
     /// The holders of these queues' rows that a reader at a moment waits for.
@@ -290,5 +301,17 @@ mod tests {
             assert_eq!(served.len(), 200);
             assert!(latches.queues.is_empty() && latches.writers.is_empty());
         }
+    }
+
+    #[test]
+    fn a_holder_that_reads_waits_only_for_other_writers() {
+        let mut latches = Latches::default();
+        let own = latches.acquire(write("a", Some(1)), "own").unwrap().1.unwrap();
+        let other = latches.acquire(write("b", Some(1)), "other").unwrap().1.unwrap();
+        assert!(latches.acquire(write("ac", Some(1)), "behind").is_none());
+        assert!(latches.read_as(own, &read("ac", 5), "own").is_some());
+        assert!(latches.read_as(own, &read("ab", 5), "own").is_none());
+        assert_eq!(names(&latches.release(other)), ["own"]);
+        assert_eq!(names(&latches.release(own)), ["behind"]);
     }
 }

@@ -39,6 +39,8 @@ pub use executor::{BoxFuture, Executor, in_parallel, strict_timeout, timeout_at,
 pub use host::{Host, LATE, Led, Links, Reply, Space, Target};
 pub use local::{Cover, CoverChanges, Local, Room, Tap};
 pub use retry::{Pauses, Retry};
+#[doc(hidden)]
+pub use routes::Seek;
 pub use sandbox::Sandbox;
 pub use shared_cache::{Awaiting, LOCATE_TIMEOUT, SharedRegionCache};
 pub use turn::{Alarm, Caller, Cursor, ReadError, Turn, Waker};

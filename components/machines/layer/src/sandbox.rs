@@ -8,15 +8,15 @@ use engine::memory::MemDisk;
 use engine::{StateBatch, StateEngine};
 use parking_lot::Mutex;
 use types::limits::MAX_ENTRY_BYTES;
-use types::{Instant, RegionDescriptor, RequestError, Responder, Term};
+use types::{Instant, RegionDescriptor, RequestError, RequestHeader, Responder, Term};
 
 use crate::batch::{Mutation, WriteBatch};
-use crate::contract::{Layer, Step};
+use crate::contract::{Call, Layer, Step};
 use crate::latches::Claim;
 use crate::turn::{Alarm, Caller, Turn, Waker};
 
 /// A layer in one tenure, on the engine in memory. A write is applied at once, so no request waits for a latch. Rows
-/// and batches are checked as a store checks them.
+/// and batches are checked as a store checks them. While a request [holds](Step::Hold) latches, all others wait.
 pub struct Sandbox<L: Layer> {
     layer: L,
     region: RegionDescriptor,
@@ -34,6 +34,7 @@ struct Task<L: Layer> {
     progress: L::Progress,
     is_background: bool,
     due: Arc<Due>,
+    held: Option<Claim>,
     responder: Responder<Result<L::Answer, RequestError>>,
 }
 
@@ -137,8 +138,14 @@ impl<L: Layer> Sandbox<L> {
         is_background: bool,
         responder: Responder<Result<L::Answer, RequestError>>,
     ) {
-        let due = Arc::new(Due(AtomicU64::new(u64::MAX)));
-        self.serve(Task { request, progress: L::Progress::default(), is_background, due, responder });
+        if L::is_queued(&request) {
+            let header = RequestHeader { region_id: self.region.id, epoch: self.region.epoch, ..Default::default() };
+            let call = Call { header, deadline: None, is_background, request };
+            return self.layer.enqueue(call, Instant(self.now.load(Ordering::SeqCst)), responder);
+        }
+        let due = Arc::new(Due(AtomicU64::new(0)));
+        let task = Task { request, progress: L::Progress::default(), is_background, due, held: None, responder };
+        self.waiting.lock().insert(0, task);
         self.pass(Duration::ZERO);
     }
 
@@ -148,7 +155,9 @@ impl<L: Layer> Sandbox<L> {
         self.now.store(now.0, Ordering::SeqCst);
         loop {
             let mut waiting = self.waiting.lock();
-            let Some(at) = waiting.iter().position(|task| task.due.0.load(Ordering::SeqCst) <= now.0) else { return };
+            let is_held = waiting.iter().any(|task| task.held.is_some());
+            let is_due = |task: &Task<L>| task.held.is_some() == is_held && task.due.0.load(Ordering::SeqCst) <= now.0;
+            let Some(at) = waiting.iter().position(is_due) else { return };
             let task = waiting.remove(at);
             drop(waiting);
             task.due.0.store(u64::MAX, Ordering::SeqCst);
@@ -160,7 +169,7 @@ impl<L: Layer> Sandbox<L> {
         loop {
             match self.evaluate(&mut task) {
                 Ok(Step::Answer(answer) | Step::Write(_, Some(answer))) => return task.responder.respond(Ok(answer)),
-                Ok(Step::Wait(until)) => {
+                Ok(Step::Wait(until) | Step::Hold(until)) => {
                     Arc::clone(&task.due).set(until);
                     return self.waiting.lock().push(task);
                 }
@@ -174,6 +183,7 @@ impl<L: Layer> Sandbox<L> {
     fn evaluate(&self, task: &mut Task<L>) -> Result<Step<L::Answer>, RequestError> {
         let claim = Claim::from(self.layer.declare(&self.memory, &task.request, &mut task.progress));
         claim.check_rows(&self.region)?;
+        let claim = task.held.take().unwrap_or(claim);
         self.layer.prepare(&self.memory, &task.request, &mut task.progress);
         let data = self.state.snapshot();
         let now = Instant(self.now.load(Ordering::SeqCst));
@@ -193,7 +203,10 @@ impl<L: Layer> Sandbox<L> {
                     self.layer.settle(&self.memory, &mut task.progress, written.is_ok());
                     return written.map(|()| Step::Write(batch, answer));
                 }
-                step => return Ok(step),
+                step => {
+                    task.held = matches!(step, Step::Hold(_)).then_some(claim);
+                    return Ok(step);
+                }
             }
         }
     }

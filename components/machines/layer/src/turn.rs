@@ -8,7 +8,7 @@ use engine::{EngineError, IterRange, StateIterator, StateRead};
 use types::codec::DecodeError;
 use types::limits::MAX_ENTRY_BYTES;
 use types::reserved::is_reserved;
-use types::{ColumnFamily, Instant, RegionDescriptor, RequestError};
+use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError};
 
 /// Gets and moves of cursors in a request's first slice, which may run on a thread of the network.
 const QUICK_STEPS: usize = 1024;
@@ -101,6 +101,8 @@ pub trait Caller {
     fn sweeps(&self) -> u64 {
         0
     }
+    /// See [`Turn::count_part`].
+    fn count_part(&self, _rows: &dyn Fn() -> KeyRange) {}
 }
 
 /// One evaluation's view of its region.
@@ -187,6 +189,12 @@ impl<'a> Turn<'a> {
     /// one had.
     pub fn sweeps(&self) -> u64 {
         self.caller.sweeps()
+    }
+
+    /// Counts one write for the region's load. A request that joins several writes calls this for each of them, and
+    /// then does not count itself.
+    pub fn count_part(&self, rows: &dyn Fn() -> KeyRange) {
+        self.caller.count_part(rows);
     }
 
     /// Ends this request's wait.

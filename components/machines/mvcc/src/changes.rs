@@ -102,6 +102,11 @@ impl<'a> Changes<'a> {
         Ok(())
     }
 
+    /// Writes a put or a delete that lies above all records of its row.
+    pub(crate) fn put_newest(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) {
+        self.batch.put(ColumnFamily::Write, key::commit(row, commit_ts), record.encode());
+    }
+
     /// Writes a record that changes no value, with its last change.
     fn put_unchanged(&mut self, row: &[u8], stored: Bytes, entry: Entry) -> Result<(), ReadError> {
         let last_change = self.context.versions().last_change(row, &stored)?;

@@ -96,6 +96,11 @@ impl<'a> Context<'a> {
         if start_ts <= safe_point { Err(self.too_old(start_ts, safe_point)) } else { Ok(()) }
     }
 
+    /// Whether the advisory range lock of another owner forbids a new write of a latched plain key (A2).
+    pub(crate) fn is_range_locked(self, key: &[u8], owner: u64) -> bool {
+        self.memory.range_locks.refuses(key, owner, self.turn.now())
+    }
+
     pub(crate) fn too_old(self, start_ts: Timestamp, safe_point: Timestamp) -> Stop {
         self.mvcc.metrics().conflicts[Conflict::TooOld].inc();
         let text = format!(

@@ -78,6 +78,12 @@ pub(crate) fn conflict(
     KeyError { conflict: Some(conflict), retryable, ..KeyError::default() }
 }
 
+/// The refusal by an advisory range lock: a conflict with transaction 0 (A2).
+pub(crate) fn range_locked(key: &Bytes, primary: &Bytes, start_ts: Timestamp) -> KeyError {
+    let write = ConflictingWrite { start_ts: Timestamp::ZERO, commit_ts: Timestamp::ZERO };
+    conflict(key, primary, start_ts, write, Reason::Optimistic)
+}
+
 pub(crate) fn already_exists(key: &Bytes) -> KeyError {
     KeyError { already_exist: Some(AlreadyExist { key: key.clone() }), ..KeyError::default() }
 }

@@ -14,7 +14,8 @@
 
 use bytes::Bytes;
 use engine::state::VERSION_BYTES;
-use types::{KeyRange, Timestamp};
+use proto::txn::CommandRequest;
+use types::{KeyRange, Timestamp, successor};
 
 /// Bytes of a plain key in one group.
 const GROUP: usize = 8;
@@ -57,6 +58,14 @@ pub fn decode(bytes: &[u8]) -> Option<Bytes> {
 /// The rows of a range of plain keys. An empty end stays empty.
 pub fn encode_range(start: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { start: encode(start), end: if end.is_empty() { Bytes::new() } else { encode(end) } }
+}
+
+/// The smallest range with all rows that a command names; `None` if it names none.
+pub fn span(command: &CommandRequest) -> Option<KeyRange> {
+    let start = command.keys.iter().chain(command.ranges.iter().map(|range| &range.start_key)).min()?;
+    let ends = command.ranges.iter().map(|range| range.end_key.clone());
+    let ends = ends.chain(command.keys.iter().max().map(|last| successor(last)));
+    Some(encode_range(start, &ends.max_by_key(|end| (end.is_empty(), end.clone()))?))
 }
 
 /// The key of a version in `write`.

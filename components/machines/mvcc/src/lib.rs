@@ -7,6 +7,7 @@
 //! `docs/internals/design/transactions.md` has the rules T9 to T26. Scans skip known ranges of deleted keys, by G1 to
 //! G4 in `docs/internals/design/scans.md`.
 //! The store's side of watches has the rules of `docs/internals/design/journal.md`.
+//! Groups of commands and advisory range locks have the rules of `docs/internals/design/contention.md`.
 //! Followers serve reads too, by V9 to V12 in `docs/internals/design/replica-reads.md`.
 //!
 //! Invariants:
@@ -15,7 +16,7 @@
 //!   (T9, T10).
 //! - A pessimistic lock may be lost with its tenure. Its transaction then commits only if the key has not changed (T30,
 //!   T31).
-//! - Every request may be repeated, and may arrive late.
+//! - Every request may arrive late. All but `Command` and `Group` may be repeated (N5).
 //! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is
 //!   served in several batches, and an earlier one is written (T25).
 //!
@@ -43,8 +44,11 @@ mod lock_view;
 mod message;
 mod pending;
 mod poll;
+mod procedures;
 mod range_deletes;
+mod range_locks;
 pub mod record;
+mod renewals;
 mod replica;
 mod state;
 mod tasks;
@@ -59,11 +63,13 @@ pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
 pub use feed_reads::{MAX_HOLDERS, MAX_PUSHED, change_bytes};
 pub use gaps::GapBounds;
 pub use journal::{JournalBounds, Subscribed, Upkeep, Visit};
-pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
+pub use limits::{MAX_GROUP_COMMANDS, MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES, command_bytes, fits_group};
 pub use lock_map::LockBounds;
 pub use message::{Answer, Command, Request};
 pub use poll::{Poll, Polled, watched_rows};
+pub use procedures::{Effect, Procedures, Reads, Runner};
 pub use range_deletes::BACKUP_SOURCE;
+pub use range_locks::MAX_LOCKED_RANGES;
 pub use state::Mvcc;
-pub use tasks::{Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
+pub use tasks::{Goal, LayerTask, ORACLE_PATIENCE, Outcome, QueuedCommand, Resolve, StoreCall, TaskQueue};
 pub use tenure::Memory;

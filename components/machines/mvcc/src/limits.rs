@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockWakeUpMode};
+use proto::txn::CommandRequest;
 use types::Timestamp;
 use types::limits::MAX_ENTRY_BYTES;
 
 use crate::feed_reads::MAX_PUSHED;
 use crate::message::Request;
+use crate::range_locks::MAX_LOCKED_RANGES;
 
 /// The longest plain key.
 pub const MAX_KEY_BYTES: usize = 8 << 10;
@@ -24,6 +26,27 @@ const MAX_PRIMARY_COPY_BYTES: usize = 128 << 20;
 /// Most bytes of the other keys in the primary's lock of an async commit. client-rust names all keys of its
 /// transaction, and cannot fall back to two phases. So the lock may be as large as a value.
 const MAX_SECONDARY_BYTES: usize = MAX_VALUE_BYTES;
+
+/// Most commands in a group: one question to the oracle has so many timestamps.
+pub const MAX_GROUP_COMMANDS: usize = 1024;
+/// Most rows that a command names, writes, or finds in one range.
+pub(crate) const MAX_COMMAND_ROWS: usize = 1024;
+/// The largest command.
+const MAX_COMMAND_BYTES: usize = 2 << 20;
+
+/// The size of a command.
+pub fn command_bytes(command: &CommandRequest) -> usize {
+    prost::Message::encoded_len(command)
+}
+
+/// Whether a group may run a command. Another one must run as a transaction.
+pub fn fits_group(command: &CommandRequest) -> bool {
+    Timestamp(command.start_ts).is_finite()
+        && command_bytes(command) <= MAX_COMMAND_BYTES
+        && check_mutations(&command.mutations, |op| matches!(op, Op::Put | Op::Del | Op::Insert)).is_ok()
+        && command.keys.len() + command.ranges.len() <= MAX_COMMAND_ROWS
+        && command.keys.iter().chain([&command.lease_prefix]).all(|key| key.len() <= MAX_KEY_BYTES)
+}
 
 /// Checks what can be checked without the data. The error is a text for the client.
 pub(crate) fn check(request: &Request) -> Result<(), String> {
@@ -93,7 +116,17 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
                 .into_iter()
                 .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
         }
-        Request::News(_) | Request::Poll(_) => Ok(()),
+        Request::News(_) | Request::Poll(_) | Request::Command(_) | Request::Renewal(_) => Ok(()),
+        Request::Group(group) => {
+            check_size("commands in a group", group.commands.len(), MAX_GROUP_COMMANDS, "send fewer")
+        }
+        Request::Retire(retire) => check_finite(retire.start_ts),
+        Request::RangeLock(lock) => {
+            check_size("ranges of a range lock", lock.ranges.len(), MAX_LOCKED_RANGES, "join neighbours")?;
+            let bounds =
+                lock.ranges.iter().flat_map(|it| [(false, &it.start_key), (it.end_key.is_empty(), &it.end_key)]);
+            require(lock.owner != 0 && bounds.is_sorted(), "a range lock needs an owner, and sorted ranges")
+        }
         Request::Detect(detect) => detect.edge.iter().try_for_each(|edge| check_key(&edge.key)),
         Request::Changes(changes) => {
             require(Timestamp(changes.at_ts).is_finite(), "a watch needs timestamps from the oracle")?;

@@ -119,6 +119,16 @@ messages! {
     21 News(txn::NewsRequest) -> txn::NewsResponse;
     /// Resolves a range, and reads its new versions. For a store, and not a region (W5).
     22 Poll(txn::PollRequest) -> txn::PollResponse;
+    /// Takes, renews or lifts an advisory range lock (A1).
+    23 RangeLock(txn::RangeLockRequest) -> txn::RangeLockResponse;
+    /// Runs a procedure at the leader (N1). It must not be repeated.
+    24 Command(txn::CommandRequest) -> txn::CommandResponse;
+    /// Runs queued commands (N2). It must not be repeated.
+    25 Group(txn::GroupRequest) -> txn::GroupResponse;
+    /// Decides a command whose answer was lost (N5).
+    26 Retire(txn::RetireRequest) -> txn::RetireResponse;
+    /// Asks for a renewal that has arrived, and is not written (X12).
+    27 Renewal(txn::RenewalRequest) -> txn::RenewalResponse;
 }
 
 impl Answer {

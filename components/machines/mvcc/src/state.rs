@@ -1,8 +1,8 @@
 //! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, the floor,
 //! the journal, and the metrics.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures::channel::mpsc;
 use observe::TxnMetrics;
@@ -14,7 +14,9 @@ use crate::journal::Journal;
 use crate::lock_map::{Budget, LockBounds};
 use crate::lock_table::LockTable;
 use crate::pending::Pending;
+use crate::procedures::{Procedures, Runner};
 use crate::range_deletes::RangeDeletes;
+use crate::renewals::Renewals;
 use crate::tasks::{LayerTask, TaskQueue};
 
 /// Most tasks that wait. A further one fails, and its request asks again.
@@ -36,6 +38,8 @@ struct LayerState {
     unstored_budget: Budget,
     pending: Pending,
     journal: Journal,
+    procedures: OnceLock<Procedures>,
+    renewals: Renewals,
     metrics: Arc<TxnMetrics>,
 }
 
@@ -62,6 +66,8 @@ impl Mvcc {
             unstored_budget: Budget::new(bounds.region_unstored_bytes, bounds.store_unstored_bytes),
             pending: Pending::default(),
             journal: Journal::new(&metrics),
+            procedures: OnceLock::new(),
+            renewals: Renewals::default(),
             metrics,
         };
         (Self(Arc::new(state)), queue)
@@ -95,6 +101,22 @@ impl Mvcc {
     /// Tells the layer how the store's entrance treats range deletes. Call it before the first request.
     pub fn set_keeps_range_deletes(&self, keeps: bool) {
         self.0.keeps_range_deletes.store(keeps, Ordering::Relaxed);
+    }
+
+    /// Gives the layer the procedures of commands. Only the first call counts.
+    pub fn set_procedures(&self, procedures: Procedures) {
+        self.0.procedures.get_or_init(|| procedures);
+    }
+
+    pub(crate) fn runner(&self) -> Runner {
+        match self.0.procedures.get() {
+            Some(procedures) => procedures(),
+            None => Box::new(|_, _, _| None),
+        }
+    }
+
+    pub(crate) fn renewals(&self) -> &Renewals {
+        &self.0.renewals
     }
 
     /// The layer's metrics.

@@ -1,12 +1,14 @@
 //! Work that needs the oracle or another region. A request queues a task and waits; the store runs the task.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
 use layer::Room;
 use proto::deadlock::WaitForEntry;
-use types::{RegionDescriptor, RequestError, Responder, SafePoints, Timestamp};
+use proto::txn::CommandRequest;
+use types::{RegionDescriptor, RequestError, RequestHeader, Responder, SafePoints, Timestamp};
 
 use crate::message::{Answer, Request};
 
@@ -22,6 +24,17 @@ pub enum LayerTask {
     Sync(Responder<Option<(Timestamp, SafePoints)>>),
     /// End a transaction at its primary key, and tell its outcome (T14).
     Resolve(Resolve, Responder<Option<Outcome>>),
+    /// Run a command in the next group of its region (N2).
+    Command(Box<QueuedCommand>),
+    /// Ask the oracle for the commit timestamps of a group. The question must leave after this task was taken (N3).
+    Timestamps {
+        /// How many.
+        count: u32,
+        /// All must lie above this one.
+        above: Timestamp,
+        /// Gets the last one, within [`ORACLE_PATIENCE`].
+        responder: Responder<Option<Timestamp>>,
+    },
     /// Serve `News` or `Poll` (W11).
     Serve(Box<StoreCall>),
     /// Have the leader of a follower's region close the region (V10).
@@ -42,6 +55,22 @@ pub enum LayerTask {
         /// Completes, with an error, when the wait ends.
         ended: oneshot::Receiver<()>,
     },
+}
+
+/// How long a group keeps its latches for the oracle.
+pub const ORACLE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A command, and its caller.
+#[derive(Debug)]
+pub struct QueuedCommand {
+    /// What the caller knows of the region.
+    pub header: RequestHeader,
+    /// How long the caller waits.
+    pub timeout: Option<Duration>,
+    /// The command.
+    pub command: CommandRequest,
+    /// Gets the answer.
+    pub responder: Responder<Result<Answer, RequestError>>,
 }
 
 /// A request that is for the store, and its caller.

@@ -12,6 +12,7 @@ use types::{KeyRange, Responder, Timestamp, planted};
 use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
 use crate::lock_table::LockTable;
+use crate::range_locks::RangeLocks;
 use crate::replica::Replica;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
@@ -21,7 +22,10 @@ use crate::waiters::Waiters;
 #[derive(Default)]
 pub struct Memory {
     reads: Arc<Reads>,
+    /// The region's rows.
+    pub(crate) range: KeyRange,
     pub(crate) locks: LockTable,
+    pub(crate) range_locks: RangeLocks,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
     pub(crate) gaps: Arc<Gaps>,
@@ -35,6 +39,8 @@ struct Reads {
     max_ts: AtomicU64,
     /// The oracle's newest answer. Unlike max_ts it cannot lie in the future (T11).
     given: AtomicU64,
+    /// No command with this start timestamp or an earlier one runs any more (N5).
+    fence: AtomicU64,
     /// Whether max_ts covers the reads of earlier tenures.
     is_synced: AtomicBool,
     /// The requests that wait for the oracle; `None` while no question is on its way.
@@ -42,8 +48,8 @@ struct Reads {
 }
 
 impl Memory {
-    pub(crate) fn new(mvcc: &Mvcc) -> Self {
-        Self { locks: mvcc.lock_table(), ..Self::default() }
+    pub(crate) fn new(mvcc: &Mvcc, range: KeyRange) -> Self {
+        Self { range, locks: mvcc.lock_table(), ..Self::default() }
     }
 
     /// The memory of a follower. It sees no write, so it keeps no locks and no gaps. V10 and V11 take the place of the
@@ -63,6 +69,16 @@ impl Memory {
 
     pub(crate) fn max_ts(&self) -> Timestamp {
         Timestamp(self.reads.max_ts.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn fence(&self) -> Timestamp {
+        Timestamp(self.reads.fence.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn raise_fence(&self, start_ts: u64) {
+        if !planted!("retire-without-fence") {
+            self.reads.fence.fetch_max(start_ts, Ordering::SeqCst);
+        }
     }
 
     /// The timestamp of the last sync.
@@ -103,6 +119,7 @@ impl Memory {
                 layer.learn(safe_points);
                 reads.max_ts.fetch_max(timestamp.0, Ordering::SeqCst);
                 reads.given.fetch_max(timestamp.0, Ordering::SeqCst);
+                reads.fence.fetch_max(timestamp.0, Ordering::SeqCst);
                 // Last: a request that sees the flag relies on all of these.
                 reads.is_synced.store(true, Ordering::SeqCst);
             }

@@ -77,6 +77,13 @@ impl<'a> Versions<'a> {
         first_data(&mut self.row_cursor(key::commit(row, at), key::behind(row))?, row)
     }
 
+    /// The newest put or delete, and the timestamp of the newest record of any kind, or zero.
+    pub(crate) fn newest(self, row: &[u8]) -> Result<(Option<Version>, Timestamp), ReadError> {
+        let mut cursor = self.row_cursor(key::commit(row, Timestamp::MAX), key::behind(row))?;
+        let newest = cursor.key().map(parts).transpose()?.map_or(Timestamp::ZERO, |(_, timestamp, _)| timestamp);
+        Ok((first_data(&mut cursor, row)?, newest))
+    }
+
     /// The last change for a new record at a key of `write`. Zero if the row has no put or delete behind that key.
     pub(crate) fn last_change(self, row: &[u8], stored: &Bytes) -> Result<Timestamp, ReadError> {
         let mut cursor = self.writer_cursor(stored.clone(), key::behind(row))?;

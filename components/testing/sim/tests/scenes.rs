@@ -243,6 +243,13 @@ scenes! {
     clocks_jump_under_a_lease: 1;
     // A reaper revokes although a renewal has come first (X10).
     a_renewal_races_the_reaper: 1;
+    disks_are_full_under_a_lease: 1;
+    a_command_follows_a_read_in_the_future: 1;
+    keys_are_written_around_a_group: 1;
+    a_group_meets_a_lock_in_its_range: 1;
+    a_leader_is_deposed_under_a_group: 1;
+    commands_are_retired: 1;
+    two_commit_commands_cross: 1;
     // A key joins a dying lease, or a lock has two owners (X9, F2, F3).
     leases_and_locks_are_contended: 1;
 

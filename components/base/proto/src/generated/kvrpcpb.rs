@@ -430,6 +430,9 @@ pub struct ScanRequest {
     /// Ours alone: each pair names its commit timestamp. Stores of release 0.2 skip the field, and answer 0.
     #[prost(bool, tag = "1001")]
     pub need_commit_ts: bool,
+    /// Ours alone: up to so many pairs before the first lock are only counted. Stores of release 0.3 skip none.
+    #[prost(uint32, tag = "1002")]
+    pub skip: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {
@@ -441,6 +444,9 @@ pub struct ScanResponse {
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
     #[prost(message, optional, boxed, tag = "3")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
+    /// Ours alone: see `skip`.
+    #[prost(uint32, tag = "1000")]
+    pub skipped: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Mutation {
@@ -491,6 +497,9 @@ pub struct PrewriteRequest {
     >,
     #[prost(uint64, repeated, tag = "100")]
     pub txn_file_chunks: ::prost::alloc::vec::Vec<u64>,
+    /// Not TiKV's: the owner of the transaction's advisory range lock (A2).
+    #[prost(uint64, tag = "1000")]
+    pub range_lock: u64,
 }
 /// Nested message and enum types in `PrewriteRequest`.
 pub mod prewrite_request {
@@ -617,6 +626,9 @@ pub struct PessimisticLockRequest {
     pub lock_only_if_exists: bool,
     #[prost(enumeration = "PessimisticLockWakeUpMode", tag = "14")]
     pub wake_up_mode: i32,
+    /// Not TiKV's: the owner of the transaction's advisory range lock (A2).
+    #[prost(uint64, tag = "1000")]
+    pub range_lock: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PessimisticLockResponse {

@@ -327,6 +327,179 @@ pub struct NoticeAnswer {
     #[prost(message, repeated, tag = "6")]
     pub led: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
 }
+/// Takes, renews or lifts an advisory range lock (A1).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RangeLockRequest {
+    /// A random number, and not 0.
+    #[prost(uint64, tag = "1")]
+    pub owner: u64,
+    #[prost(enumeration = "range_lock_request::Action", tag = "2")]
+    pub action: i32,
+    /// For TAKE: sorted ranges of plain keys that do not overlap.
+    #[prost(message, repeated, tag = "3")]
+    pub ranges: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    /// The lock refuses no write. It only keeps later range locks waiting.
+    #[prost(bool, tag = "4")]
+    pub is_shared: bool,
+}
+/// Nested message and enum types in `RangeLockRequest`.
+pub mod range_lock_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        Take = 0,
+        Renew = 1,
+        Lift = 2,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Take => "TAKE",
+                Self::Renew => "RENEW",
+                Self::Lift => "LIFT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TAKE" => Some(Self::Take),
+                "RENEW" => Some(Self::Renew),
+                "LIFT" => Some(Self::Lift),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RangeLockResponse {
+    /// 0 if the range lock stands. Otherwise the number of the region's earlier ones.
+    #[prost(uint32, tag = "1")]
+    pub ahead: u32,
+    /// The first locks of transactions in the ranges of a standing range lock.
+    #[prost(message, repeated, tag = "2")]
+    pub locks: ::prost::alloc::vec::Vec<super::super::kvrpcpb::LockInfo>,
+}
+/// A transaction that the region's leader runs (N1). It must not be repeated.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommandRequest {
+    #[prost(uint32, tag = "1")]
+    pub procedure: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub argument: ::prost::bytes::Bytes,
+    /// The prefix of the records of leases.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub lease_prefix: ::prost::bytes::Bytes,
+    /// Only names the command.
+    #[prost(uint64, tag = "4")]
+    pub start_ts: u64,
+    /// The plain keys that it probably needs.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// All ranges that it may read.
+    #[prost(message, repeated, tag = "6")]
+    pub ranges: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+    /// The command renews the lease whose record is the first key (X12).
+    #[prost(bool, tag = "7")]
+    pub is_renewal: bool,
+    /// With these the command is a commit, and runs no procedure (N6). It writes them if none of its keys has changed
+    /// since its start.
+    #[prost(message, repeated, tag = "8")]
+    pub mutations: ::prost::alloc::vec::Vec<super::super::kvrpcpb::Mutation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommandResponse {
+    /// Only `done` has had an effect. Without an outcome the command must run as a transaction.
+    #[prost(oneof = "command_response::Outcome", tags = "1, 2, 3, 4, 5")]
+    pub outcome: ::core::option::Option<command_response::Outcome>,
+}
+/// Nested message and enum types in `CommandResponse`.
+pub mod command_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Done {
+        #[prost(uint64, tag = "1")]
+        pub commit_ts: u64,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub answer: ::prost::bytes::Bytes,
+        #[prost(bool, tag = "3")]
+        pub has_written: bool,
+    }
+    /// Only `done` has had an effect. Without an outcome the command must run as a transaction.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(message, tag = "1")]
+        Done(Done),
+        /// The command needs a start timestamp above this one.
+        #[prost(uint64, tag = "2")]
+        Fence(u64),
+        #[prost(message, tag = "3")]
+        Locked(super::super::super::kvrpcpb::LockInfo),
+        /// This key lies in an advisory range lock.
+        #[prost(bytes, tag = "4")]
+        RangeLocked(::prost::bytes::Bytes),
+        /// The command may fit into another group.
+        #[prost(bool, tag = "5")]
+        Again(bool),
+    }
+}
+/// Commands that share one write of the log (N2). A store sends this to itself.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub commands: ::prost::alloc::vec::Vec<CommandRequest>,
+    /// No command may need room on the disks.
+    #[prost(bool, tag = "2")]
+    pub is_disk_full: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupResponse {
+    /// One for each command.
+    #[prost(message, repeated, tag = "1")]
+    pub responses: ::prost::alloc::vec::Vec<CommandResponse>,
+}
+/// Keeps a command without an answer from running, or finds its commit (N5).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetireRequest {
+    #[prost(uint64, tag = "1")]
+    pub start_ts: u64,
+    /// Plain keys.
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetireResponse {
+    /// 0 if the command has written nothing in the ranges.
+    #[prost(uint64, tag = "1")]
+    pub commit_ts: u64,
+}
+/// Asks whether a renewal has arrived that the lease's record does not show (X12).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewalRequest {
+    /// The plain key of the record.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub ttl_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewalResponse {
+    /// How long such a renewal still keeps the lease.
+    #[prost(uint64, tag = "1")]
+    pub left_ms: u64,
+}
 #[cfg(feature = "services")]
 pub mod layers_client {
     crate::rpc::client!(LayersClient);

@@ -50,7 +50,7 @@ impl<L: Layer> LayerHandle<L> {
         let Some(store) = self.store.upgrade() else {
             return responder.respond(Err(RequestError::ServerIsBusy { reason: "the store is stopped" }));
         };
-        if call.is_for_store() {
+        if call.is_for_store() || L::is_queued(&call.request) {
             return self.call_store(&store, call, budget, responder);
         }
         let work = |request| Box::new(Typed::new(Arc::clone(&self.layer), request, responder)) as Box<dyn Work>;
@@ -75,6 +75,9 @@ impl<L: Layer> LayerHandle<L> {
         let env = &store.parts.env;
         if let Some(error) = env.kind.check(L::NAME).err().or_else(|| env.status.refusal()) {
             return responder.respond(Err(error));
+        }
+        if !call.is_for_store() {
+            return self.layer.enqueue(call, store.now(), responder);
         }
         let mut room = AnswerRoom::new(budget);
         self.layer.serve_store(call, Box::new(move |bytes| room.take(bytes)), responder);

@@ -1,5 +1,6 @@
 //! One request on its way: the steps of [the module](super).
 
+mod hold;
 mod replica;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -40,6 +41,10 @@ struct Task {
     has_written: bool,
     /// Whether a follower has left the request to the leader.
     needs_leader: bool,
+    /// The latches that the request keeps while it waits.
+    held: Option<(Claim, Ticket)>,
+    /// Whether the layer has counted the request's parts for the region's load.
+    is_counted: Cell<bool>,
     /// `None` for the store's own work.
     _admission: Option<Admission>,
 }
@@ -96,6 +101,8 @@ impl Layers {
             restarts: 0,
             has_written: false,
             needs_leader: false,
+            held: None,
+            is_counted: Cell::new(false),
             _admission,
         };
         Box::new(task).confirm(self);
@@ -116,6 +123,8 @@ impl Layers {
             restarts: MOST_RESTARTS,
             has_written: false,
             needs_leader: false,
+            held: None,
+            is_counted: Cell::new(false),
             _admission: None,
         };
         Running { task: Box::new(task), tenure, sleeper: OnceCell::new() }.declare_soon(self);
@@ -172,6 +181,7 @@ impl Task {
     fn start_anew(mut self: Box<Self>, layers: &Layers) {
         layers.run_soon(move |layers| {
             self.work.reset();
+            self.held = None;
             self.answer.take();
             self.confirm(layers);
         });
@@ -204,6 +214,9 @@ impl AnswerSize {
 impl Running {
     /// Asks the layer for its rows, and the tenure for their latches.
     fn declare(mut self, layers: &Layers, is_on_worker: bool) {
+        if let Some((_, ticket)) = self.task.held {
+            return self.read_with(layers, ticket);
+        }
         if self.tenure.has_ended() {
             return self.task.restart(layers);
         }
@@ -227,6 +240,11 @@ impl Running {
 
     fn declare_soon(self, layers: &Layers) {
         layers.run_soon(move |layers| self.declare(layers, true));
+    }
+
+    fn sleep(self, layers: &Layers, until: Instant, now: Instant) {
+        let sleeper = Arc::clone(self.sleeper.get_or_init(Arc::default));
+        layers.sleepers.sleep(&sleeper, self, until, now);
     }
 
     /// Whether the wait has lost its sense.
@@ -258,6 +276,9 @@ impl From<Granted<Claiming>> for Holding {
 impl Holding {
     /// Takes the snapshot, after the latches (T3, T4).
     fn begin(mut self, layers: &Layers) {
+        if let Some((claim, ticket)) = self.running.task.held.take() {
+            return Self { claim, ticket: Some(ticket), ..self }.confirm_again(layers);
+        }
         // First: the snapshot must have each write that the layer sees as settled.
         self.running.task.work.prepare(&*self.running.tenure.memory);
         let data = layers.env.engines.state.snapshot();
@@ -284,7 +305,8 @@ impl Holding {
             answer: &task.answer,
             sleeper,
             max_entry_bytes,
-            tenure: &tenure.tenure,
+            tenure,
+            is_counted: &task.is_counted,
             sweeps: &layers.env.sweeps,
         };
         match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
@@ -292,10 +314,10 @@ impl Holding {
             Ok(Step::Answer(()) | Step::Write(_, Some(()))) => self.answer(layers),
             Ok(Step::Again) if tenure.tenure.is_of_replica() => self.release(layers).catch_up(layers),
             Ok(Step::Again | Step::Write(_, None)) => self.release(layers).declare_soon(layers),
-            Ok(Step::Wait(until)) => {
-                let running = self.release(layers);
-                let sleeper = Arc::clone(running.sleeper.get_or_init(Arc::default));
-                layers.sleepers.sleep(&sleeper, running, until, now);
+            Ok(Step::Wait(until)) => self.release(layers).sleep(layers, until, now),
+            Ok(Step::Hold(until)) => {
+                task.held = self.ticket.map(|ticket| (self.claim, ticket));
+                self.running.sleep(layers, until, now);
             }
             Ok(Step::More) => {
                 layers.reads.run_later(Box::new(layers.job(move |layers| self.evaluate(layers, data, true))))
@@ -374,7 +396,7 @@ impl Holding {
 
     fn answer(self, layers: &Layers) {
         let Running { task, tenure, .. } = &self.running;
-        if !task.is_background {
+        if !task.is_background && !task.is_counted.get() {
             let (keys, bytes) = task.answer.take();
             tenure.counters.note_read(
                 Some(kind(&self.claim, task.has_written)),
@@ -437,7 +459,8 @@ struct Slice<'a> {
     answer: &'a AnswerSize,
     sleeper: &'a OnceCell<Arc<Sleeper>>,
     max_entry_bytes: usize,
-    tenure: &'a Tenure,
+    tenure: &'a TenureState<Claiming>,
+    is_counted: &'a Cell<bool>,
     sweeps: &'a Sweeps,
 }
 
@@ -468,10 +491,15 @@ impl Caller for Slice<'_> {
     }
 
     fn may_keep(&self) -> bool {
-        self.tenure.may_keep()
+        self.tenure.tenure.may_keep()
     }
 
     fn sweeps(&self) -> u64 {
-        self.sweeps.count(self.tenure.descriptor().id)
+        self.sweeps.count(self.tenure.region().id)
+    }
+
+    fn count_part(&self, rows: &dyn Fn() -> KeyRange) {
+        self.is_counted.set(true);
+        self.tenure.counters.note_read(Some(RequestKind::Put), rows, 0, 0);
     }
 }

@@ -33,6 +33,7 @@ pub struct Counts {
 
 #[derive(Clone, Copy)]
 struct Count {
+    ttl: Duration,
     renewal: Timestamp,
     end: Duration,
     due: Duration,
@@ -44,6 +45,8 @@ pub struct Due {
     pub id: LeaseId,
     /// The renewal that was counted.
     pub renewal: Timestamp,
+    /// What a further renewal would give. Zero if the lease has ended.
+    pub ttl: Duration,
     /// Zero for a revoke.
     pub left: Duration,
     /// From this moment on, an outage may have begun before the lease was due.
@@ -101,7 +104,8 @@ impl Counts {
         let end = same.map_or(Duration::MAX, |same| same.end).min(clock + countdown.left);
         // The delay of the other reapers begins again with each step of a long revoke.
         let due = if countdown.has_ended() { clock } else { end.min(clock + countdown.checkpoint_period()) };
-        self.leases.insert(id, Count { renewal: countdown.renewal, end, due });
+        let ttl = if countdown.has_ended() { Duration::ZERO } else { countdown.ttl };
+        self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, due });
         self.ends.insert((end, id));
         if !self.working.contains(&id) {
             self.queue.insert((due, id));
@@ -118,8 +122,19 @@ impl Counts {
         self.next_in(now, delay).filter(Duration::is_zero)?;
         let (_, id) = self.queue.pop_first()?;
         self.working.insert(id);
-        let Count { renewal, end, .. } = self.leases[&id];
-        Some(Due { id, renewal, left: end.saturating_sub(self.clock(now)?), valid_until: self.mark.1 + MAX_GAP })
+        let Count { ttl, renewal, end, .. } = self.leases[&id];
+        Some(Due { id, renewal, ttl, left: end.saturating_sub(self.clock(now)?), valid_until: self.mark.1 + MAX_GAP })
+    }
+
+    /// A lease that the reaper works on has this time left, by a renewal that is not written (X12).
+    pub fn extend(&mut self, id: LeaseId, left: Duration, now: Instant) {
+        let end = self.clock(now).unwrap_or(self.served) + left;
+        if let Some(count) = self.leases.get_mut(&id).filter(|count| count.end < end && !count.ttl.is_zero()) {
+            self.ends.remove(&(count.end, id));
+            self.ends.insert((end, id));
+            count.end = end;
+            count.due = end;
+        }
     }
 
     /// The work on a lease is over. If it has succeeded, the watch soon gives the new record.

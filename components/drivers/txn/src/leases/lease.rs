@@ -7,11 +7,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use layer::BoxFuture;
 
+use super::procedure::{Footprint, GRANT, encode};
 use super::registry::{Leases, TimeToLive, options};
 use crate::error::Error;
 use crate::lease_records::LeaseId;
 use crate::pending::{Pending, TxnOperation};
-use crate::transaction::Transaction;
+use crate::transaction::{Transaction, check_grant};
 
 /// A time to live that keys can share, by [`Transaction::put_leased`]. When the lease ends, its keys are deleted.
 ///
@@ -45,7 +46,15 @@ impl Leases {
     /// The same, and `AlreadyExists`.
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
         Box::pin(async move {
-            self.client.transact_with(options(), |txn| async move { txn.grant(id, ttl).await }).await?;
+            // Only a process with a reaper knows the number of leases.
+            check_grant(&self.records, ttl)?;
+            let footprint =
+                Footprint { keys: vec![self.records.living(id), self.records.countdown(id)], ranges: Vec::new() };
+            let done =
+                self.submit(GRANT, encode([id.0, ttl.as_nanos().div_ceil(1_000_000) as u64]), &footprint).await?;
+            if done.is_none() {
+                self.client.transact_with(options(), |txn| async move { txn.grant(id, ttl).await }).await?;
+            }
             Ok(self.lease(id))
         })
     }

@@ -12,6 +12,7 @@ use layer::{Target, unless};
 use mvcc::key;
 use observe::LeaseMetrics;
 use parking_lot::Mutex;
+use proto::txn::RenewalRequest;
 use slog::{Logger, info, warn};
 use types::{Instant, planted};
 
@@ -69,8 +70,18 @@ impl Leases {
         host.led(&region.range.start, 1).first().is_some_and(|led| led.region.id == region.id)
     }
 
-    /// Revokes a lease or writes its checkpoint, unless it was renewed. Returns whether this call has revoked it.
-    async fn reap(self, due: Due) -> Result<bool, Error> {
+    /// How long a renewal that has arrived at the leader still keeps a lease (X12).
+    async fn left_at_leader(&self, due: &Due) -> Result<Duration, Error> {
+        let key = self.records.countdown(due.id);
+        let request = RenewalRequest { key: key.clone(), ttl_ms: due.ttl.as_millis() as u64 };
+        match self.client.cluster().call(&key, request).await {
+            Err(error) if error.is_unknown_request() => Ok(Duration::ZERO),
+            result => Ok(Duration::from_millis(result?.left_ms)),
+        }
+    }
+
+    /// Revokes a lease or writes its checkpoint, unless it was renewed.
+    async fn reap(self, due: Due) -> Result<Reaped, Error> {
         let was_in_time = AtomicBool::new(false);
         // The moment is taken after the read. A read that has waited through an outage must not end the lease (X11).
         // One read in time is enough: a slow revoke must reach the run that ends the lease alone.
@@ -80,7 +91,11 @@ impl Leases {
             found.is_some_and(is_same) && was_in_time.load(Ordering::Relaxed)
         };
         if due.left.is_zero() {
-            return Ok(self.revoke_if(due.id, &is_counted).await?.is_some());
+            let left = self.left_at_leader(&due).await?;
+            if !left.is_zero() && !planted!("reaper-ignores-arrival") {
+                return Ok(Reaped::Lives(left));
+            }
+            return Ok(self.revoke_if(due.id, &is_counted).await?.map_or(Reaped::Nothing, |_| Reaped::Revoked));
         }
         let leases = &self;
         let checkpoint = |txn: Transaction| async move {
@@ -91,10 +106,18 @@ impl Leases {
                 let counted = Countdown { left: due.left, written: txn.start().await?, ..found };
                 txn.put(leases.records.countdown(due.id), counted.encode());
             }
-            Ok(false)
+            Ok(Reaped::Nothing)
         };
         self.client.transact_with(options(), checkpoint).await
     }
+}
+
+/// What the work on a lease has brought.
+enum Reaped {
+    Nothing,
+    Revoked,
+    /// For so long, although its record is older.
+    Lives(Duration),
 }
 
 struct Task {
@@ -147,8 +170,10 @@ impl Task {
             match event {
                 Either::Left(None) => {}
                 Either::Left(Some((id, result))) => {
-                    if result == Ok(true) {
-                        self.report.expired(self.counts.overdue(id, host.now()));
+                    match result {
+                        Ok(Reaped::Revoked) => self.report.expired(self.counts.overdue(id, host.now())),
+                        Ok(Reaped::Lives(left)) => self.counts.extend(id, left, host.now()),
+                        Ok(Reaped::Nothing) | Err(_) => {}
                     }
                     self.last_error = result.err();
                     self.counts.repeat(id, host.now());

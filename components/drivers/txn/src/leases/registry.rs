@@ -8,6 +8,7 @@ use layer::BoxFuture;
 use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, planted, successor};
 
+use super::procedure::{Footprint, RENEW, decode, encode};
 use crate::client::Client;
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId, Ownership, Records, Reserved, id_in};
@@ -60,23 +61,33 @@ impl Leases {
         &self.client
     }
 
+    /// The keys of the records.
+    pub fn records(&self) -> &Records {
+        &self.records
+    }
+
     /// Gives a lease its whole time to live again, counted from this call. Returns that time.
     ///
     /// # Errors
     /// `LeaseEnded`, and those of a transaction. After any other error the call may simply be repeated.
     pub fn keep_alive(&self, id: LeaseId) -> BoxFuture<'_, Result<Duration, Error>> {
         Box::pin(async move {
-            let renew = |txn: Transaction| async move {
-                // The read is the rule: a blind put would bring a revoked lease back (X9).
-                let found = self.countdown(&txn, id).await?.filter(|countdown| !countdown.has_ended());
-                let start_ts = txn.start().await?;
-                planted!("renewal-blind", found = found.or(Some(Countdown::full(crate::MIN_LEASE_TTL, start_ts))));
-                let ttl = found.ok_or(Error::LeaseEnded { lease: id })?.ttl;
-                txn.put(self.records.countdown(id), Countdown::full(ttl, start_ts).encode());
-                Ok(ttl)
-            };
-            self.client.transact_with(options(), renew).await
+            let footprint = Footprint { keys: vec![self.records.countdown(id)], ranges: Vec::new() };
+            if let Some(done) = self.submit(RENEW, encode([id.0]), &footprint).await? {
+                return decode(&done.answer).map(|[ttl_ms]| Duration::from_millis(ttl_ms));
+            }
+            self.client.transact_with(options(), |txn| async move { self.renew_in(&txn, id).await }).await
         })
+    }
+
+    pub(super) async fn renew_in(&self, txn: &Transaction, id: LeaseId) -> Result<Duration, Error> {
+        // The read is the rule: a blind put would bring a revoked lease back (X9).
+        let found = self.countdown(txn, id).await?.filter(|countdown| !countdown.has_ended());
+        let start_ts = txn.start().await?;
+        planted!("renewal-blind", found = found.or(Some(Countdown::full(crate::MIN_LEASE_TTL, start_ts))));
+        let ttl = found.ok_or(Error::LeaseEnded { lease: id })?.ttl;
+        txn.put(self.records.countdown(id), Countdown::full(ttl, start_ts).encode());
+        Ok(ttl)
     }
 
     /// `None` if the lease has ended.

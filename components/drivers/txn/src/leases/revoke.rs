@@ -7,10 +7,11 @@ use layer::BoxFuture;
 use parking_lot::Mutex;
 use types::{KeyRange, Timestamp, planted};
 
+use super::procedure::{Footprint, REVOKE, decode, encode};
 use super::registry::{Claim, Leases, options};
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId};
-use crate::transaction::Transaction;
+use crate::transaction::{Transaction, TxnOptions};
 
 /// The most keys that one transaction of a revoke deletes.
 const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
@@ -37,7 +38,13 @@ impl Leases {
     /// # Errors
     /// Those of a transaction. The call may simply be repeated.
     pub async fn revoke(&self, id: LeaseId) -> Result<Option<Timestamp>, Error> {
-        self.revoke_if(id, &|_| true).await
+        let records = &self.records;
+        let keys = vec![records.living(id), records.countdown(id)];
+        let footprint = Footprint { keys, ranges: vec![KeyRange::prefix(records.listed(id, &[]))] };
+        match self.submit(REVOKE, encode([id.0]), &footprint).await? {
+            Some(done) => Ok((decode(&done.answer)? == [1]).then_some(done.at)),
+            None => self.revoke_if(id, &|_| true).await,
+        }
     }
 
     /// The first step of a [revoke](Self::revoke), in a serializable transaction of the caller. Returns whether no key
@@ -86,7 +93,7 @@ impl Leases {
             let is_done = self.delete(&txn, id, found, limit).await?;
             Ok::<_, Error>(found.map(|_| (is_living, is_done)))
         };
-        let outcome = self.client.transact_with(options(), body).await?;
+        let outcome = self.client.transact_with(TxnOptions { range_locks: true, ..options() }, body).await?;
         let commit_ts = last.lock().as_ref().and_then(Transaction::commit_ts);
         Ok(commit_ts.zip(outcome).map(|(commit_ts, (was_living, is_done))| Step { commit_ts, was_living, is_done }))
     }

@@ -1,7 +1,7 @@
 //! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier, resolve-locks
 //! and GC passes.
 //!
-//! Invariants: all their requests are in the background, so they keep no region from merging and set no barrier.
+//! Invariants: all their own requests are in the background, so they keep no region from merging and set no barrier.
 //! Without old locks and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of
 //! them may stop at any step.
 
@@ -9,6 +9,7 @@ mod advance;
 mod close;
 mod config;
 mod gc;
+mod groups;
 mod journal;
 mod ledger;
 mod queue;
@@ -22,12 +23,15 @@ use slog::Logger;
 use types::{KeyRange, StoreId, Timestamp};
 
 pub use self::config::GcConfig;
+use self::groups::Groups;
+pub use self::groups::LOGICAL_BOUND;
 use self::journal::JournalTasks;
 pub use self::status::GcStatus;
 use self::status::{Reports, Task};
 use crate::client::Client;
 use crate::error::Error;
 use crate::gate::Gate;
+use crate::leases::{self, Procedure};
 
 /// The running tasks of a store. Dropping this handle does not stop them.
 #[derive(Clone)]
@@ -38,20 +42,23 @@ pub struct Tasks {
     reports: Arc<Reports>,
 }
 
-/// Starts the tasks of a store whose cluster is transactional. They run until the host's executor drops them.
+/// Starts the tasks of a store whose cluster is transactional. They run until the host's executor drops them. The
+/// store runs the procedures of leases, and those that are given here.
 pub fn start(
     client: &Client,
     store: StoreId,
     mvcc: Mvcc,
     queue: TaskQueue,
     config: GcConfig,
+    procedures: &[Procedure],
     logger: &Logger,
 ) -> Tasks {
     let host = client.host();
     let cluster = client.cluster().in_background();
     let reports = Arc::new(Reports::new(logger.clone()));
     let journal = JournalTasks { cluster: cluster.clone(), mvcc: mvcc.clone(), life_time: config.life_time };
-    host.spawn(queue::run(cluster.clone(), journal, queue));
+    mvcc.set_procedures(leases::procedures(procedures));
+    host.spawn(queue::run(cluster.clone(), journal, Groups::new(cluster.clone(), store), queue));
     host.spawn(safe_points::run(cluster.clone(), store, mvcc.clone(), config.clone(), Arc::clone(&reports)));
     if config.walks {
         host.spawn(advance::run(cluster.clone(), config.clone(), Arc::clone(&reports)));

@@ -1,6 +1,6 @@
 //! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14), edges of waits
 //! (T16), and a follower's questions to its leader (V10).
-//! Also starts the requests of watches to the store (W11).
+//! Also starts the requests of watches to the store (W11), and queues commands (N2).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::channel::oneshot;
 use futures::future::try_join;
+use futures::{FutureExt, StreamExt};
 use mvcc::{Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
 use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
@@ -18,6 +18,7 @@ use proto::txn::DetectRequest;
 use types::{RequestError, Responder, SafePoints, Timestamp};
 
 use super::close::close;
+use super::groups::{Groups, timestamps};
 use super::journal::JournalTasks;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::resolver::TxnResolver;
@@ -47,7 +48,7 @@ impl Slots {
     }
 }
 
-pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queue: TaskQueue) {
+pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: Arc<Groups>, mut queue: TaskQueue) {
     let syncs = Slots::default();
     let closes = Slots::default();
     let detects = Slots::default();
@@ -62,6 +63,11 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, mut queu
                 if let Some(slot) = syncs.take(MAX_RUNNING) {
                     host.spawn(sync(cluster.clone(), responder, slot));
                 }
+            }
+            LayerTask::Command(queued) => groups.add(queued),
+            // The store's bound of requests bounds these tasks: each ends with the wait of its group.
+            LayerTask::Timestamps { count, above, responder } => {
+                host.spawn(timestamps(cluster.clone(), count, above).map(|last| responder.respond(last)));
             }
             LayerTask::Resolve(wish, responder) => {
                 let is_first = enqueue(&resolving, &wish, responder);

@@ -345,10 +345,12 @@ fn a_keeper_tells_of_a_doubt_and_keeps_its_lease_through_an_outage() {
 fn a_renewal_is_one_write_and_a_dropped_keeper_sends_none() {
     let (mut world, leases) = world();
     let lease = world.run(leases.grant(3 * SECOND)).unwrap();
+    // The first command of a tenure is sent twice (N5).
+    world.run(lease.keep_alive()).unwrap();
     let writes = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&writes);
     world.rule(move |request| {
-        counted.fetch_add(usize::from(matches!(request, Request::Prewrite(_) | Request::Commit(_))), Ordering::Relaxed);
+        counted.fetch_add(usize::from(matches!(request, Request::Prewrite(_) | Request::Group(_))), Ordering::Relaxed);
         Fate::Serve
     });
     let keeper = world.run(lease.keep()).unwrap();

@@ -3,6 +3,7 @@
 
 mod adds;
 mod collection;
+mod commands;
 mod commits;
 mod consumers;
 mod elections;
@@ -12,6 +13,7 @@ mod long_reads;
 mod lost_locks;
 mod moments;
 mod polled;
+mod range_locks;
 mod reads;
 mod scans;
 mod skip_locked;

@@ -100,3 +100,20 @@ fn a_long_scan_reads_few_pages_of_one_moment_and_a_short_one_reads_little() {
     assert_eq!(world.run(futures::StreamExt::count(stream)), 899);
     assert_eq!(limits(&world), [16, 512, 4096]);
 }
+
+#[test]
+fn a_count_passes_borders_deletes_and_locks() {
+    let mut world = World::new(&["k3"]);
+    world.write(|txn| (0..900).for_each(|number| txn.put(format!("k{number:03}"), ""))).unwrap();
+    // The secondary locks of this commit stay.
+    let txn = world.begin(crate::Protocol::TwoPhase);
+    ["k001", "k050", "k700"].iter().for_each(|key| txn.delete(key));
+    txn.put("k0505", "");
+    let at = world.run(txn.commit()).unwrap();
+    world.shared.forget_new_tasks();
+    world.put(&["k0205"], "later");
+    let snapshot = world.client.snapshot(at);
+    for (start, end, count) in [("", "", 898), ("k040", "k060", 20), ("k299", "k301", 2), ("k5", "k4", 0)] {
+        assert_eq!(world.run(snapshot.count(types::KeyRange::new(start, end))).unwrap(), count, "from {start}");
+    }
+}

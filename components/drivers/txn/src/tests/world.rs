@@ -65,6 +65,8 @@ pub struct WorldState {
     pub is_released: AtomicBool,
     /// Without this, a store refuses such calls, and watches ask each region.
     pub store_calls: Mutex<Option<StoreCalls>>,
+    /// A region that refuses all requests.
+    pub absent: Mutex<Option<RegionId>>,
     pub sent: Mutex<Vec<Request>>,
     pub delayed: Mutex<Vec<Request>>,
 }
@@ -95,7 +97,8 @@ impl World {
         shared.regions.lock().push(Arc::new(Sandbox::new(mvcc.clone(), region)));
         borders.iter().for_each(|border| shared.split(border));
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let tasks = crate::start(&shared.client(), store, mvcc.clone(), queue, config, &logger);
+        let tasks =
+            crate::start(&shared.client(), store, mvcc.clone(), queue, config, &[super::commands::APPEND], &logger);
         Self { client: shared.client(), shared, tasks, mvcc, running: FuturesUnordered::new() }
     }
 
@@ -109,7 +112,15 @@ impl World {
             region.pass(self.shared.now().since(Instant::ORIGIN));
         }
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        self.tasks = crate::start(&self.shared.client(), PEER.store_id, mvcc.clone(), queue, config, &logger);
+        self.tasks = crate::start(
+            &self.shared.client(),
+            PEER.store_id,
+            mvcc.clone(),
+            queue,
+            config,
+            &[super::commands::APPEND],
+            &logger,
+        );
         self.mvcc = mvcc;
     }
 
@@ -270,6 +281,7 @@ impl WorldState {
             return self.store_calls.lock().as_ref().map_or_else(refused, |serve| serve(to, call.request));
         }
         let fate = self.rule.lock().as_mut().map_or(Fate::Serve, |rule| rule(&call.request));
+        let fate = if *self.absent.lock() == Some(call.header.region_id) { Fate::Refuse } else { fate };
         let regions = self.regions.lock().clone();
         let region = regions.iter().find(|region| region.region().id == call.header.region_id).unwrap();
         let unknown = RequestError::Undetermined { reason: "the wire is cut" };

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use mvcc::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{Mutation, Op};
-use types::{KeyRange, successor};
+use types::KeyRange;
 
 use crate::cluster::Direction;
 use crate::error::Error;
+use crate::ranges::{joined, only};
 
 /// The most bytes of keys and values that one transaction may write.
 pub const MAX_TRANSACTION_BYTES: usize = 1 << 30;
@@ -203,18 +204,13 @@ impl Buffer {
         self.read_ranges_with(self.read_keys.iter().chain(&self.locked_keys()))
     }
 
+    /// All reads, locks and writes, in the same form.
+    pub fn footprint(&self) -> Vec<KeyRange> {
+        self.read_ranges_with(self.read_keys.iter().chain(self.entries.keys()).chain(self.adds.keys()))
+    }
+
     fn read_ranges_with<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) -> Vec<KeyRange> {
-        let mut ranges: Vec<KeyRange> = keys.map(|key| KeyRange::new(key.clone(), successor(key))).collect();
-        ranges.extend(self.read_ranges.iter().cloned());
-        ranges.sort_by(|one, other| one.start.cmp(&other.start));
-        ranges.dedup_by(|next, last| {
-            let touches = last.end.is_empty() || next.start <= last.end;
-            if touches && !last.encloses(next) {
-                last.end = next.end.clone();
-            }
-            touches
-        });
-        ranges
+        joined(keys.map(only).chain(self.read_ranges.iter().cloned()).collect())
     }
 
     /// An inserted key whose pessimistic lock has found a value. The store checks only the inserts without such a lock.

@@ -8,6 +8,7 @@ use futures::future::{Either, select};
 use mvcc::{Outcome, key};
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{CommitRequest, Mutation};
+use proto::txn::{CommandRequest, command_response};
 use types::{KeyRange, Timestamp, planted};
 
 use super::options::Protocol;
@@ -15,11 +16,15 @@ use super::owner::Owner;
 use super::prewrite::{Prewrite, Prewritten};
 use super::validate::validate;
 use crate::cluster::UndeterminedFlag;
+use crate::command::Tried;
 use crate::error::Error;
+use crate::ranges::only;
 
 /// The primary lock of an async commit lists all keys.
 const MAX_ASYNC_KEYS: usize = 256;
 const MAX_ASYNC_KEY_BYTES: usize = 4 << 10;
+/// The most writes of a commit that goes as a command.
+const MAX_COMMAND_KEYS: usize = 512;
 
 /// A transaction that has stopped reading and writing.
 pub struct Commit {
@@ -41,6 +46,11 @@ impl Commit {
     /// Commits. A task removes the locks afterwards, unless the outcome is unknown: then the next request that meets
     /// them decides.
     pub async fn run(mut self) -> Result<(Timestamp, Protocol), Error> {
+        if let Some(command) = self.command()
+            && let Some(commit_ts) = Box::pin(self.commit_at_leader(command)).await?
+        {
+            return Ok((commit_ts, Protocol::OnePhase));
+        }
         let owner = self.owner.clone();
         let result = match select(pin!(self.decide()), owner.keep_alive()).await {
             Either::Left((result, _)) => result,
@@ -56,6 +66,36 @@ impl Commit {
             owner.cluster.host().spawn(clean_up(owner.clone(), keys, protocol, outcome));
         }
         result.map(|commit_ts| (commit_ts, protocol))
+    }
+
+    /// The command for a commit that needs a validation, and only of single keys (N6).
+    fn command(&self) -> Option<CommandRequest> {
+        let is_plain = self.for_update_ts == Timestamp::ZERO && self.owner.cluster.range_lock == 0;
+        if self.reads.is_empty()
+            || !is_plain
+            || self.protocol != Protocol::OnePhase
+            || self.keys.len() > MAX_COMMAND_KEYS
+        {
+            return None;
+        }
+        let read = self.reads.iter().map(|range| (only(&range.start) == *range).then(|| range.start.clone()));
+        Some(CommandRequest {
+            start_ts: self.owner.start_ts.get(),
+            keys: read.chain(self.keys.iter().cloned().map(Some)).collect::<Option<_>>()?,
+            mutations: self.mutations.iter().map(|(mutation, _)| mutation.clone()).collect(),
+            ..Default::default()
+        })
+    }
+
+    /// After `None` the command has had no effect, and never will. Two phases then find the cause.
+    async fn commit_at_leader(&self, command: CommandRequest) -> Result<Option<Timestamp>, Error> {
+        let cluster = &self.owner.cluster;
+        let commit_ts = match cluster.try_command(&command, &cluster.retry()).await? {
+            Tried::Answered(command_response::Outcome::Done(done)) => Timestamp(done.commit_ts),
+            Tried::Found(commit_ts) => commit_ts,
+            Tried::Answered(_) | Tried::Unfit | Tried::Failed(_) => return Ok(None),
+        };
+        check_computed(self.owner.start_ts, commit_ts, None).map(Some)
     }
 
     async fn decide(&mut self) -> Result<Timestamp, Error> {

@@ -67,8 +67,13 @@ impl Transaction {
     /// # Errors
     /// Those of a read. Each error ends the transaction.
     pub fn unlease(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, ()> {
-        let key = copied(key);
-        self.or_fail(async move { self.detach(&key).await })
+        self.unlease_all(vec![copied(key)])
+    }
+
+    /// [`unlease`](Self::unlease) for many keys, with few requests.
+    #[doc(hidden)]
+    pub fn unlease_all(&self, keys: Vec<Bytes>) -> TxnOperation<'_, ()> {
+        self.or_fail(async move { self.detach(&keys).await })
     }
 
     /// Deletes a key until a lease ends. The key then comes back with its value, unless it was
@@ -93,7 +98,7 @@ impl Transaction {
             if value.len() > MAX_RESERVED_BYTES {
                 return Err(refusal("its value has more than 64 KiB; keep large data under another key"));
             }
-            self.detach(&key).await?;
+            self.detach(std::slice::from_ref(&key)).await?;
             self.insert(self.records()?.listed(lease, &key), Reserved(value).encode());
             self.delete(&key);
             Ok(())
@@ -187,11 +192,14 @@ impl Transaction {
         Ok(value.and_then(|value| Ownership::decode(&value)).map(|ownership| ownership.lease))
     }
 
-    async fn detach(&self, key: &[u8]) -> Result<(), Error> {
+    async fn detach(&self, keys: &[Bytes]) -> Result<(), Error> {
         let records = self.records()?;
-        if let Some(lease) = self.lease_of(key).await? {
-            self.delete(records.listed(lease, key));
-            self.delete(records.ownership(key));
+        let found = self.0.batch_get(keys.iter().map(|key| records.ownership(key)).collect()).await?;
+        for (key, record) in keys.iter().zip(found) {
+            if let Some(ownership) = record.as_deref().and_then(Ownership::decode) {
+                self.delete(records.listed(ownership.lease, key));
+                self.delete(records.ownership(key));
+            }
         }
         Ok(())
     }
@@ -210,19 +218,15 @@ impl Transaction {
     }
 
     /// The start timestamp. A transaction that has none takes it now.
-    pub(crate) async fn start(&self) -> Result<Timestamp, Error> {
+    #[doc(hidden)]
+    pub async fn start(&self) -> Result<Timestamp, Error> {
         self.0.start().await
     }
 
     /// Writes a new lease. If the id is in use, the commit fails with `AlreadyExists`.
     pub(crate) async fn grant(&self, id: LeaseId, ttl: Duration) -> Result<(), Error> {
         let records = self.records()?;
-        check_ttl(ttl, MIN_LEASE_TTL)?;
-        if records.counted.load(Ordering::Relaxed) >= MAX_LEASES {
-            return Err(Error::invalid(format!(
-                "there are {MAX_LEASES} leases: revoke some, or let keys share a lease"
-            )));
-        }
+        check_grant(records, ttl)?;
         let start_ts = self.start().await?;
         self.insert(records.living(id), []);
         self.insert(records.countdown(id), Countdown::full(ttl, start_ts).encode());
@@ -278,6 +282,14 @@ impl Drop for UnfinishedGuard<'_> {
             txn.0.fail(Error::aborted("a guard was not awaited to its end: begin a new transaction"));
         }
     }
+}
+
+pub(crate) fn check_grant(records: &Records, ttl: Duration) -> Result<(), Error> {
+    check_ttl(ttl, MIN_LEASE_TTL)?;
+    if records.counted.load(Ordering::Relaxed) >= MAX_LEASES {
+        return Err(Error::invalid(format!("there are {MAX_LEASES} leases: revoke some, or let keys share a lease")));
+    }
+    Ok(())
 }
 
 fn check_ttl(ttl: Duration, shortest: Duration) -> Result<(), Error> {

@@ -13,6 +13,7 @@ mod operations;
 mod options;
 mod owner;
 mod prewrite;
+mod runs;
 mod state;
 mod validate;
 
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use proto::kvrpcpb::Mutation;
 use types::range::copied;
 use types::{KeyRange, Timestamp};
 
@@ -28,8 +30,10 @@ pub use self::buffer::MAX_TRANSACTION_BYTES;
 use self::buffer::{Add, Write};
 pub(crate) use self::cursor::{Cursor, MAX_SKIPPED, Plan};
 use self::detached::Detached;
+pub(crate) use self::leased::check_grant;
 use self::operations::TxnCore;
 pub use self::options::{Isolation, Protocol, TxnOptions};
+pub use self::runs::Runs;
 use self::state::{Open, Phase};
 use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
@@ -129,6 +133,12 @@ impl Transaction {
 
     pub(crate) fn add_with(&self, key: Bytes, add: Add) {
         self.0.change(|buffer| buffer.add(key, add));
+    }
+
+    /// Ends a procedure's transaction without a commit, and gives its writes.
+    pub(crate) fn take_mutations(&self) -> Option<Vec<Mutation>> {
+        let open = self.0.state.lock().leave(Phase::Committing)?;
+        Some(open.buffer.into_mutations().into_iter().map(|(mutation, _)| mutation).collect())
     }
 
     /// Ends the transaction with an error.

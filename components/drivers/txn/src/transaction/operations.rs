@@ -28,7 +28,8 @@ pub struct TxnCore {
 
 impl TxnCore {
     pub fn new(cluster: ClusterSession, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
-        let state = Mutex::new(State { start_ts, moved_to: None, phase: Phase::Open(Open::default()) });
+        let state =
+            Mutex::new(State { start_ts, moved_to: None, phase: Phase::Open(Open::default()), footprint: Vec::new() });
         Self { cluster, options, state, locking: futures::lock::Mutex::new(()) }
     }
 
@@ -148,7 +149,14 @@ impl TxnCore {
     pub fn fail(&self, error: Error) {
         let open = self.state.lock().leave(Phase::Failed(error));
         if let Some(open) = open {
+            self.note_footprint(&open);
             self.release(open);
+        }
+    }
+
+    fn note_footprint(&self, open: &Open) {
+        if self.options.range_locks {
+            self.state.lock().footprint = open.buffer.footprint();
         }
     }
 
@@ -172,6 +180,7 @@ impl TxnCore {
                 let _ = self.get_for_update(added).await;
             };
             if let Some(open) = open {
+                self.note_footprint(&open);
                 let ended = self.end(open).await;
                 self.state.lock().phase = ended.unwrap_or_else(Phase::Failed);
             }
@@ -203,10 +212,11 @@ impl TxnCore {
         self.state.lock().start_ts = Some(start_ts);
         let (reads, mutations) = (buffer.unchecked_reads(), buffer.into_mutations());
         let keys: Vec<Bytes> = mutations.iter().map(|(mutation, _)| mutation.key.clone()).collect();
-        let (owner, for_update_ts, _heartbeats) = match locks {
+        let (mut owner, for_update_ts, _heartbeats) = match locks {
             Some(locks) => (locks.owner, locks.for_update_ts, locks.heartbeats),
             None => (self.owner(keys[0].clone(), start_ts), Timestamp::ZERO, None),
         };
+        owner.fit_ttl(keys.len());
         let is_start_fresh = known.is_none();
         let protocol = self.options.commit;
         let commit = Commit { owner, keys, mutations, for_update_ts, reads, is_start_fresh, protocol };

@@ -15,11 +15,16 @@ pub struct TxnOptions {
     /// the same.
     pub commit: Protocol,
     /// How long the locks of a dead client stop other transactions; 3 s by default, and at least 100 ms. A running
-    /// transaction renews its locks after a third of this time.
+    /// transaction renews its locks after a third of this time. A large commit gets at least 1 s and 1 ms for each key,
+    /// up to 6 s.
     pub lock_ttl: Option<Duration>,
     /// Whether reads try the replica in this store before the leader. They give the same results. A transaction's first
     /// read of a region then takes two round trips to the leader, and its further reads take none.
     pub replica_reads: bool,
+    /// Whether `transact` goes first after a conflict. Its next run keeps other writers away from all keys and ranges
+    /// that it has read or written, so busy keys cannot starve it. Those writers get conflicts meanwhile, also in
+    /// `get_for_update`. So the closure should be quick, and must not wait for another transaction.
+    pub range_locks: bool,
 }
 
 impl TxnOptions {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use layer::BoxFuture;
 use proto::kvrpcpb::{
-    Context, LockInfo, Mutation, Op, PessimisticLockRequest, PessimisticLockResponse, TxnHeartBeatRequest,
+    Context, KeyError, LockInfo, Mutation, Op, PessimisticLockRequest, PessimisticLockResponse, TxnHeartBeatRequest,
 };
 use types::{RequestError, Timestamp};
 
@@ -15,6 +15,10 @@ use crate::resolver::{TxnResolver, has_expired, is_pessimistic, resolve};
 
 /// Heartbeats end at this age, so a forgotten transaction does not hold its locks for ever.
 const MAX_AGE: Duration = Duration::from_secs(3600);
+/// From so many keys on, a commit's locks live at least a second, and a millisecond for each key, up to a bound.
+const LARGE_KEYS: usize = 1000;
+/// The requests that wait for a dead client's locks must outlast them.
+const LONGEST_FITTED_TTL: Duration = Duration::from_secs(6);
 /// The longest wait in a store. Between two waits the client looks whether the lock's holder is alive.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The least time between two requests for a held lock. A store with a full queue answers without a wait.
@@ -54,6 +58,13 @@ impl Owner {
         TxnResolver { cluster: &self.cluster, primary: &self.primary, start_ts: self.start_ts }
     }
 
+    /// The heartbeats of a large commit wait behind its own prewrites (A4).
+    pub fn fit_ttl(&mut self, keys: usize) {
+        if keys >= LARGE_KEYS {
+            self.ttl = self.ttl.max(Duration::from_millis(1000 + keys as u64).min(LONGEST_FITTED_TTL));
+        }
+    }
+
     /// The time to live of a lock that is written now. It counts from the start timestamp.
     pub fn ttl_ms(&self) -> u64 {
         u64::try_from(self.age().saturating_add(self.ttl).as_millis()).unwrap_or(u64::MAX)
@@ -66,8 +77,12 @@ impl Owner {
     /// Renews the primary lock until the future is dropped. It never completes.
     pub fn keep_alive(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            let host = self.cluster.host();
+            let mut sent = host.now();
             loop {
-                self.cluster.host().sleep(self.ttl / 3).await;
+                // From the last call, and not from its answer: on a slow disk that answer takes a third too.
+                host.executor().sleep_until(sent + self.ttl / 3).await;
+                sent = host.now();
                 if self.age() > MAX_AGE {
                     return std::future::pending().await;
                 }
@@ -107,6 +122,10 @@ impl Owner {
             let Some(error) = response.errors.pop() else {
                 return Ok((value_in(response), for_update_ts));
             };
+            // A wait could close a cycle: the range lock's owner may wait for a lock of this transaction (A2).
+            if is_range_locked(&error) {
+                return Err(Error::of_key(error));
+            }
             let failure = match Error::lock_in(error) {
                 Ok(lock) => {
                     let failure = Error::locked(&lock);
@@ -135,6 +154,9 @@ impl Owner {
         let refusal = loop {
             let request = PessimisticLockRequest { lock_only_if_exists: true, ..self.lock_request(key, for_update_ts) };
             let (_, mut response) = self.cluster.call_stored(mvcc::key::encode(key), &undetermined, request).await?;
+            if response.errors.iter().any(is_range_locked) {
+                break Tried::Held;
+            }
             match response.errors.pop().map(Error::lock_in) {
                 None => match value_in(response) {
                     Some(value) => return Ok(Tried::Locked(value, for_update_ts)),
@@ -184,6 +206,7 @@ impl Owner {
             is_first_lock: *key == self.primary,
             wait_timeout: NO_WAIT,
             return_values: true,
+            range_lock: self.cluster.range_lock,
             ..Default::default()
         }
     }
@@ -191,4 +214,8 @@ impl Owner {
 
 fn value_in(mut response: PessimisticLockResponse) -> Option<Bytes> {
     response.values.pop().filter(|_| response.not_founds.first() == Some(&false))
+}
+
+fn is_range_locked(error: &KeyError) -> bool {
+    error.conflict.as_ref().is_some_and(|conflict| conflict.conflict_ts == 0)
 }

@@ -109,6 +109,7 @@ impl Prewrite<'_> {
             max_commit_ts: if try_one_pc && self.owner.is_unique() { self.min_commit_ts.get() } else { 0 },
             use_async_commit,
             try_one_pc,
+            range_lock: self.owner.cluster.range_lock,
             ..Default::default()
         };
         if use_async_commit && self.keys[part.clone()].contains(primary) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::channel::oneshot;
 use layer::BoxFuture;
-use types::Timestamp;
+use types::{KeyRange, Timestamp};
 
 use super::buffer::Buffer;
 use super::options::Protocol;
@@ -17,6 +17,8 @@ pub struct State {
     /// The timestamp of the snapshot, after a lock has moved it (T24).
     pub moved_to: Option<Timestamp>,
     pub phase: Phase,
+    /// What a transaction with range locks has used, once it has ended.
+    pub footprint: Vec<KeyRange>,
 }
 
 pub enum Phase {

@@ -4,12 +4,13 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use layer::in_parallel;
-use proto::kvrpcpb;
+
 use proto::txn::{ValidateRequest, ValidateResponse};
 use types::{KeyRange, Timestamp};
 
 use crate::cluster::{ClusterSession, MAX_PARALLEL};
 use crate::error::Error;
+use crate::ranges::{message, span, within};
 
 /// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change
 /// it by `to`. A transaction that has prewritten must give its start timestamp as `from`, which then names its own
@@ -34,11 +35,10 @@ async fn validate_batch(
     to: Timestamp,
 ) -> Result<(), Error> {
     let request = |part: KeyRange| {
-        let inside = ranges.iter().map(|range| range.intersect(&part)).filter(|range| !range.is_empty());
-        let ranges = inside.map(|range| kvrpcpb::KeyRange { start_key: range.start, end_key: range.end }).collect();
+        let ranges = within(ranges, &part).map(message).collect();
         ValidateRequest { ranges, start_ts: from.get(), commit_ts: to.get() }
     };
-    let span = KeyRange::new(ranges[0].start.clone(), ranges[ranges.len() - 1].end.clone());
+
     let check = |response: ValidateResponse| Error::check(response.error.map(Box::new));
-    cluster.call_each_region::<ValidateRequest>(span, &request, check).await
+    cluster.call_each_region::<ValidateRequest>(span(ranges), &request, check).await
 }

@@ -19,7 +19,7 @@ use super::pages::Pages;
 use super::polls::Polls;
 use super::round::{Ready, Round};
 use super::spare::{CATCH_UP_BYTES, Loan};
-use super::stores::Stores;
+use super::stores::{Stores, common_moment};
 use crate::cluster::ClusterSession;
 
 /// Without changes, a blind reader gives out a mark when the last batch is so old.
@@ -28,6 +28,9 @@ const MARK_PERIOD: Duration = Duration::from_millis(500);
 const BLIND_PAUSE: Duration = Duration::from_millis(50);
 /// The longest time from one round to the next.
 const IDLE_PAUSE: Duration = Duration::from_millis(750);
+/// After a round with so many changes, the next one begins no sooner than this. Each round has a fixed cost.
+const BUSY_CHANGES: usize = 16;
+const BUSY_PERIOD: Duration = Duration::from_millis(10);
 /// The bounds of the time from a try that a lock has stopped to the next try. It doubles.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 const LAST_BACKOFF: Duration = Duration::from_millis(25);
@@ -78,6 +81,7 @@ struct Tried {
     /// The locks that have held it below `closed`.
     locks: Vec<LockInfo>,
     closed: Timestamp,
+    is_busy: bool,
 }
 
 impl Reader {
@@ -182,6 +186,7 @@ impl Reader {
             self.polls.stores.add(met);
         }
 
+        let is_busy = round.len() >= BUSY_CHANGES;
         let needs_window = self.options.order == Order::Key || self.options.order == Order::Cheapest && round.is_cut;
         if round.has_progress() && needs_window {
             self.cursor.position = Position::Scanning(Scan::window(&self.cursor.range, from, round.now));
@@ -190,7 +195,7 @@ impl Reader {
         }
         if !round.has_more || !round.has_progress() {
             let ended = self.cluster.host().now();
-            self.last = Some(Tried { began, ended, wanted, locks: round.locks, closed: round.now });
+            self.last = Some(Tried { began, ended, wanted, locks: round.locks, closed: round.now, is_busy });
         }
         Ok(())
     }
@@ -245,7 +250,10 @@ impl Reader {
 
     /// Waits until a round is due. The watch has all changes up to `done`.
     async fn wait(&mut self, done: Timestamp) {
-        let Some(Tried { began, ended, wanted, locks, closed }) = self.last.take() else { return };
+        let Some(Tried { began, ended, wanted, locks, closed, is_busy }) = self.last.take() else { return };
+        if is_busy {
+            self.cluster.host().executor().sleep_until(began + BUSY_PERIOD).await;
+        }
         let has_moved = self.locks.clear(locks, closed).await;
         if has_moved || wanted <= done {
             self.backoff = FIRST_BACKOFF;
@@ -255,7 +263,8 @@ impl Reader {
         } else if !has_moved {
             // A blind watch of many regions must not keep the stores busy.
             let blind_pause = (4 * ended.since(began)).clamp(BLIND_PAUSE, IDLE_PAUSE);
-            let next = began + if self.polls.stores.is_blind() { blind_pause } else { IDLE_PAUSE };
+            let next =
+                if self.polls.stores.is_blind() { began + blind_pause } else { common_moment(began + IDLE_PAUSE) };
             let due = unless(self.handle.wanted_above(done), self.polls.stores.await_news(done));
             self.cluster.host().before(next, due).await;
         }

@@ -117,6 +117,10 @@ impl Round {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.changes.len()
+    }
+
     /// Whether the round can still move the watch.
     pub(super) fn has_progress(&self) -> bool {
         self.until > self.from

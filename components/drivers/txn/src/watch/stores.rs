@@ -16,7 +16,9 @@ use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 use crate::cluster::ClusterSession;
 
 /// How long a store waits for news.
-const NEWS_WAIT_MS: u32 = 1000;
+const NEWS_WAIT: Duration = Duration::from_secs(1);
+/// The distance of the moments at which idle watches make their calls.
+const COMMON_STEP_NANOS: u64 = 50_000_000;
 /// The timeout of a call to a store, with that wait.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The opening of a watch waits at most so long for its subscriptions. A range that begins later costs one scan.
@@ -170,7 +172,7 @@ impl Stores {
                 start_key: self.range.start.clone(),
                 end_key: self.range.end.clone(),
                 after_ts: done.max(self.news).0,
-                wait_ms: if is_listing { 0 } else { NEWS_WAIT_MS },
+                wait_ms: if is_listing { 0 } else { common_moment(now + NEWS_WAIT).since(now).as_millis() as u32 },
             };
             let answer = self.call(id, request);
             let sender = self.sender.clone();
@@ -214,4 +216,10 @@ impl Stores {
 
 pub(super) fn ranges(ranges: &[kvrpcpb::KeyRange]) -> impl Iterator<Item = KeyRange> {
     ranges.iter().map(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()))
+}
+
+/// A moment shortly before `latest` that other watches choose too. Their calls then share frames, and questions to the
+/// oracle.
+pub(super) fn common_moment(latest: Instant) -> Instant {
+    Instant(latest.0 - latest.0 % COMMON_STEP_NANOS)
 }

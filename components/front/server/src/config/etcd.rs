@@ -22,6 +22,8 @@ section! {
         max_txn_ops: usize = 128;
         /// The most watches at this server.
         max_watchers: usize = 100_000;
+        /// Whether `serializable` reads use this server's replica, and may be 100 ms old.
+        local_reads: bool = false;
     }
 }
 

@@ -69,6 +69,7 @@ impl EtcdPort {
             max_request_bytes: config.etcd.max_request_bytes,
             max_txn_operations: config.etcd.max_txn_ops,
             max_watchers: config.etcd.max_watchers,
+            has_local_reads: config.etcd.local_reads,
             ring_bytes: config.etcd_ring_bytes() as usize,
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));

@@ -47,7 +47,7 @@ impl Attachment<'_> {
         let executor = Arc::new(Supervised { tokio, observer: self.observer });
         let dependencies = TxnDependencies {
             executor: executor.clone(),
-            links: links_of_transactions(GrpcLinks::new(pd.clone(), self.clock)),
+            links: links_of_transactions(GrpcLinks::multiplexed(pd.clone(), self.clock)),
             oracle: Arc::new(pd.clone()),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
             lock_bounds: self.lock_bounds,

@@ -19,6 +19,7 @@ use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb};
 use store::MemoryBudget;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -34,7 +35,9 @@ const MAX_STREAMED_BYTES: usize = 64 << 10;
 /// How long a call that is no stream may take to send its message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most renewals of one stream that are in progress.
-const MAX_RENEWALS: usize = 64;
+const MAX_RENEWALS: usize = 4096;
+/// The same for all streams. Renewals that wait for a slow disk must leave room for other calls.
+pub(super) const MAX_SERVER_RENEWALS: usize = 8192;
 
 /// The parts of a server that the calls use.
 pub(crate) struct Service {
@@ -42,6 +45,7 @@ pub(crate) struct Service {
     pub(crate) bounds: SharedBounds,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) pd: PdClient,
+    pub(crate) renewals: Semaphore,
     /// The bytes of the store on its disk.
     pub(crate) used_bytes: IntGauge,
 }
@@ -198,6 +202,7 @@ fn keep_alive(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<
         let service = Arc::clone(&service);
         // A task, because a renewal must end and give its ticket back also when its client reads no answers.
         let renewal = tokio::spawn(async move {
+            let _place = service.renewals.acquire().await;
             let answer = service.serve::<pb::LeaseKeepAliveRequest>(wire, message?, is_reader, &|_| Ok(())).await?;
             Ok::<_, Status>(wire.encode(&answer, true))
         });

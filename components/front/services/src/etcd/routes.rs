@@ -36,7 +36,14 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 /// All routes of the port. `used_bytes` is the size that `Status` tells.
 pub fn routes(front: Front, bounds: SharedBounds, pd: PdClient, used_bytes: IntGauge, guard: Guard) -> Routes {
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
-    let service = Arc::new(Service { front, bounds, outbox, pd, used_bytes });
+    let service = Arc::new(Service {
+        renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
+        front,
+        bounds,
+        outbox,
+        pd,
+        used_bytes,
+    });
     let mut http = Router::new()
         .route("/version", get(version))
         .route("/health", get(health))

@@ -24,6 +24,9 @@ use crate::raw::stores::{SendError, Store, Stores};
 /// A larger request goes alone. On a stream it would delay the other calls, and its refusal would end them all.
 const MAX_SHARED_BYTES: usize = 64 << 10;
 
+/// The most calls on one stream. Thousands of them may wait for long: renewals on a slow disk, or `News`.
+const MAX_SHARED_CALLS: usize = 32 << 10;
+
 /// Takes the calls of any layer to the stores; cheap to clone. Its futures need a tokio runtime.
 #[derive(Clone)]
 pub struct GrpcLinks {
@@ -40,7 +43,11 @@ impl GrpcLinks {
 
     /// The same for many small calls: they share the frames of one `BatchCommands` stream to each store (E11).
     pub fn multiplexed(pd: PdClient, clock: Arc<dyn Clock>) -> Self {
-        Self::with_config(pd, clock, ClientConfig { batch_commands: true, ..ClientConfig::default() })
+        Self::with_config(
+            pd,
+            clock,
+            ClientConfig { batch_commands: true, batch_max_in_flight: MAX_SHARED_CALLS, ..ClientConfig::default() },
+        )
     }
 
     fn with_config(pd: PdClient, clock: Arc<dyn Clock>, config: ClientConfig) -> Self {

@@ -5,11 +5,12 @@
 
 use bytes::Bytes;
 use layer::Access;
-use proto::kvrpcpb::{Assertion, Op, ScanLockRequest, ScanRequest};
-use proto::txn::{ChangesRequest, ValidateRequest};
+use proto::kvrpcpb::{self, Assertion, Op, ScanLockRequest, ScanRequest};
+use proto::txn::ChangesRequest;
 use types::{KeyRange, Timestamp};
 
 use super::progress::{CommandProgress, PART_ROWS};
+use super::range_lock::Stage;
 use crate::key;
 use crate::lock_view::LockView;
 use crate::message::{Answer, Request};
@@ -19,6 +20,14 @@ use crate::tenure::Memory;
 pub(super) const NOTHING: Access = Access::Read { rows: Vec::new(), at: 0 };
 /// A search for rows that are latched afterwards.
 pub(super) const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
+
+/// A writer with this moment blocks no read of values. Only a range lock waits for it (A3).
+const RANGE_LOCKS_ONLY: u64 = u64::MAX;
+
+/// The moment at which a read waits for writers.
+fn moment(timestamp: u64) -> u64 {
+    timestamp.min(RANGE_LOCKS_ONLY - 1)
+}
 
 /// The rows of a scan. A reverse scan names its upper end first.
 pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
@@ -37,8 +46,8 @@ fn listed_range(scan: &ScanLockRequest) -> KeyRange {
     key::encode_range(&scan.start_key, &scan.end_key)
 }
 
-fn validated_ranges(validate: &ValidateRequest) -> Vec<KeyRange> {
-    validate.ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key)).collect()
+pub(super) fn encode_ranges(ranges: &[kvrpcpb::KeyRange]) -> Vec<KeyRange> {
+    ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key)).collect()
 }
 
 pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
@@ -51,18 +60,27 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
     }
     let rows = progress.rows.clone();
     match request {
-        Request::Get(get) => Access::Read { rows, at: get.version },
-        Request::BatchGet(get) => Access::Read { rows, at: get.version },
-        Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: scan.version },
-        Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: scan.max_version },
-        Request::Validate(validate) => Access::Scan { ranges: validated_ranges(validate), at: validate.commit_ts },
+        Request::Get(get) => Access::Read { rows, at: moment(get.version) },
+        Request::BatchGet(get) => Access::Read { rows, at: moment(get.version) },
+        Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: moment(scan.version) },
+        Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: moment(scan.max_version) },
+        Request::Validate(validate) => Access::Scan { ranges: encode_ranges(&validate.ranges), at: validate.commit_ts },
         Request::Changes(changes) => Access::Scan { ranges: vec![changes_range(changes)], at: changes.at_ts },
         // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses
         // the write.
-        Request::Prewrite(prewrite) => Access::Write {
-            rows,
-            blocks_from: (prewrite.use_async_commit || prewrite.try_one_pc).then_some(prewrite.start_version),
-        },
+        Request::Prewrite(prewrite) => {
+            let computes = prewrite.use_async_commit || prewrite.try_one_pc;
+            Access::Write { rows, blocks_from: Some(if computes { prewrite.start_version } else { RANGE_LOCKS_ONLY }) }
+        }
+        Request::PessimisticLock(_) => Access::Write { rows, blocks_from: Some(RANGE_LOCKS_ONLY) },
+        Request::RangeLock(lock) if progress.stage == Stage::Stands => {
+            Access::Scan { ranges: encode_ranges(&lock.ranges), at: RANGE_LOCKS_ONLY }
+        }
+        Request::Retire(retire) => {
+            // Before the look at the latches, like max_ts (N5).
+            memory.raise_fence(retire.start_ts);
+            Access::Scan { ranges: encode_ranges(&retire.ranges), at: retire.start_ts }
+        }
         // These block readers only to save them the answer "locked".
         Request::Commit(commit) => Access::Write { rows, blocks_from: Some(commit.start_version) },
         Request::BatchRollback(rollback) => Access::Write { rows, blocks_from: Some(rollback.start_version) },
@@ -72,23 +90,28 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
         | Request::HeartBeat(_)
         | Request::CheckTxnStatus(_)
         | Request::CheckSecondaryLocks(_)
-        | Request::PessimisticLock(_)
         | Request::PessimisticRollback(_) => Access::Write { rows, blocks_from: None },
         Request::Gc(_) => match progress.gc.as_ref().map(|gc| gc.rows()) {
             Some(rows) if !rows.is_empty() => Access::Write { rows: rows.to_vec(), blocks_from: None },
             _ => SEARCH,
         },
         Request::DeleteRange(delete) if !delete.notify_only => Access::Region,
-        Request::DeleteRange(_) | Request::Detect(_) | Request::Waits(_) | Request::News(_) | Request::Poll(_) => {
-            NOTHING
-        }
+        Request::DeleteRange(_)
+        | Request::Detect(_)
+        | Request::Waits(_)
+        | Request::News(_)
+        | Request::Poll(_)
+        | Request::RangeLock(_)
+        | Request::Renewal(_)
+        | Request::Command(_)
+        | Request::Group(_) => NOTHING,
     }
 }
 
 /// Whether a request is the traffic of a transaction. A region that only sees upkeep loads no index (T28).
 pub(super) fn wants_index(request: &Request) -> bool {
-    use Request::{BatchGet, Get, PessimisticLock, Prewrite, Scan};
-    matches!(request, Get(_) | BatchGet(_) | Scan(_) | Prewrite(_) | PessimisticLock(_))
+    use Request::{BatchGet, Get, Group, PessimisticLock, Prewrite, Scan};
+    matches!(request, Get(_) | BatchGet(_) | Scan(_) | Prewrite(_) | PessimisticLock(_) | Group(_))
 }
 
 /// A request's view of the locks, just before its snapshot (T28).
@@ -103,9 +126,13 @@ pub(super) fn view(memory: &Memory, request: &Request, rows: &[Bytes]) -> LockVi
     match request {
         Request::Get(_) | Request::BatchGet(_) => reading(table.stored_among(rows)),
         Request::Scan(scan) => reading(table.stored_in(&[scan_range(scan)])),
-        Request::Validate(validate) => reading(table.stored_in(&validated_ranges(validate))),
+        Request::Validate(validate) => reading(table.stored_in(&encode_ranges(&validate.ranges))),
         Request::Changes(changes) => reading(table.stored_in(&[changes_range(changes)])),
         Request::ScanLock(scan) => listing(listed_range(scan)),
+        Request::RangeLock(lock) => match lock.ranges.first().zip(lock.ranges.last()) {
+            Some((first, last)) => listing(key::encode_range(&first.start_key, &last.end_key)),
+            None => LockView::default(),
+        },
         Request::ResolveLock(_) | Request::PessimisticRollback(_) if rows.is_empty() => listing(KeyRange::all()),
         _ => LockView::default(),
     }
@@ -185,6 +212,9 @@ impl Request {
                 [resolve.start_version, before(resolve.commit_version), newest.unwrap_or(0)]
             }
             Self::BatchRollback(rollback) => [rollback.start_version, 0, 0],
+            Self::Command(command) => [command.start_ts, 0, 0],
+            Self::Group(group) => [group.commands.iter().map(|command| command.start_ts).max().unwrap_or(0), 0, 0],
+            Self::Retire(retire) => [retire.start_ts, 0, 0],
             _ => [0; 3],
         };
         read_timestamps(self)

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use layer::{ReadError, Step};
 use proto::kvrpcpb::{
-    PessimisticRollbackRequest, PessimisticRollbackResponse, ResolveLockRequest, ResolveLockResponse, ScanLockRequest,
-    ScanLockResponse,
+    LockInfo, PessimisticRollbackRequest, PessimisticRollbackResponse, ResolveLockRequest, ResolveLockResponse,
+    ScanLockRequest, ScanLockResponse,
 };
 use types::{Growth, KeyRange, Timestamp};
 
@@ -61,21 +61,31 @@ pub(super) fn scan(
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanLockResponse> {
     let rest = progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key));
-    let locks = &mut progress.locks;
+    let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
+    let has_ended = list(context, rest, request.max_version, limit, &mut progress.locks)?;
+    if !has_ended {
+        return Ok(Step::More);
+    }
+    Ok(Step::Answer(ScanLockResponse { locks: std::mem::take(&mut progress.locks), ..ScanLockResponse::default() }))
+}
+
+/// Adds the locks of `rest` up to a start timestamp to a list. Returns whether that has ended before the slice.
+pub(super) fn list(
+    context: Context<'_>,
+    rest: &mut KeyRange,
+    newest: u64,
+    limit: usize,
+    locks: &mut Vec<LockInfo>,
+) -> Result<bool, Stop> {
     let stopped = visit_locks(context, rest, |row, lock| {
-        if lock.start_ts.0 <= request.max_version {
+        if lock.start_ts.0 <= newest {
             let info = lock_info(&plain(row)?, &lock);
             context.turn.take_room(lock_bytes(&info))?;
             locks.push(info);
         }
-        Ok(request.limit == 0 || locks.len() < request.limit as usize)
+        Ok(locks.len() < limit)
     })?;
-    Ok(match stopped {
-        Stopped::SliceOver => Step::More,
-        Stopped::AtEnd | Stopped::Satisfied => {
-            Step::Answer(ScanLockResponse { locks: std::mem::take(locks), ..ScanLockResponse::default() })
-        }
-    })
+    Ok(stopped != Stopped::SliceOver)
 }
 
 pub(super) fn resolve(

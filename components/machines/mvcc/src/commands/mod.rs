@@ -6,24 +6,27 @@ mod changes;
 mod commit;
 mod delete_range;
 mod gc;
+mod group;
 mod handover;
 mod locks;
 mod pessimistic;
 mod prewrite;
 mod progress;
+mod range_lock;
 mod read;
 mod scan;
 mod status;
 mod walk;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::EngineError;
 use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use observe::metrics::txn::Conflict;
 use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
-use types::{RegionDescriptor, RequestError, Responder, Term};
+use types::{Instant, RegionDescriptor, RequestError, Responder, Term};
 
 use self::at_replica::AtReplica;
 pub use self::pessimistic::LOCKS_ONCE_SOURCE;
@@ -47,13 +50,13 @@ impl Layer for Mvcc {
         key::row(stored_key)
     }
 
-    fn begin(&self, _: &RegionDescriptor, _: Term) -> Memory {
-        Memory::new(self)
+    fn begin(&self, region: &RegionDescriptor, _: Term) -> Memory {
+        Memory::new(self, region.range.clone())
     }
 
     fn declare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
         // A request with rows has passed the check.
-        if progress.rows.is_empty() {
+        if progress.rows.is_empty() && progress.group.is_none() {
             progress.refusal = limits::check(request).err();
             // No write passes a follower's memory, so an index would go stale there.
             if progress.refusal.is_none() && access::wants_index(request) && memory.replica.is_none() {
@@ -63,6 +66,10 @@ impl Layer for Mvcc {
         if progress.load.is_some() {
             return access::SEARCH;
         }
+        if let (Request::Group(request), None) = (request, &progress.refusal) {
+            let group = progress.group.get_or_insert_with(|| Box::new(group::Group::new(memory, request)));
+            return group.declare(self, memory, request);
+        }
         let access =
             if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) };
         progress.gaps = scan::GapRole::of(self, memory, request, &access);
@@ -71,6 +78,9 @@ impl Layer for Mvcc {
 
     fn prepare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) {
         progress.view = access::view(memory, request, &progress.rows);
+        if let Some(group) = &mut progress.group {
+            group.prepare(memory);
+        }
         if let Some(replica) = &memory.replica {
             progress.at_replica.get_or_insert_default().prepare(replica);
         }
@@ -124,6 +134,14 @@ impl Layer for Mvcc {
             }
             _ => responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id })),
         }
+    }
+
+    fn is_queued(request: &Request) -> bool {
+        matches!(request, Request::Command(_))
+    }
+
+    fn enqueue(&self, call: Call<Request>, now: Instant, responder: Responder<Result<Answer, RequestError>>) {
+        group::enqueue(self, call, now, responder);
     }
 
     fn hand_over(
@@ -242,6 +260,18 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
             }
             Step::Answer(Answer::Detect(DetectResponse { cycle }))
         }
+        Request::RangeLock(request) => range_lock::range_lock(context, request, progress)?.map(Answer::RangeLock),
+        Request::Group(request) => {
+            let group = progress.group.as_mut().expect("a group is declared before its evaluation");
+            group.evaluate(context, request, &mut progress.pending)?.map(Answer::Group)
+        }
+        Request::Retire(request) => group::retire(context, request, progress)?.map(Answer::Retire),
+        Request::Renewal(request) => {
+            let left =
+                context.mvcc.renewals().left(key::hash(&request.key), Duration::from_millis(request.ttl_ms), now);
+            Step::Answer(Answer::Renewal(txn::RenewalResponse { left_ms: left.as_nanos().div_ceil(1_000_000) as u64 }))
+        }
+        Request::Command(_) => return Err(errors::abort("a command runs only in a group").into()),
         Request::News(_) | Request::Poll(_) => {
             return Err(errors::abort("this request is for a store: name no region").into());
         }
@@ -287,6 +317,11 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
         | Request::News(_)
         | Request::Poll(_)
         | Request::Waits(_)
+        | Request::RangeLock(_)
+        | Request::Command(_)
+        | Request::Group(_)
+        | Request::Retire(_)
+        | Request::Renewal(_)
         | Request::Changes(_) => {
             return Err(RequestError::Invalid { reason: error.abort });
         }

@@ -171,6 +171,9 @@ fn lock_key(
         Some(Outcome::RolledBack) => {
             return Err(ended("PessimisticLockRolledBack, the transaction is rolled back").into());
         }
+        None if held.is_none() && context.is_range_locked(key, request.range_lock) => {
+            return Err(errors::range_locked(key, &request.primary_lock, start_ts).into());
+        }
         None => {}
     }
     let newer = history.newest.filter(|newest| newest.commit_ts.0 > request.for_update_ts);

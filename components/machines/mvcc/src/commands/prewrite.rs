@@ -23,7 +23,7 @@ use crate::versions::Version;
 /// The longest value in a lock. A commit copies it.
 const LOCK_VALUE_BYTES: usize = 255;
 /// The longest value in a version that a one-phase commit writes.
-const VERSION_VALUE_BYTES: usize = 1024;
+pub(super) const VERSION_VALUE_BYTES: usize = 1024;
 
 /// What a prewrite finds at one key.
 enum Found {
@@ -202,6 +202,9 @@ impl Prewrite<'_> {
             (Some(Outcome::RolledBack), ..) => {
                 conflict(ConflictingWrite { start_ts, commit_ts: start_ts }, Reason::SelfRolledBack)
             }
+            (None, ..) if self.context.is_range_locked(key, self.request.range_lock) => {
+                errors::range_locked(key, &self.request.primary_lock, start_ts).into()
+            }
             // Without its time to live the client resolves the lock at once. Else two such prewrites could wait for
             // each other for ever.
             (None, Some(lock), _) if action.is_some() => errors::locked(key, &Lock { ttl_ms: 0, ..lock }).into(),
@@ -323,7 +326,7 @@ impl Prewrite<'_> {
     }
 }
 
-fn kind(mutation: &Mutation) -> Kind {
+pub(super) fn kind(mutation: &Mutation) -> Kind {
     match mutation.op() {
         Op::Put | Op::Insert => Kind::Put,
         Op::Del => Kind::Delete,

@@ -11,7 +11,9 @@ use types::KeyRange;
 use super::at_replica::ReplicaRead;
 use super::changes::Page;
 use super::gc::GcPass;
+use super::group::Group;
 use super::pessimistic::Wait;
+use super::range_lock::Stage;
 use super::scan::GapRole;
 use crate::changes::Changes;
 use crate::lock_table::{Announced, Load};
@@ -60,6 +62,8 @@ pub struct CommandProgress {
     pub(super) gc: Option<Box<GcPass>>,
     pub(super) at_replica: Option<Box<ReplicaRead>>,
     pub(super) page: Option<Box<Page>>,
+    pub(super) group: Option<Box<Group>>,
+    pub(super) stage: Stage,
 }
 
 impl CommandProgress {

@@ -67,19 +67,29 @@ pub(super) fn scan(
         if context.turn.is_slice_over() {
             return Ok(Step::More);
         }
-        let query =
-            Query { direction, at: reader.horizon(), changed_after: reader.at, values: Some(limit - pairs.len()) };
+        let skips = if pairs.is_empty() { request.skip as usize - progress.done } else { 0 };
+        let values = Some(skips + limit - pairs.len());
+        let query = Query { direction, at: reader.horizon(), changed_after: reader.at, values };
         let chunk = progress.gaps.walk().next(context, rest, query)?;
         pairs.reserve(chunk.rows.len().min(limit - pairs.len()));
         for row in chunk.rows {
             if pairs.len() == limit {
                 break;
             }
+            let is_plain = row.lock.is_none() && row.version.as_ref().is_some_and(|it| it.commit_ts <= reader.at);
+            if is_plain && pairs.is_empty() && progress.done < request.skip as usize {
+                progress.done += 1;
+                continue;
+            }
             pairs.extend(pair(context, &reader, row, request)?);
         }
         *rest = chunk.rest;
     }
-    Ok(Step::Answer(ScanResponse { pairs: std::mem::take(pairs), ..ScanResponse::default() }))
+    Ok(Step::Answer(ScanResponse {
+        pairs: std::mem::take(pairs),
+        skipped: progress.done as u32,
+        ..ScanResponse::default()
+    }))
 }
 
 fn pair(

@@ -85,6 +85,7 @@ impl Region {
         self.sandbox.pass(Duration::from_millis(millis));
         while let Some(task) = self.queue.next().now_or_never().flatten() {
             match task {
+                LayerTask::Command(_) | LayerTask::Timestamps { .. } => panic!("the crate `txn` tests commands"),
                 LayerTask::Sync(responder) => {
                     self.syncs += 1;
                     responder.respond(Some((Timestamp(self.oracle.0), self.oracle.1)));

@@ -381,6 +381,39 @@ bugs! {
     a_compare_that_no_commit_checks: "compare-unvalidated", "E5", Calm with Txn using Etcd,
         "A Txn commits although a key that it has only read was written meanwhile.",
         &[("etcd", "the compare of"), ("etcd", "has another")];
+    a_group_that_blocks_no_reader: "group-blocks-no-reader", "N3", Calm with Txn using Etcd,
+        "A read passes the rows of a group whose timestamps are on their way.",
+        &[("versions", "was read without"), ("resolved", ""), ("etcd", "")];
+    a_group_that_is_not_pending: "group-not-pending", "N3", Calm with Txn using Etcd,
+        "A watch passes the timestamps of a group that is not written yet.",
+        &[("resolved", "")];
+    a_group_that_ignores_max_ts: "group-ignores-max-ts", "N3", Calm in a_command_follows_a_read_in_the_future,
+        "A group commits below a read that was ahead of the oracle.",
+        &[("versions", "was read without this version")];
+    a_group_that_keeps_max_ts: "group-keeps-max-ts", "N3", Calm in keys_are_written_around_a_group,
+        "A one-phase commit gets below a timestamp at which a command has read its key.",
+        &[("scene", "must see the keys")];
+    a_group_without_a_second_confirmation: "group-unconfirmed", "N3", Calm in a_leader_is_deposed_under_a_group,
+        "A deposed leader gets its timestamps, and answers a failed compare with an old value.",
+        &[("scene", "must see the keys")];
+    a_group_that_passes_locks: "group-passes-locks", "N4", Calm in a_group_meets_a_lock_in_its_range,
+        "A command reads a range past a lock that commits below it.",
+        &[("scene", "must see the keys")];
+    a_group_that_reads_the_newest_versions: "group-reads-newest", "N4", Calm in keys_are_written_around_a_group,
+        "A command's range shows a commit above its own timestamp.",
+        &[("scene", "must see the keys")];
+    a_group_with_one_start_timestamp: "group-shares-start", "N1", Calm with Txn using Etcd,
+        "The commands of a group share a start timestamp, which names their long values.",
+        &[("versions", "has two ends")];
+    a_lost_command_that_is_repeated: "lost-command-repeated", "N5", Network with Txn using Etcd,
+        "A command without an answer is sent again.",
+        &[("etcd", "has taken effect twice")];
+    a_retire_without_a_fence: "retire-without-fence", "N5", Calm in commands_are_retired,
+        "A late command runs after its caller has sent it again.",
+        &[("scene", "must not run")];
+    a_commit_command_without_a_check: "commit-unvalidated", "N6", Calm in two_commit_commands_cross,
+        "A group commits a transaction whose keys have changed since its start.",
+        &[("isolation", "")];
     a_ring_that_keeps_its_floor: "ring-keeps-floor", "E6", Calm with Txn using Etcd,
         "A ring drops events, and a slow watcher goes on behind them.",
         &[("etcd", "in the place of")];
@@ -404,6 +437,9 @@ bugs! {
     a_reaper_that_ignores_a_renewal: "reaper-ignores-renewal", "X10", Calm in a_renewal_races_the_reaper,
         "A reaper revokes a lease whose renewal its watch has not shown yet.",
         &[("key-leases", "ends early")];
+    a_reaper_that_ignores_an_arrival: "reaper-ignores-arrival", "X12", Calm in disks_are_full_under_a_lease,
+        "A reaper revokes a lease whose renewals the disks have refused.",
+        &[("scene", "LeaseEnded")];
     an_outage_that_counts: "outage-counts", "X11", Calm in the_coordinator_is_away_for_a_lease,
         "A reaper counts the time in which no renewal was possible.",
         &[("scene", "LeaseEnded")];

@@ -31,6 +31,8 @@ pub(super) enum Mishap {
     HoldsRequests,
     /// The oracle's timestamps wait before they arrive.
     HoldsTimestamps,
+    /// Commands are refused, as by a store of release 0.3.
+    RefusesCommands,
 }
 
 /// A client's connections, with a mishap.
@@ -75,6 +77,9 @@ impl Links<Mvcc> for Tap {
             tap.hold(Mishap::HoldsRequests).await;
             let loses = *tap.mishap.lock() == Mishap::LosesAnswers;
             match call.request {
+                Request::Command(_) if *tap.mishap.lock() == Mishap::RefusesCommands => {
+                    Err(layer::WireError::unknown_kind(None).into())
+                }
                 Request::HeartBeat(_) if loses => Err(BROKEN),
                 Request::Prewrite(_) if loses => tap.links.send(to, call).await.and(Err(BROKEN)),
                 _ => tap.links.send(to, call).await,

@@ -3,10 +3,14 @@
 
 use std::time::Duration;
 
+use engine::Reserve;
+use proto::kvrpcpb::{Op, PrewriteRequest};
 use txn::Lease;
 
+use super::actors::Mishap;
+use super::requests::{mutation, one_phase};
 use super::stage::{MOMENT, Played, StagedCluster, require};
-use crate::check::txn::TxnEvent;
+use crate::check::txn::{TxnEvent, value_of};
 use crate::faults::{self, Fault};
 use crate::node::txn::shared::key_leases;
 use crate::observation::key_leases::{LeaseEvent, living};
@@ -73,11 +77,35 @@ pub(super) fn clocks_jump_under_a_lease(stage: &mut StagedCluster<'_>) -> Played
 }
 
 /// A renewal is written just before the end, and applied only after it. So the reapers have not seen the renewal when
-/// they act.
+/// they act. It is a transaction, as an earlier release sends it, so the leader has not noted its arrival.
 pub(super) fn a_renewal_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played {
     let lease = stage.open_with_lease()?;
     stage.pass(TTL - 2 * MOMENT)?;
+    let (client, tap) = stage.tapped_client();
+    tap.set(Mishap::RefusesCommands);
     stage.stall_apply();
+    stage.outlast(&key_leases(&client).lease(lease.id()))
+}
+
+/// Full disks take a renewal. Then they refuse all writes for longer than the time to live, and the owner goes on
+/// renewing (X12).
+pub(super) fn disks_are_full_under_a_lease(stage: &mut StagedCluster<'_>) -> Played {
+    const KEPT_BACK: u64 = 64 << 10;
+    stage.simulation.world.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    let lease = stage.open_with_lease()?;
+    let start_ts = stage.timestamp()?;
+    let mutations = vec![mutation(Op::Put, "a", value_of(&[start_ts], KEPT_BACK as usize))];
+    stage.send(PrewriteRequest { mutations, ..one_phase("a", start_ts) })?;
+    stage.flush()?;
+    // Each step takes two seconds.
+    for quarters in [3, 1, 1, 1, 1] {
+        stage.leave_free(KEPT_BACK * quarters / 4)?;
+        let renewed = lease.clone();
+        let renewal = stage.spawn(Box::pin(async move { renewed.keep_alive().await }))?;
+        let result = stage.wait(renewal)?;
+        require(result.is_ok() == (quarters == 3), "only a spent disk must refuse a renewal", result)?;
+    }
+    stage.leave_free(1 << 30)?;
     stage.outlast(&lease)
 }
 

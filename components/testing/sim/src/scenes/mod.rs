@@ -19,6 +19,7 @@ mod expiry;
 mod faults;
 mod feeds;
 mod followers;
+mod groups;
 mod hosted;
 mod hosts;
 mod kept_locks;
@@ -188,6 +189,13 @@ pub const SCENES: &[Scene] = &[
     scene!(key_leases::a_region_is_away_for_a_lease),
     scene!(key_leases::clocks_jump_under_a_lease),
     scene!(key_leases::a_renewal_races_the_reaper),
+    scene!(key_leases::disks_are_full_under_a_lease),
+    scene!(groups::a_command_follows_a_read_in_the_future),
+    scene!(groups::keys_are_written_around_a_group),
+    scene!(groups::a_group_meets_a_lock_in_its_range),
+    scene!(groups::a_leader_is_deposed_under_a_group),
+    scene!(groups::commands_are_retired),
+    scene!(groups::two_commit_commands_cross),
     scene!(key_leases::leases_and_locks_are_contended),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),

@@ -56,6 +56,10 @@ impl Links<Mvcc> for StoreLinks {
         Box::pin(ask(move |responder| layer.call(call, responder)))
     }
 
+    fn nearest(&self, region: &RegionDescriptor) -> Option<Peer> {
+        Some(self.store.region(region.id)?.peer)
+    }
+
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         self.store.led(from, limit)
     }

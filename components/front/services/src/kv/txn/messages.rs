@@ -91,6 +91,8 @@ pub(super) fn write_bytes(request: &Request) -> usize {
         Request::BatchRollback(request) => keys(&request.keys),
         Request::PessimisticRollback(request) => keys(&request.keys),
         Request::ResolveLock(request) => keys(&request.keys),
+        Request::Command(request) => prost::Message::encoded_len(request),
+        Request::Group(request) => prost::Message::encoded_len(request),
         _ => 0,
     }
 }
@@ -105,6 +107,7 @@ pub(super) fn may_answer_much(request: &Request) -> bool {
             | Request::Poll(_)
             | Request::ScanLock(_)
             | Request::Changes(_)
+            | Request::RangeLock(_)
             | Request::CheckTxnStatus(_)
             | Request::CheckSecondaryLocks(_)
             | Request::PessimisticLock(_)

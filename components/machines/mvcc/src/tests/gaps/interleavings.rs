@@ -134,7 +134,7 @@ impl World {
                 Step::Answer(answer) => Stage::Release(Some(answer)),
                 Step::Write(batch, answer) => Stage::Apply(batch, answer),
                 Step::Again => Stage::Release(None),
-                Step::Wait(_) => panic!("seed {seed}: {:?} waits", task.running.request),
+                Step::Wait(_) | Step::Hold(_) => panic!("seed {seed}: {:?} waits", task.running.request),
             },
             Stage::Apply(batch, answer) => {
                 self.tenure.apply(batch);

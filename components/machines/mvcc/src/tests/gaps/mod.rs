@@ -134,7 +134,7 @@ impl Tenure {
                     answer
                 }
                 Step::Again => None,
-                Step::Wait(_) => panic!("{:?} waits", running.request),
+                Step::Wait(_) | Step::Hold(_) => panic!("{:?} waits", running.request),
             };
             if let Some(answer) = answer {
                 return (answer, sum);

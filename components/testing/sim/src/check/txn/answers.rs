@@ -104,7 +104,10 @@ fn check(
         (Request::BatchGet(get), Answer::BatchGet(got)) if got.error.is_none() => {
             read(get.context.as_ref(), get.version, get.keys.iter().map(only).collect(), &got.pairs[..])
         }
-        (Request::Scan(scan), Answer::Scan(got)) if got.error.is_none() && scan.sample_step == 0 => {
+        // The checker `etcd` judges counts.
+        (Request::Scan(scan), Answer::Scan(got))
+            if got.error.is_none() && scan.sample_step == 0 && got.skipped == 0 =>
+        {
             let ranges = scanned(scan, &got.pairs, region).into_iter().collect();
             Read { is_key_only: scan.key_only, ..read(scan.context.as_ref(), scan.version, ranges, &got.pairs[..]) }
         }

@@ -42,7 +42,8 @@ pub(super) fn written(history: &mut History, request: Option<&Request>, batch: &
         noted.ok_or_else(|| Violation::new(NAME, format!("a batch holds what does not read: {mutation:?}")))?;
     }
     changes.into_iter().try_for_each(|(key, change)| {
-        let changed = change_row(history, &key, change, matches!(request, Some(Request::Prewrite(_))));
+        let changed =
+            change_row(history, &key, change, matches!(request, Some(Request::Prewrite(_) | Request::Group(_))));
         changed.map_err(|what| Violation::new(NAME, format!("key {key:?}: {what}")))
     })
 }
@@ -71,7 +72,7 @@ impl Change {
     }
 }
 
-fn change_row(history: &mut History, key: &Bytes, change: Change, is_prewrite: bool) -> Result<(), String> {
+fn change_row(history: &mut History, key: &Bytes, change: Change, may_take_one_phase: bool) -> Result<(), String> {
     let mut row = history.rows.remove(key).unwrap_or_default();
     for (start_ts, value) in &change.long_values {
         match value {
@@ -84,7 +85,7 @@ fn change_row(history: &mut History, key: &Bytes, change: Change, is_prewrite: b
             .held
             .as_ref()
             .is_some_and(|held| held.lock.start_ts == record.start_ts && held.lock.kind != Kind::Pessimistic);
-        if !is_prewritten && !is_prewrite {
+        if !is_prewritten && !may_take_one_phase {
             return Err(format!("transaction {} commits at {commit_ts} without a prewritten lock", record.start_ts));
         }
         commit(history, key, &mut row, commit_ts, record)?;

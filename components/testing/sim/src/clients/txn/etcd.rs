@@ -48,6 +48,8 @@ async fn work(user: Arc<User>, place: u64) {
         return;
     }
     let store = StoreId(place);
+    // Such a front runs only transactions, beside the groups of the other fronts.
+    user.port.health.lock().meets_old_stores = place == PROCESSES || user.one_in(4);
     let config = Config {
         cluster: CLUSTER,
         store,
@@ -55,6 +57,7 @@ async fn work(user: Arc<User>, place: u64) {
         max_request_bytes: 1 << 20,
         max_txn_operations: 8,
         max_watchers: 8,
+        has_local_reads: false,
         // For a few events, for some dozen, or for all.
         ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),
     };
@@ -67,6 +70,7 @@ async fn work(user: Arc<User>, place: u64) {
             let _ = match kind {
                 0 => client.lock().await,
                 1 => client.list().await,
+
                 2 if client.user.one_in(2) => client.burst().await,
                 _ => client.change().await,
             };

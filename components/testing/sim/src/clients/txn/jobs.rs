@@ -141,7 +141,8 @@ impl User {
         };
         let commit = self.pick(&[Protocol::OnePhase, Protocol::OnePhase, Protocol::Async, Protocol::TwoPhase]);
         let replica_reads = self.reads_at_replica();
-        let options = TxnOptions { isolation, commit, lock_ttl: Some(self.mix().lock_ttl), replica_reads };
+        let range_locks = self.one_in(4);
+        let options = TxnOptions { range_locks, isolation, commit, lock_ttl: Some(self.mix().lock_ttl), replica_reads };
         if style.is_none() && self.one_in(3) {
             return self.transact(body, level, options).await;
         }

@@ -9,6 +9,7 @@ pub(crate) mod message;
 pub(crate) mod mix;
 pub(crate) mod oracle;
 pub(crate) mod port;
+pub(crate) mod procedure;
 pub(crate) mod server;
 pub(crate) mod shared;
 mod spy;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use layer::{Call, Executor, Led, Links, Reply, Space};
+use layer::{Call, Executor, Led, Links, Reply, Space, WireError};
 use mvcc::{Answer, Mvcc, Request};
 use parking_lot::Mutex;
 use routes::Seek;
@@ -48,6 +48,8 @@ pub(crate) struct Health {
     pub(crate) stalls_until: Instant,
     /// It neither dies nor stalls.
     pub(crate) is_immune: bool,
+    /// Its commands and range locks are refused, as by the stores of release 0.3.
+    pub(crate) meets_old_stores: bool,
 }
 
 /// What happens to one request.
@@ -133,11 +135,21 @@ impl Port {
         open: fn(TxnReply) -> Option<T>,
     ) -> Reply<T> {
         let number = self.shared.recorder.number_request();
-        let passage = self.draw_passage(decides);
         let message = message(number);
+        let is_first_store = self.store.as_ref().is_some_and(|(life, _)| life.cell.store == StoreId(1));
+        let delays = self.shared.state.lock().oracle_delays.filter(|_| is_first_store);
+        let passage = match (&message, delays) {
+            (Message::Question(_, Question::Timestamps(_)), Some([there, back])) => Passage::Answered { there, back },
+            _ => self.draw_passage(decides),
+        };
         let executor = Arc::clone(&self.executor);
         match passage {
-            Passage::Broken { after, copies } => {
+            Passage::Broken { after, mut copies } => {
+                // A second copy stands for a client's own repeat, and no client repeats a command (N5).
+                if matches!(&message, Message::Call(_, call) if matches!(call.request, Request::Command(_) | Request::Group(_)))
+                {
+                    copies.truncate(1);
+                }
                 copies.into_iter().for_each(|delay| self.post(Envelope { to, delay, message: message.clone() }));
                 self.strike(decides);
                 let broken = executor.sleep_until(executor.now() + after);
@@ -200,7 +212,10 @@ impl Links<Mvcc> for Port {
 
     fn send(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
         let Call { header, deadline, is_background, request } = call;
-        let decides = matches!(request, Request::Prewrite(_) | Request::Commit(_));
+        if matches!(request, Request::Command(_) | Request::RangeLock(_)) && self.health.lock().meets_old_stores {
+            return Box::pin(std::future::ready(Err(WireError::unknown_kind(None).into())));
+        }
+        let decides = matches!(request, Request::Prewrite(_) | Request::Commit(_) | Request::Command(_));
         let timeout = deadline.map(|deadline| deadline.since(self.executor.now()));
         let message = |number| Message::Call(number, LayerCall { header, timeout, is_background, request });
         let open = |told| if let TxnReply::Served(answer) = told { Some(answer) } else { None };

@@ -17,6 +17,7 @@ use types::{ClusterKind, ColumnFamily, Instant, RequestError, RequestHeader, Res
 use super::message::{LayerCall, TxnReply, WayBack};
 use super::oracle::NO_COORDINATOR;
 use super::port::Port;
+use super::procedure::LIST;
 use super::shared::{TxnRun, key_leases};
 use super::spy::Spy;
 use crate::chance::Dice;
@@ -122,7 +123,8 @@ impl Server {
             let client = txn::Client::new(Host::new(Arc::clone(&port.executor), port.clone()), port.clone());
             let config = port.shared.mix.gc.clone();
             let logger = observe::discard_logger();
-            tasks.get_or_init(|| txn::start(&client, life.cell.store, mvcc, queue, config, &logger));
+            tasks
+                .get_or_init(|| txn::start(&client, life.cell.store, mvcc, queue, config, &[etcd::TXN, LIST], &logger));
             let has_reapers = port.shared.state.lock().has_reapers;
             let metrics = || LeaseMetrics::new(&Registry::new(), life.cell.store);
             self.reaper = has_reapers.then(|| key_leases(&client).start_reaper(metrics(), &logger));

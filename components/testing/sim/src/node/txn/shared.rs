@@ -1,6 +1,7 @@
 //! What all processes of a transactional run have in common.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use futures::channel::oneshot;
 use observe::TxnMetrics;
@@ -62,6 +63,8 @@ pub(crate) struct State {
     pub(crate) watchers: WatcherState,
     /// What a scene does to each handover.
     pub(crate) handover_fault: Option<HandoverFault>,
+    /// A scene delays the first store's questions for timestamps, and their answers, by so much.
+    pub(crate) oracle_delays: Option<[Duration; 2]>,
     /// The range of each region that has had a tenure, by its id and version.
     pub(super) ranges: BTreeMap<(RegionId, u64), KeyRange>,
 }

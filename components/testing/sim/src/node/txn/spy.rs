@@ -6,7 +6,7 @@ use engine::IterRange;
 use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use mvcc::{Answer, GapBounds, Mvcc, Request};
 use parking_lot::Mutex;
-use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, Responder, Term, Timestamp};
+use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError, Responder, Term, Timestamp};
 
 use super::kept::{HandoverFault, LockLoss, WatchedMemory};
 use super::local::ShuffledStore;
@@ -36,6 +36,8 @@ pub(super) struct Spy {
 pub(super) struct SpyProgress {
     inner: <Mvcc as Layer>::Progress,
     declared: Option<Access>,
+    /// The request keeps the latches of `declared`.
+    holds: bool,
     is_handover: bool,
 }
 
@@ -84,6 +86,14 @@ impl Layer for Spy {
         self.mvcc.serve_store(call, room, responder);
     }
 
+    fn is_queued(request: &Request) -> bool {
+        Mvcc::is_queued(request)
+    }
+
+    fn enqueue(&self, call: Call<Request>, now: Instant, responder: Responder<Result<Answer, RequestError>>) {
+        self.mvcc.enqueue(call, now, responder);
+    }
+
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Self::Memory {
         self.shared.state.lock().ranges.insert((region.id, region.epoch.version), region.range.clone());
         WatchedMemory::new(self.mvcc.begin(region, term).with_gap_bounds(GAP_BOUNDS), region, term, self)
@@ -99,7 +109,11 @@ impl Layer for Spy {
     }
 
     fn declare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) -> Access {
-        progress.declared.insert(self.mvcc.declare(&memory.inner, request, &mut progress.inner)).clone()
+        let access = self.mvcc.declare(&memory.inner, request, &mut progress.inner);
+        if !progress.holds {
+            progress.declared = Some(access.clone());
+        }
+        access
     }
 
     fn prepare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) {
@@ -131,6 +145,7 @@ impl Layer for Spy {
         self.shorten_slice(turn)?;
         let step = self.mvcc.evaluate(&memory.inner, request, &mut progress.inner, turn)?;
         memory.look();
+        progress.holds = matches!(step, Step::Hold(_));
         let event = match (&step, request, &progress.declared) {
             (Step::Write(batch, _), _, Some(access)) if !batch.is_empty() => {
                 TxnEvent::Evaluated(Arc::new(Evaluation::of(Some(request), access, batch, turn)?))

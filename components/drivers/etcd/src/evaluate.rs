@@ -1,0 +1,263 @@
+//! The evaluator of a Txn. It runs at the leader as a procedure, and at a front in a transaction (E5).
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use layer::BoxFuture;
+use prost::Message;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RequestOp, ResponseHeader,
+    ResponseOp, TxnRequest, TxnResponse,
+};
+use txn::{Answering, LeaseId, Leases, Procedure, Transaction};
+use types::{RequestError, planted};
+
+use crate::context::Context;
+use crate::error::{Error, Stop};
+use crate::records::{self, OWN};
+use crate::view::{Room, View};
+use crate::{check, range};
+
+/// Takes a `TxnRequest`, and gives a `TxnResponse` that lacks its own revision. Each server runs it, also without the
+/// port.
+pub const TXN: Procedure = Procedure { number: 4, run: procedure };
+
+/// Until the commit, the revision of the operations before a Txn's first write.
+const BEFORE_OWN: i64 = OWN - 1;
+/// A Txn that needs more memory at the leader runs at its front, which has a budget.
+const MAX_PROCEDURE_BYTES: usize = 4 << 20;
+
+fn procedure<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+    let answer = async move {
+        let request = TxnRequest::decode(argument).map_err(|error| Error::Invalid(error.to_string()))?;
+        // The number of operations is a setting of the front.
+        check::txn(&request, usize::MAX)?;
+        let no_more = |_| Err(RequestError::ServerIsBusy { reason: "the Txn is too large for a group" });
+        let (response, _) =
+            evaluate(None, leases, txn, &request, &mut Room::with(MAX_PROCEDURE_BYTES, &no_more)).await?;
+        Ok::<_, Error>(response.encode_to_vec().into())
+    };
+    Box::pin(async { answer.await.map_err(|error| txn::Error::Aborted { reason: error.to_string() }) })
+}
+
+/// Gives the answer for [`fill_in`], and whether the Txn has written. Only a front can read old revisions.
+pub(crate) async fn evaluate(
+    front: Option<&Context>,
+    leases: &Leases,
+    txn: &Transaction,
+    request: &TxnRequest,
+    room: &mut Room<'_>,
+) -> Result<(TxnResponse, bool), Stop> {
+    let checker = Some(txn.clone()).filter(|_| !planted!("compare-unvalidated"));
+    let view = View::new(leases.client().snapshot(txn.start().await?), checker);
+    let mut run = Run { front, txn, view, room };
+    // All compares see the keys before the first write, also those of a nested Txn.
+    let plan = run.plan(request).await?;
+    Ok((run.execute(plan).await?, run.view.has_writes()))
+}
+
+/// The operations that a Txn's compares have chosen.
+struct Plan<'a> {
+    succeeded: bool,
+    operations: &'a [RequestOp],
+    /// One for each nested Txn among the operations.
+    nested: Vec<Plan<'a>>,
+}
+
+/// One run of a Txn.
+struct Run<'a, 'b> {
+    front: Option<&'a Context>,
+    txn: &'a Transaction,
+    view: View,
+    room: &'a mut Room<'b>,
+}
+
+impl Run<'_, '_> {
+    fn plan<'a: 'b, 'b>(&'b mut self, request: &'a TxnRequest) -> BoxFuture<'b, Result<Plan<'a>, Stop>> {
+        Box::pin(async move {
+            let single = request.compare.iter().filter(|compare| compare.range_end.is_empty());
+            self.prefetch(single.map(|compare| compare.key.clone()).collect()).await?;
+            let mut succeeded = true;
+            for compare in &request.compare {
+                succeeded = succeeded && self.compare(compare).await?;
+            }
+            let operations = if succeeded { &request.success } else { &request.failure };
+            self.prefetch(operations.iter().filter_map(single_key).cloned().collect()).await?;
+            let mut nested = Vec::new();
+            for operation in operations {
+                if let Some(Request::RequestTxn(request)) = &operation.request {
+                    nested.push(self.plan(request).await?);
+                }
+            }
+            Ok(Plan { succeeded, operations, nested })
+        })
+    }
+
+    async fn prefetch(&mut self, keys: Vec<Bytes>) -> Result<(), Stop> {
+        self.view.prefetch(keys, self.room).await
+    }
+
+    /// A compare of a range must hold for each of its keys.
+    async fn compare(&mut self, compare: &Compare) -> Result<bool, Stop> {
+        if compare.range_end.is_empty() {
+            return Ok(holds(compare, self.view.get(&compare.key, self.room).await?.as_ref()));
+        }
+        let mut pages = self.view.pages(&records::client_range(&compare.key, &compare.range_end), false);
+        let mut is_empty = true;
+        while let Some(pairs) = self.view.next(&mut pages, usize::MAX, false).await? {
+            if !pairs.iter().all(|pair| holds(compare, Some(pair))) {
+                return Ok(false);
+            }
+            is_empty &= pairs.is_empty();
+        }
+        Ok(!is_empty || holds(compare, None))
+    }
+
+    fn execute<'a>(&'a mut self, plan: Plan<'a>) -> BoxFuture<'a, Result<TxnResponse, Stop>> {
+        Box::pin(async move {
+            let mut nested = plan.nested.into_iter();
+            let mut responses = Vec::new();
+            for request in plan.operations.iter().filter_map(|operation| operation.request.as_ref()) {
+                let response = match request {
+                    Request::RequestRange(request) => {
+                        let mut response = range::range(self.front, &mut self.view, request, self.room).await?;
+                        response.header = self.header();
+                        Response::ResponseRange(response)
+                    }
+                    Request::RequestPut(request) => Response::ResponsePut(self.put(request).await?),
+                    Request::RequestDeleteRange(request) => Response::ResponseDeleteRange(self.delete(request).await?),
+                    Request::RequestTxn(_) => {
+                        Response::ResponseTxn(self.execute(nested.next().expect("each nested Txn has a plan")).await?)
+                    }
+                };
+                responses.push(ResponseOp { response: Some(response) });
+            }
+            Ok(TxnResponse { header: Some(ResponseHeader::default()), succeeded: plan.succeeded, responses })
+        })
+    }
+
+    /// As in etcd, the header of an operation has only the revision.
+    fn header(&self) -> Option<ResponseHeader> {
+        Some(ResponseHeader { revision: if self.view.has_writes() { OWN } else { BEFORE_OWN }, ..Default::default() })
+    }
+
+    async fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Stop> {
+        let old = self.view.get(&request.key, self.room).await?;
+        let new = KeyValue { key: request.key.clone(), create_revision: OWN, ..KeyValue::default() };
+        let mut pair = match &old {
+            None if request.ignore_value || request.ignore_lease => return Err(Error::KeyNotFound.into()),
+            old => old.clone().unwrap_or(new),
+        };
+        pair.mod_revision = OWN;
+        pair.version = pair.version.saturating_add(1);
+        if !request.ignore_value {
+            pair.value = request.value.clone();
+        }
+        if !request.ignore_lease {
+            pair.lease = request.lease;
+        }
+        let stored = records::stored_key(&pair.key);
+        if pair.lease == 0 {
+            self.unlease(old.as_slice()).await?;
+            self.txn.put(stored, records::encode(&pair));
+        } else {
+            self.txn.put_leased(stored, records::encode(&pair), LeaseId(pair.lease as u64)).await?;
+        }
+        self.view.write(request.key.clone(), Some(pair));
+        Ok(PutResponse { header: self.header(), prev_kv: old.filter(|_| request.prev_kv) })
+    }
+
+    async fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Stop> {
+        let mut found = Vec::new();
+        if request.range_end.is_empty() {
+            found.extend(self.view.get(&request.key, self.room).await?);
+        } else {
+            let mut pages = self.view.pages(&records::client_range(&request.key, &request.range_end), false);
+            while let Some(pairs) = self.view.next(&mut pages, usize::MAX, false).await? {
+                // Also without `prev_kv`: each server with watches will hold these values, as one revision.
+                self.room.take(pairs.iter().map(records::weight).sum())?;
+                found.extend(pairs);
+            }
+        }
+        self.unlease(&found).await?;
+        for pair in &found {
+            self.txn.delete(records::stored_key(&pair.key));
+            self.view.write(pair.key.clone(), None);
+        }
+        let deleted = found.len() as i64;
+        Ok(DeleteRangeResponse {
+            header: self.header(),
+            deleted,
+            prev_kvs: if request.prev_kv { found } else { Vec::new() },
+        })
+    }
+
+    async fn unlease(&self, old: &[KeyValue]) -> Result<(), txn::Error> {
+        let leased: Vec<_> = old.iter().filter(|old| old.lease != 0).map(|old| records::stored_key(&old.key)).collect();
+        if leased.is_empty() { Ok(()) } else { self.txn.unlease_all(leased).await }
+    }
+}
+
+/// The key of an operation that reads one key at the present revision.
+fn single_key(operation: &RequestOp) -> Option<&Bytes> {
+    match operation.request.as_ref()? {
+        Request::RequestRange(range) if range.range_end.is_empty() && range.revision <= 0 => Some(&range.key),
+        Request::RequestPut(put) => Some(&put.key),
+        Request::RequestDeleteRange(delete) if delete.range_end.is_empty() => Some(&delete.key),
+        _ => None,
+    }
+}
+
+/// An absent key has zero in each number, and no value to compare. An operand of another target counts as zero, as in
+/// etcd.
+fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
+    let absent = KeyValue::default();
+    let found = pair.unwrap_or(&absent);
+    let order = match (CompareTarget::try_from(compare.target), &compare.target_union) {
+        (Ok(CompareTarget::Value), _) if pair.is_none() => return false,
+        (Ok(CompareTarget::Value), Some(TargetUnion::Value(value))) => found.value.cmp(value),
+        (Ok(CompareTarget::Value), _) => found.value.len().cmp(&0),
+        (Ok(CompareTarget::Version), Some(TargetUnion::Version(version))) => found.version.cmp(version),
+        (Ok(CompareTarget::Version), _) => found.version.cmp(&0),
+        (Ok(CompareTarget::Create), Some(TargetUnion::CreateRevision(revision))) => found.create_revision.cmp(revision),
+        (Ok(CompareTarget::Create), _) => found.create_revision.cmp(&0),
+        (Ok(CompareTarget::Mod), Some(TargetUnion::ModRevision(revision))) => found.mod_revision.cmp(revision),
+        (Ok(CompareTarget::Mod), _) => found.mod_revision.cmp(&0),
+        (Ok(CompareTarget::Lease), Some(TargetUnion::Lease(lease))) => found.lease.cmp(lease),
+        (Ok(CompareTarget::Lease), _) => found.lease.cmp(&0),
+        (Err(_), _) => Ordering::Equal,
+    };
+    match CompareResult::try_from(compare.result) {
+        Ok(CompareResult::Equal) => order.is_eq(),
+        Ok(CompareResult::Greater) => order.is_gt(),
+        Ok(CompareResult::Less) => order.is_lt(),
+        Ok(CompareResult::NotEqual) => order.is_ne(),
+        Err(_) => true,
+    }
+}
+
+/// Writes the revisions into an answer, which were not known before the commit (E3).
+pub(crate) fn fill_in(response: &mut TxnResponse, before: i64, own: i64) {
+    for response in response.responses.iter_mut().filter_map(|operation| operation.response.as_mut()) {
+        let (header, pairs) = match response {
+            Response::ResponseRange(range) => (&mut range.header, &mut range.kvs[..]),
+            Response::ResponsePut(put) => (&mut put.header, put.prev_kv.as_mut_slice()),
+            Response::ResponseDeleteRange(delete) => (&mut delete.header, &mut delete.prev_kvs[..]),
+            Response::ResponseTxn(nested) => {
+                fill_in(nested, before, own);
+                continue;
+            }
+        };
+        let of_pairs = pairs.iter_mut().flat_map(|pair| [&mut pair.create_revision, &mut pair.mod_revision]);
+        for revision in of_pairs.chain(header.as_mut().map(|header| &mut header.revision)) {
+            *revision = match *revision {
+                OWN => own,
+                BEFORE_OWN => before,
+                known => known,
+            };
+        }
+    }
+}

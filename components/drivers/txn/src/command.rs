@@ -1,0 +1,82 @@
+//! One try of a command, and its outcome after a lost answer (N5).
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use layer::{Retry, Target, WireError};
+use mvcc::{fits_group, key};
+use proto::txn::command_response::Outcome;
+use proto::txn::{CommandRequest, RetireRequest};
+use types::{KeyRange, RegionDescriptor, RequestError, Timestamp, planted};
+
+use crate::cluster::{ClusterSession, Direction, response};
+use crate::error::Error;
+use crate::ranges::{joined, message, only, span, within};
+
+/// After the refusal of a store that knows no commands, none is sent for so long.
+const OLD_STORE_PAUSE: Duration = Duration::from_secs(10);
+
+/// How a try has ended.
+pub enum Tried {
+    Answered(Outcome),
+    /// The command must run as a transaction.
+    Unfit,
+    /// The answer is lost, and the command has written at this timestamp.
+    Found(Timestamp),
+    /// The try has had no effect, and never will.
+    Failed(RequestError),
+}
+
+impl ClusterSession {
+    /// Whether a leader has just refused a command or a range lock, because its release knows neither.
+    pub fn has_met_old_store(&self) -> bool {
+        self.host().now().0 < self.old_store_until.load(Ordering::Relaxed)
+    }
+
+    pub fn note_old_store(&self) {
+        self.old_store_until.store((self.host().now() + OLD_STORE_PAUSE).0, Ordering::Relaxed);
+    }
+
+    /// The only error is `Undetermined`.
+    pub async fn try_command(&self, command: &CommandRequest, retry: &Retry<'_>) -> Result<Tried, Error> {
+        let rows = key::span(command).filter(|_| fits_group(command) && !self.has_met_old_store());
+        let Some(rows) = rows else { return Ok(Tried::Unfit) };
+        let build = |region: &RegionDescriptor| region.range.encloses(&rows).then(|| command.clone().into());
+        Ok(match self.host().call(Target::at(rows.start.clone(), self.end_of_try(retry)), &build).await {
+            Ok((_, None)) => Tried::Unfit,
+            Ok((_, answer)) => {
+                response::<CommandRequest>(answer).map_err(unknown)?.outcome.map_or(Tried::Unfit, Tried::Answered)
+            }
+            Err(error) if WireError::is_unknown_request(&error) => {
+                self.note_old_store();
+                Tried::Unfit
+            }
+            Err(error @ RequestError::Undetermined { .. }) if !planted!("lost-command-repeated") => {
+                let found = Box::pin(self.with_timeout(retry.left()).retire(command)).await.map_err(unknown)?;
+                found.map_or(Tried::Failed(error), Tried::Found)
+            }
+            Err(error) => Tried::Failed(error),
+        })
+    }
+
+    /// The commit timestamp of a command, if it has written. Its region may have split since.
+    async fn retire(self, command: &CommandRequest) -> Result<Option<Timestamp>, Error> {
+        let ranges = command.ranges.iter().map(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()));
+        let ranges = joined(command.keys.iter().map(only).chain(ranges).collect());
+        let start_ts = command.start_ts;
+        let request = |part| RetireRequest { start_ts, ranges: within(&ranges, &part).map(message).collect() };
+        let mut rest = Some(span(&ranges));
+        while let Some(range) = rest {
+            let (response, beyond) = self.call_range(&range, Direction::Forward, &request).await?;
+            if response.commit_ts != 0 {
+                return Ok(Some(Timestamp(response.commit_ts)));
+            }
+            rest = beyond;
+        }
+        Ok(None)
+    }
+}
+
+pub fn unknown(cause: Error) -> Error {
+    Error::Undetermined { reason: cause.to_string() }
+}

@@ -1,0 +1,51 @@
+//! Grants, renewals and revokes as commands (N1). Arguments and answers are numbers of 8 big-endian bytes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Answering, Procedure};
+use crate::error::Error;
+use crate::lease_records::LeaseId;
+use crate::leases::Leases;
+use crate::transaction::Transaction;
+
+/// Takes the id and the time to live in milliseconds.
+pub const GRANT: Procedure = Procedure { number: 1, run: grant };
+/// Takes the id, and gives the time to live in milliseconds.
+pub const RENEW: Procedure = Procedure { number: 2, run: renew };
+/// Takes the id, and gives 1 if the lease has lived.
+pub const REVOKE: Procedure = Procedure { number: 3, run: revoke };
+
+pub fn encode<const N: usize>(numbers: [u64; N]) -> Bytes {
+    numbers.map(u64::to_be_bytes).concat().into()
+}
+
+pub fn decode<const N: usize>(bytes: &[u8]) -> Result<[u64; N], Error> {
+    let numbers = <[[u8; 8]; N]>::try_from(bytes.as_chunks().0).ok().filter(|_| bytes.len() == 8 * N);
+    Ok(numbers.ok_or_else(|| Error::aborted("a command of a lease is malformed"))?.map(u64::from_be_bytes))
+}
+
+fn grant<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+    Box::pin(async move {
+        let [id, ttl_ms] = decode(&argument)?;
+        txn.grant(LeaseId(id), Duration::from_millis(ttl_ms)).await?;
+        Ok(Bytes::new())
+    })
+}
+
+fn renew<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+    Box::pin(async move {
+        let [id] = decode(&argument)?;
+        Ok(encode([leases.renew_in(txn, LeaseId(id)).await?.as_millis() as u64]))
+    })
+}
+
+fn revoke<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+    Box::pin(async move {
+        let [id] = decode(&argument)?.map(LeaseId);
+        let is_living = leases.countdown(txn, id).await?.is_some_and(|countdown| !countdown.has_ended());
+        let is_done = leases.revoke_in(txn, id).await?;
+        if is_done { Ok(encode([is_living.into()])) } else { Err(Error::aborted("the revoke needs several steps")) }
+    })
+}

@@ -1,0 +1,105 @@
+//! The tries of a procedure's command (N4).
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use proto::txn::CommandRequest;
+use proto::txn::command_response::Outcome;
+use types::{RequestError, Timestamp};
+
+use super::{Done, Footprint, Procedure, RENEW};
+use crate::cluster::pause_after;
+use crate::command::{Tried, unknown};
+use crate::error::Error;
+use crate::leases::Leases;
+use crate::range_lock::{Mode, RangeLock};
+use crate::ranges::{message, only};
+use crate::resolver::LockResolver;
+use crate::transaction::{Transaction, TxnOptions};
+
+/// After so many obstacles a command becomes a transaction. Each try has a new timestamp, and could meet new locks for
+/// ever.
+const MAX_OBSTACLES: usize = 4;
+const FENCED: RequestError = RequestError::ServerIsBusy { reason: "the region's leader changes again and again" };
+
+impl Leases {
+    /// Has the leader run a procedure. After `None` nothing has happened, and the caller must run a transaction: for
+    /// example, the keys lie in several regions.
+    ///
+    /// # Errors
+    /// Those of a commit.
+    pub async fn submit(
+        &self,
+        procedure: Procedure,
+        argument: Bytes,
+        footprint: &Footprint,
+    ) -> Result<Option<Done>, Error> {
+        let command = CommandRequest {
+            procedure: procedure.number,
+            argument,
+            lease_prefix: self.records().prefix().clone(),
+            keys: footprint.keys.clone(),
+            ranges: footprint.ranges.iter().cloned().map(message).collect(),
+            is_renewal: procedure.number == RENEW.number,
+            ..Default::default()
+        };
+        let done = self.send(procedure, command, footprint).await?;
+        self.records().last_command.fetch_max(done.as_ref().map_or(0, |done| done.at.0), Ordering::Relaxed);
+        Ok(done)
+    }
+
+    async fn send(
+        &self,
+        procedure: Procedure,
+        mut command: CommandRequest,
+        footprint: &Footprint,
+    ) -> Result<Option<Done>, Error> {
+        let cluster = self.client().cluster();
+        let mut retry = cluster.retry();
+        let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);
+        let mut fence = Timestamp::ZERO;
+        let mut obstacles = 0;
+        let mut last_holder = 0;
+        let mut turn = None;
+        while obstacles < MAX_OBSTACLES {
+            command.start_ts = cluster.oracle().name(fence, cluster.host().now() + retry.left()).await?.0;
+            match cluster.try_command(&command, &retry).await? {
+                Tried::Unfit => break,
+                Tried::Failed(error) => pause_after(error, &mut retry).await?,
+                Tried::Found(at) => return self.replay(procedure, command.argument, at).await.map(Some),
+                Tried::Answered(Outcome::Done(done)) => {
+                    let at = Timestamp(done.commit_ts);
+                    return Ok(Some(Done { at, answer: done.answer, has_written: done.has_written }));
+                }
+                Tried::Answered(Outcome::Fence(above)) => {
+                    fence = Timestamp(above);
+                    retry.pause_or(FENCED).await?;
+                }
+                Tried::Answered(Outcome::Again(_)) => obstacles += 1,
+                Tried::Answered(Outcome::Locked(lock)) => {
+                    obstacles += usize::from(lock.lock_version != last_holder);
+                    last_holder = lock.lock_version;
+                    Box::pin(resolver.resolve(vec![lock])).await?;
+                }
+                Tried::Answered(Outcome::RangeLocked(key)) => {
+                    obstacles += 1;
+                    // First: the new turn may have to wait for an owner that waits for the old one.
+                    drop(turn.take());
+                    let ranges = [footprint.to_ranges(), vec![only(&key)]].concat();
+                    turn = Some(RangeLock::take(cluster, ranges, Mode::Shared).await?);
+                    retry = cluster.retry();
+                    resolver.renew();
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Makes a lost answer anew (N5). No other write of the command's keys has its timestamp, so the snapshot just
+    /// below gives the same answer.
+    async fn replay(&self, procedure: Procedure, argument: Bytes, at: Timestamp) -> Result<Done, Error> {
+        let txn = Transaction::new(self.client().cluster().clone(), TxnOptions::default(), Some(Timestamp(at.0 - 1)));
+        let answer = (procedure.run)(self, &txn, argument).await.map_err(unknown)?;
+        Ok(Done { at, answer, has_written: true })
+    }
+}

@@ -1,0 +1,196 @@
+//! The store's queues of commands, and the waves in which their groups leave (N2). Also their timestamps (N3).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::join_all;
+use layer::Call;
+use mvcc::{Answer, MAX_GROUP_COMMANDS, ORACLE_PATIENCE, QueuedCommand};
+use parking_lot::Mutex;
+use proto::txn::{CommandResponse, GroupRequest};
+use types::{Instant, RegionId, RequestError, RequestHeader, StoreId, Timestamp};
+
+use crate::cluster::ClusterSession;
+
+/// The logical part of a command's timestamp is below this number, so it has a revision of its own (E2).
+pub const LOGICAL_BOUND: u32 = 4095;
+/// A group ends with the command that reaches so many bytes.
+const GROUP_BYTES: usize = 1 << 20;
+/// A range counts as so many bytes: its command may read a thousand pairs, while the group holds its latches.
+const RANGE_BYTES: usize = 4 << 10;
+/// The most commands that wait for one region.
+const MAX_QUEUED: usize = 16 << 10;
+/// The next wave waits so long for a slow group of another region.
+const WAVE_PATIENCE: Duration = Duration::from_millis(5);
+/// The longest wait for a command.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A command with its deadline.
+type Waiting = (Box<QueuedCommand>, Instant);
+
+pub(super) struct Groups {
+    cluster: ClusterSession,
+    store: StoreId,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    queues: BTreeMap<RegionId, Queue>,
+    /// Whether a task starts the waves.
+    is_driven: bool,
+}
+
+#[derive(Default)]
+struct Queue {
+    commands: VecDeque<Waiting>,
+    has_group: bool,
+}
+
+impl Queue {
+    /// The first commands that know the same of their region.
+    fn take_group(&mut self) -> Option<(RequestHeader, Vec<Waiting>)> {
+        let header = self.commands.front().filter(|_| !self.has_group)?.0.header;
+        // No store checks `conf_ver`, so two callers may differ in it for ever.
+        let checked = |header: &RequestHeader| (header.epoch.version, header.peer_id, header.term);
+        let mut bytes = 0;
+        let fitting = self.commands.iter().take(MAX_GROUP_COMMANDS).take_while(|(queued, _)| {
+            let fits = checked(&queued.header) == checked(&header) && bytes < GROUP_BYTES;
+            bytes += mvcc::command_bytes(&queued.command) + RANGE_BYTES * queued.command.ranges.len();
+            fits
+        });
+        let count = fitting.count();
+        self.has_group = true;
+        Some((header, self.commands.drain(..count).collect()))
+    }
+}
+
+impl Groups {
+    pub(super) fn new(cluster: ClusterSession, store: StoreId) -> Arc<Self> {
+        Arc::new(Self { cluster, store, state: Mutex::default() })
+    }
+
+    pub(super) fn add(self: &Arc<Self>, queued: Box<QueuedCommand>) {
+        let deadline = self.cluster.host().now() + queued.timeout.unwrap_or(LONGEST_TIMEOUT).min(LONGEST_TIMEOUT);
+        let mut refused = None;
+        self.change(queued.header.region_id, |queue| {
+            if queue.commands.len() < MAX_QUEUED {
+                queue.commands.push_back((queued, deadline));
+            } else {
+                refused = Some(queued.responder);
+            }
+        });
+        if let Some(responder) = refused {
+            responder.respond(Err(RequestError::ServerIsBusy { reason: "too many commands wait for the region" }));
+        }
+    }
+
+    /// Changes a queue, and starts the task of the waves if the queue needs it.
+    fn change(self: &Arc<Self>, region: RegionId, change: impl FnOnce(&mut Queue)) {
+        let mut state = self.state.lock();
+        let queue = state.queues.entry(region).or_default();
+        change(queue);
+        if queue.has_group {
+            return;
+        }
+        if queue.commands.is_empty() {
+            state.queues.remove(&region);
+        } else if !state.is_driven {
+            state.is_driven = true;
+            drop(state);
+            self.cluster.host().spawn(Arc::clone(self).drive());
+        }
+    }
+
+    /// The groups of a wave leave together, so they share a question to the oracle, and an fsync.
+    async fn drive(self: Arc<Self>) {
+        let host = self.cluster.host();
+        loop {
+            let wave: Vec<_> = {
+                let mut state = self.state.lock();
+                let wave = Vec::from_iter(state.queues.values_mut().filter_map(Queue::take_group));
+                state.is_driven = !wave.is_empty();
+                wave
+            };
+            if wave.is_empty() {
+                return;
+            }
+            let ends = wave.into_iter().map(|(header, commands)| {
+                let (running, ended) = oneshot::channel::<()>();
+                let groups = Arc::clone(&self);
+                host.spawn(async move {
+                    groups.serve(header, commands).await;
+                    groups.change(header.region_id, |queue| queue.has_group = false);
+                    drop(running);
+                });
+                ended
+            });
+            host.before(host.now() + WAVE_PATIENCE, join_all(ends)).await;
+        }
+    }
+
+    /// Runs one group. Its error is that of each command: the group writes one batch, or nothing.
+    async fn serve(&self, header: RequestHeader, commands: Vec<Waiting>) {
+        let now = self.cluster.host().now();
+        let (commands, late): (Vec<_>, Vec<_>) = commands.into_iter().partition(|(_, deadline)| now < *deadline);
+        for (queued, _) in late {
+            queued.responder.respond(Err(RequestError::ServerIsBusy { reason: "deadline is exceeded" }));
+        }
+        let Some(deadline) = commands.iter().map(|(_, deadline)| *deadline).max() else { return };
+        let (commands, responders): (Vec<_>, Vec<_>) =
+            commands.into_iter().map(|(queued, _)| (queued.command, queued.responder)).unzip();
+        let call = |is_disk_full| {
+            let request = GroupRequest { commands: commands.clone(), is_disk_full }.into();
+            Call { header, deadline: Some(deadline), is_background: false, request }
+        };
+        let mut result = self.cluster.host().send(self.store, call(false), deadline).await;
+        if let Err(RequestError::DiskFull { .. }) = result {
+            result = self.cluster.host().send(self.store, call(true), deadline).await;
+        }
+        let responses: Vec<Result<CommandResponse, _>> = match result {
+            Ok(Answer::Group(group)) => group.responses.into_iter().map(Ok).collect(),
+            Ok(_) => unreachable!("the store's own layer answers in the kind of the request"),
+            Err(error) => vec![Err(error); commands.len()],
+        };
+        for (responder, response) in responders.into_iter().zip(responses) {
+            responder.respond(response.map(Answer::Command));
+        }
+    }
+}
+
+/// The last of a group's commit timestamps.
+pub(super) async fn timestamps(cluster: ClusterSession, count: u32, above: Timestamp) -> Option<Timestamp> {
+    let cluster = cluster.with_timeout(ORACLE_PATIENCE);
+    let deadline = cluster.deadline();
+    let mut retry = cluster.retry();
+    loop {
+        let last = cluster.oracle().timestamps(count, deadline).await.ok()?;
+        // A read may lie a little ahead of the oracle (T11).
+        if (count - 1..LOGICAL_BOUND).contains(&last.logical()) && last.0 - u64::from(count - 1) > above.0 {
+            return Some(last);
+        }
+        retry.pause_or(()).await.ok()?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{RegionEpoch, Responder};
+
+    use super::*;
+
+    #[test]
+    fn only_another_version_of_the_region_ends_a_group() {
+        let commands = [(1, 1), (2, 1), (1, 1), (1, 2)].map(|(conf_ver, version)| {
+            let header = RequestHeader { epoch: RegionEpoch { conf_ver, version }, ..Default::default() };
+            let queued =
+                QueuedCommand { header, timeout: None, command: Default::default(), responder: Responder::new(drop) };
+            (Box::new(queued), Instant::ORIGIN)
+        });
+        let mut queue = Queue { commands: commands.into(), has_group: false };
+        assert_eq!(queue.take_group().map(|(_, group)| group.len()), Some(3));
+        assert!(queue.take_group().is_none());
+    }
+}

@@ -1,0 +1,66 @@
+//! The runs of one transaction, until it has won (T22, A4).
+
+use layer::Retry;
+use types::KeyRange;
+
+use super::{Transaction, TxnOptions};
+use crate::cluster::ClusterSession;
+use crate::error::Error;
+use crate::range_lock::{Mode, RangeLock};
+use crate::ranges::joined;
+
+/// After each of so many losses, a transaction with range locks gets a new timeout, and locks that live twice as long.
+const FAVOURED_LOSSES: u32 = 3;
+
+/// Begins the runs of a transaction. Drop it as soon as the outcome is known: other writers may wait for that.
+pub struct Runs<'a> {
+    cluster: &'a ClusterSession,
+    options: TxnOptions,
+    retry: Retry<'a>,
+    losses: u32,
+    /// The keys that the next run locks.
+    ranges: Vec<KeyRange>,
+    lock: Option<RangeLock>,
+}
+
+impl<'a> Runs<'a> {
+    pub(crate) fn new(cluster: &'a ClusterSession, options: TxnOptions) -> Self {
+        Self { cluster, options, retry: cluster.retry(), losses: 0, ranges: Vec::new(), lock: None }
+    }
+
+    /// Lets all further runs lock these keys too.
+    pub fn lock(&mut self, ranges: Vec<KeyRange>) {
+        self.ranges = joined([std::mem::take(&mut self.ranges), ranges].concat());
+    }
+
+    /// The next run. It has no start timestamp yet, so that timestamp lies above all writes that it has waited for.
+    ///
+    /// # Errors
+    /// When the range lock does not stand within the timeout.
+    pub async fn begin(&mut self) -> Result<Transaction, Error> {
+        let mut cluster = self.cluster.clone();
+        if !self.ranges.is_empty() {
+            let lock = RangeLock::take(self.cluster, self.ranges.clone(), Mode::Exclusive).await?;
+            cluster.range_lock = self.lock.insert(lock).owner;
+        }
+        Ok(Transaction::new(cluster, self.options.clone(), None))
+    }
+
+    /// Takes a run that has ended with a conflict, and pauses.
+    ///
+    /// # Errors
+    /// `conflict`, if there is no time for another run.
+    pub async fn lose<E>(&mut self, txn: &Transaction, conflict: E) -> Result<(), E> {
+        self.lock = None;
+        self.losses += 1;
+        if self.options.range_locks {
+            self.lock(std::mem::take(&mut txn.0.state.lock().footprint));
+            if self.losses <= FAVOURED_LOSSES {
+                // A resolver may have taken a slow commit for a dead one.
+                self.options.lock_ttl = Some(self.options.ttl().saturating_mul(2));
+                self.retry = self.cluster.retry();
+            }
+        }
+        self.retry.pause_or(conflict).await
+    }
+}

@@ -1,0 +1,221 @@
+//! A group of commands (N2 to N4). It makes two passes under the same latches:
+//!
+//! 1. The *look* runs the commands on the newest versions, and finds the rows that they need.
+//! 2. The oracle gives each command its commit timestamp. The *run* repeats the commands there, and makes the batch.
+
+mod pass;
+mod queue;
+mod retire;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use layer::{Access, ReadError, Step};
+use observe::metrics::txn::CommitMode;
+use proto::txn::command_response::{Done, Outcome};
+use proto::txn::{CommandRequest, CommandResponse, GroupRequest, GroupResponse};
+use types::{Growth, Instant, KeyRange, RequestError, Timestamp, planted, successor};
+
+use self::pass::{Latched, Left, Pass, needs_room};
+pub(super) use self::queue::enqueue;
+pub(super) use self::retire::retire;
+use super::access::{NOTHING, encode_ranges};
+use super::prewrite::{VERSION_VALUE_BYTES, kind};
+use super::walk::Walk;
+use crate::changes::Changes;
+use crate::context::{Context, Evaluated, Stop};
+use crate::gaps::RunningWrite;
+use crate::lock_view::LockView;
+use crate::pending::PendingGuard;
+use crate::procedures::Effect;
+use crate::record::{Kind, Record};
+use crate::state::Mvcc;
+use crate::tasks::{LayerTask, ORACLE_PATIENCE};
+use crate::tenure::Memory;
+use crate::{key, limits};
+
+/// The first timestamp of a look. It lies above all versions.
+const LOOK_AT: Timestamp = Timestamp(1 << 63);
+/// The last look adds no rows.
+const MAX_LOOKS: u8 = 3;
+
+/// What a group keeps between its evaluations.
+pub(super) struct Group {
+    stage: Stage,
+    /// The responses of the commands that have left without an effect.
+    left: Vec<Option<CommandResponse>>,
+    /// By plain key.
+    rows: BTreeMap<Bytes, Latched>,
+    /// Whether a look has added rows, which have no latch yet.
+    lacks_latches: bool,
+    looks: u8,
+    /// The rows of the commands' ranges, their locks, and the walk over them.
+    ranges: Vec<KeyRange>,
+    range_view: LockView,
+    walk: Option<Walk>,
+    running_write: Option<RunningWrite>,
+}
+
+enum Stage {
+    Look,
+    /// Waits until a moment for the last commit timestamp.
+    Asking(oneshot::Receiver<Timestamp>, Instant),
+    /// With the first commit timestamp.
+    Run(Timestamp),
+}
+
+impl Group {
+    pub(super) fn new(memory: &Memory, request: &GroupRequest) -> Self {
+        let mut left = Vec::new();
+        let mut rows = BTreeMap::new();
+        let mut ranges = Vec::new();
+        for command in &request.commands {
+            let own_rows: Vec<_> = command.keys.iter().map(|key| (key.clone(), Latched::new(key))).collect();
+            let own_ranges = encode_ranges(&command.ranges);
+            // One wrong command must not fail the others.
+            let fits = limits::fits_group(command)
+                && own_rows.iter().all(|(_, latched)| memory.range.contains(&latched.row))
+                && own_ranges.iter().all(|range| !range.is_empty() && memory.range.encloses(range));
+            if fits {
+                rows.extend(own_rows);
+                ranges.extend(own_ranges);
+            }
+            left.push((!fits).then(CommandResponse::default));
+        }
+        ranges.dedup();
+        let (range_view, walk, running_write) = Default::default();
+        Self { stage: Stage::Look, left, rows, lacks_latches: false, looks: 0, ranges, range_view, walk, running_write }
+    }
+
+    pub(super) fn declare(&mut self, mvcc: &Mvcc, memory: &Memory, request: &GroupRequest) -> Access {
+        self.walk = (!self.ranges.is_empty()).then(|| Walk::new(memory.gaps.watch()));
+        let Stage::Asking(answer, _) = &mut self.stage else { return self.latch(mvcc, memory, request) };
+        let Ok(Some(last)) = answer.try_recv() else { return NOTHING };
+        self.stage = Stage::Run(Timestamp(last.0 + 1 - request.commands.len() as u64));
+        // Before the wait for other writers, as for each read (T9).
+        if !planted!("group-keeps-max-ts") {
+            memory.raise_max_ts(last.0);
+        }
+        Access::Scan { ranges: self.ranges.clone(), at: last.0 }
+    }
+
+    fn latch(&mut self, mvcc: &Mvcc, memory: &Memory, request: &GroupRequest) -> Access {
+        self.lacks_latches = false;
+        self.rows.values_mut().for_each(|latched| latched.found = None);
+        let mut rows: Vec<Bytes> = self.rows.values().map(|latched| latched.row.clone()).collect();
+        self.running_write = Some(memory.gaps.write(rows.clone(), mvcc.shared_by_gaps()));
+        // Two groups with ranges would wait for each other's rows. So they share a latch, which is that of no row.
+        rows.extend((!self.ranges.is_empty()).then(|| successor(&memory.range.start)));
+        let blocks_from = request.commands.iter().map(|command| command.start_ts).min();
+        planted!("group-blocks-no-reader", blocks_from = blocks_from.and(None));
+        Access::Write { rows, blocks_from }
+    }
+
+    /// Before the snapshot (T28).
+    pub(super) fn prepare(&mut self, memory: &Memory) {
+        self.range_view = LockView::of_reader(memory.locks.stored_in(&self.ranges), Vec::new());
+    }
+
+    pub(super) fn evaluate(
+        &mut self,
+        context: Context<'_>,
+        request: &GroupRequest,
+        pending: &mut Option<PendingGuard>,
+    ) -> Evaluated<GroupResponse> {
+        context.await_sync()?;
+        match self.stage {
+            Stage::Look => {
+                let effects = self.pass(context, request, LOOK_AT)?;
+                self.looks += 1;
+                if effects.is_empty() {
+                    return self.write(context, request, effects);
+                }
+                Ok(if self.lacks_latches { Step::Again } else { Step::Hold(self.ask(context, request, pending)) })
+            }
+            Stage::Asking(_, until) if context.turn.now() < until => Ok(Step::Hold(until)),
+            Stage::Asking(..) => {
+                let reason = "the coordinator has given no commit timestamps in time";
+                Err(ReadError::from(RequestError::ServerIsBusy { reason }).into())
+            }
+            Stage::Run(first) => {
+                let effects = self.pass(context, request, first)?;
+                self.write(context, request, effects)
+            }
+        }
+    }
+
+    /// Runs the commands that are still in the group. Gives the place, the timestamp and the effect of each that stays.
+    fn pass(&mut self, context: Context<'_>, request: &GroupRequest, first: Timestamp) -> Result<Effects, Stop> {
+        let runner = context.mvcc.runner();
+        let mut pass = Pass::new(context, self, request, first);
+        let mut effects = Vec::new();
+        for (place, command) in request.commands.iter().enumerate() {
+            if pass.group.left[place].is_some() {
+                continue;
+            }
+            let at = Timestamp(first.0 + place as u64);
+            match pass.run(&runner, command, at) {
+                Ok(effect) => effects.push((place, at, effect)),
+                Err(Left::Alone(outcome)) => {
+                    pass.group.left[place] = Some(CommandResponse { outcome: outcome.map(|it| *it) })
+                }
+                Err(Left::All(error)) => return Err(error.into()),
+            }
+        }
+        Ok(effects)
+    }
+
+    /// Asks for the commit timestamps. Returns the end of the wait.
+    fn ask(&mut self, context: Context<'_>, request: &GroupRequest, pending: &mut Option<PendingGuard>) -> Instant {
+        let staying = request.commands.iter().zip(&self.left).filter(|(_, left)| left.is_none());
+        let starts = staying.map(|(command, _)| Timestamp(command.start_ts));
+        let records = self.rows.values().filter_map(|latched| Some(latched.found.as_ref()?.newest));
+        // Read now, and not after the answer: the waiting readers go on raising max_ts.
+        let max_ts = context.memory.max_ts();
+        planted!("group-ignores-max-ts", max_ts = max_ts.min(Timestamp::ZERO));
+        let above = starts.chain(records).fold(max_ts, Timestamp::max);
+        let mut rows = self.rows.values().map(|latched| latched.row.clone());
+        // Before the question: a watch must not pass a timestamp that is on its way (W3).
+        if let Some(first) = rows.next().filter(|_| !planted!("group-not-pending")) {
+            let last = rows.next_back().unwrap_or_else(|| first.clone());
+            *pending = Some(context.mvcc.pending().enter(above, above.next(), [first, last]).1);
+        }
+        let (responder, answer) = context.ask();
+        context.mvcc.queue(LayerTask::Timestamps { count: request.commands.len() as u32, above, responder });
+        let until = context.turn.now() + ORACLE_PATIENCE;
+        self.stage = Stage::Asking(answer, until);
+        until
+    }
+
+    /// Each answer waits for the batch, also that of a command without writes: it may show an earlier command's value.
+    fn write(&mut self, context: Context<'_>, request: &GroupRequest, effects: Effects) -> Evaluated<GroupResponse> {
+        let grows = effects.iter().any(|(place, _, effect)| needs_room(&request.commands[*place], effect));
+        let mut changes = Changes::new(context, if grows { Growth::Grows } else { Growth::Frees });
+        let mut responses: Vec<_> = self.left.drain(..).map(Option::unwrap_or_default).collect();
+        for (place, commit_ts, Effect { mutations, answer }) in effects {
+            let command = &request.commands[place];
+            let start_ts = Timestamp(command.start_ts);
+            planted!("group-shares-start", start_ts = start_ts.min(Timestamp(request.commands[0].start_ts)));
+            for mutation in &mutations {
+                let row = &self.rows[&mutation.key].row;
+                let kind = kind(mutation);
+                let put = Some(&mutation.value).filter(|_| kind == Kind::Put);
+                let value = put.and_then(|value| changes.place_value(row, start_ts, value, VERSION_VALUE_BYTES));
+                changes.put_newest(row, commit_ts, &Record { kind, start_ts, value });
+            }
+            let has_written = !mutations.is_empty();
+            context.mvcc.metrics().commits[CommitMode::OnePhase].inc_by(has_written.into());
+            context.turn.count_part(&|| sample(command));
+            responses[place].outcome = Some(Outcome::Done(Done { commit_ts: commit_ts.0, answer, has_written }));
+        }
+        Ok(changes.answer(GroupResponse { responses }))
+    }
+}
+
+type Effects = Vec<(usize, Timestamp, Effect)>;
+
+/// Where a command lies, for splits by load. A split inside would make it a transaction, so all its keys count.
+fn sample(command: &CommandRequest) -> KeyRange {
+    key::span(command).unwrap_or_default()
+}

@@ -1,0 +1,316 @@
+//! One pass over a group: the data as each command sees them, and the reasons for which a command leaves (N4).
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use engine::EngineError;
+use layer::ReadError;
+use proto::kvrpcpb::{BatchGetResponse, GetResponse, KvPair, Op, ScanRequest, ScanResponse};
+use proto::txn::command_response::Outcome;
+use proto::txn::{CommandRequest, GroupRequest};
+use types::{KeyRange, Timestamp, planted};
+
+use super::{Group, LOOK_AT, MAX_LOOKS};
+use crate::commands::read::{Meaning, Reader};
+use crate::commands::walk::{Direction, Query, Row};
+use crate::context::Context;
+use crate::errors::lock_info;
+use crate::key;
+use crate::limits::{MAX_COMMAND_ROWS, MAX_KEY_BYTES};
+use crate::message::{Answer, Request};
+use crate::procedures::{Effect, Runner};
+use crate::record::Lock;
+use crate::versions::{Version, plain};
+
+/// The largest answer of a command. No budget of memory can refuse an answer after its write.
+const MAX_ANSWER_BYTES: usize = 64 << 10;
+/// A command may read each of its rows a few times.
+const MAX_COMMAND_READS: usize = 4 * MAX_COMMAND_ROWS;
+/// The bounds of a pass: the latched rows, the writes, and the bytes of the read values.
+const MAX_ROWS: usize = 16 << 10;
+const MAX_READ_BYTES: usize = 16 << 20;
+/// The most bytes of a version in a batch, beside its value and two copies of its row.
+const VERSION_BYTES: usize = 128;
+
+/// Why a command does not go on.
+pub(super) enum Left {
+    /// It leaves the group; without an outcome for a transaction.
+    Alone(Option<Box<Outcome>>),
+    /// The whole pass ends.
+    All(ReadError),
+}
+
+const UNFIT: Left = Left::Alone(None);
+
+fn again() -> Left {
+    Outcome::Again(true).into()
+}
+
+impl From<Outcome> for Left {
+    fn from(outcome: Outcome) -> Self {
+        Self::Alone(Some(Box::new(outcome)))
+    }
+}
+
+impl From<ReadError> for Left {
+    fn from(error: ReadError) -> Self {
+        Self::All(error)
+    }
+}
+
+/// A key's value with its commit timestamp.
+type Value = Option<(Bytes, Timestamp)>;
+
+/// A row of the group. It is read once while the group holds its latch.
+pub(super) struct Latched {
+    pub(super) row: Bytes,
+    pub(super) found: Option<Found>,
+}
+
+#[derive(Clone)]
+pub(super) struct Found {
+    value: Value,
+    lock: Option<Box<Lock>>,
+    /// The timestamp of the newest record.
+    pub(super) newest: Timestamp,
+}
+
+impl Latched {
+    pub(super) fn new(key: &[u8]) -> Self {
+        Self { row: key::encode(key), found: None }
+    }
+}
+
+/// Whether a full disk refuses a command (T8). A revoke must never be easier than a renewal (X12).
+pub(super) fn needs_room(command: &CommandRequest, effect: &Effect) -> bool {
+    !command.is_renewal && effect.mutations.iter().any(|mutation| mutation.op() != Op::Del)
+}
+
+pub(super) struct Pass<'a, 'b> {
+    context: Context<'a>,
+    pub(super) group: &'b mut Group,
+    request: &'b GroupRequest,
+    /// The timestamp of the first command.
+    first: Timestamp,
+    /// The writes of the earlier commands, over the pairs of the scanned ranges.
+    values: BTreeMap<Bytes, Value>,
+    scanned: Vec<KeyRange>,
+    read_bytes: usize,
+    written_bytes: usize,
+    written_rows: usize,
+    /// The pairs that the present command has got.
+    reads: usize,
+}
+
+impl<'a, 'b> Pass<'a, 'b> {
+    pub(super) fn new(context: Context<'a>, group: &'b mut Group, request: &'b GroupRequest, first: Timestamp) -> Self {
+        let (values, scanned, read_bytes, written_bytes, written_rows, reads) = Default::default();
+        Self { context, group, request, first, values, scanned, read_bytes, written_bytes, written_rows, reads }
+    }
+
+    /// Runs a command. The later commands see its writes only if it stays in the group.
+    pub(super) fn run(&mut self, runner: &Runner, command: &CommandRequest, at: Timestamp) -> Result<Effect, Left> {
+        // Under the latches, so a `Retire` either has raised the fence, or waits for the batch (N5). And after the
+        // snapshot (T18).
+        let fence = self.context.memory.fence().max(self.context.mvcc.safe_points().txn);
+        if command.start_ts <= fence.0 {
+            return Err(Outcome::Fence(fence.0).into());
+        }
+        let effect = if command.mutations.is_empty() { self.call(runner, command, at)? } else { self.commit(command)? };
+        self.check_writes(command, &effect)?;
+        for mutation in &effect.mutations {
+            self.values.insert(mutation.key.clone(), (mutation.op() != Op::Del).then(|| (mutation.value.clone(), at)));
+        }
+        Ok(effect)
+    }
+
+    fn call(&mut self, runner: &Runner, command: &CommandRequest, at: Timestamp) -> Result<Effect, Left> {
+        self.reads = 0;
+        let mut left = UNFIT;
+        let effect = runner(command, at, &mut |request| self.serve(request).map_err(|why| left = why).ok());
+        effect.ok_or(left)
+    }
+
+    /// Checks a transaction's reads and writes (N6). In doubt, its prewrite and its validation decide.
+    fn commit(&mut self, command: &CommandRequest) -> Result<Effect, Left> {
+        for key in command.keys.iter().filter(|_| !planted!("commit-unvalidated")) {
+            if self.has_changed(key, command)? || self.latched(key)?.lock.is_some_and(|lock| lock.kind.is_data()) {
+                return Err(UNFIT);
+            }
+        }
+        Ok(Effect { mutations: command.mutations.clone(), answer: Bytes::new() })
+    }
+
+    /// Whether a key has a record since a command's start, or gets one from an earlier command.
+    fn has_changed(&mut self, key: &Bytes, command: &CommandRequest) -> Result<bool, Left> {
+        let is_written = |value: &Value| value.as_ref().is_none_or(|(_, at)| *at >= self.first);
+        Ok(self.values.get(key).is_some_and(is_written) || self.latched(key)?.newest.0 > command.start_ts)
+    }
+
+    fn check_writes(&mut self, command: &CommandRequest, effect: &Effect) -> Result<(), Left> {
+        let Effect { mutations, answer } = effect;
+        let is_large = mutations.len() > MAX_COMMAND_ROWS || answer.len() > MAX_ANSWER_BYTES;
+        if is_large || self.request.is_disk_full && needs_room(command, effect) {
+            return Err(UNFIT);
+        }
+        let mut bytes = 0;
+        for mutation in mutations {
+            let key = &mutation.key;
+            let found = self.latched(key)?;
+            self.check_free(key, found.lock.as_deref())?;
+            // As in a prewrite, a delete above the start stops a late insert (F4).
+            if mutation.op() == Op::Insert && (found.value.is_some() || self.has_changed(key, command)?) {
+                return Err(UNFIT);
+            }
+            bytes += 2 * self.group.rows[key].row.len() + mutation.value.len() + VERSION_BYTES;
+        }
+        let most = self.context.turn.max_batch_bytes();
+        if self.written_bytes + bytes > most || self.written_rows + mutations.len() > MAX_ROWS {
+            return Err(if bytes > most { UNFIT } else { again() });
+        }
+        self.written_bytes += bytes;
+        self.written_rows += mutations.len();
+        Ok(())
+    }
+
+    /// The range lock comes first: a wait for it has an order, and a wait for its owner's locks has none.
+    fn check_free(&self, key: &Bytes, lock: Option<&Lock>) -> Result<(), Left> {
+        if self.context.is_range_locked(key, 0) {
+            return Err(Outcome::RangeLocked(key.clone()).into());
+        }
+        lock.map_or(Ok(()), |lock| Err(Outcome::Locked(lock_info(key, lock)).into()))
+    }
+
+    fn serve(&mut self, request: Request) -> Result<Answer, Left> {
+        let answer = match request {
+            Request::Get(get) => Answer::Get(match self.get(&get.key)? {
+                Some(KvPair { value, commit_ts, .. }) => GetResponse { value, commit_ts, ..Default::default() },
+                None => GetResponse { not_found: true, ..Default::default() },
+            }),
+            Request::BatchGet(get) => {
+                let pairs = get.keys.iter().filter_map(|key| self.get(key).transpose()).collect::<Result<_, _>>()?;
+                Answer::BatchGet(BatchGetResponse { pairs, ..Default::default() })
+            }
+            Request::Scan(scan) => Answer::Scan(ScanResponse { pairs: self.scan(scan)?, ..Default::default() }),
+            _ => return Err(UNFIT),
+        };
+        if self.reads > MAX_COMMAND_READS { Err(UNFIT) } else { Ok(answer) }
+    }
+
+    fn get(&mut self, key: &Bytes) -> Result<Option<KvPair>, Left> {
+        self.reads += 1;
+        let found = self.latched(key)?;
+        if let Some(lock) = found.lock.filter(|lock| lock.kind.is_data()) {
+            self.check_free(key, Some(&lock))?;
+        }
+        Ok(pair((key, self.values.get(key).unwrap_or(&found.value))))
+    }
+
+    /// A row before the group. A look adds the row to those that need a latch.
+    fn latched(&mut self, key: &Bytes) -> Result<Found, Left> {
+        let context = self.context;
+        let group = &mut *self.group;
+        if !group.rows.contains_key(key) {
+            let latched = Latched::new(key);
+            if key.len() > MAX_KEY_BYTES || !context.memory.range.contains(&latched.row) {
+                return Err(UNFIT);
+            } else if self.first != LOOK_AT || group.looks + 1 >= MAX_LOOKS || group.rows.len() >= MAX_ROWS {
+                return Err(again());
+            }
+            group.lacks_latches = true;
+            group.rows.insert(key.clone(), latched);
+        }
+        let Latched { row, found } = group.rows.get_mut(key).expect("the row was just added");
+        let found = match found {
+            Some(found) => found,
+            None => {
+                let (version, newest) = context.versions().newest(row)?;
+                let value = read_value(context, row, version, &mut self.read_bytes)?;
+                found.insert(Found { value, lock: context.lock(row)?.map(Box::new), newest })
+            }
+        };
+        // The timestamps lie only above the rows that the look has read.
+        if found.newest >= self.first { Err(again()) } else { Ok(found.clone()) }
+    }
+
+    fn scan(&mut self, request: ScanRequest) -> Result<Vec<KvPair>, Left> {
+        let ScanRequest { start_key, end_key, limit, reverse, .. } = request;
+        let range = if reverse { KeyRange::new(end_key, start_key) } else { KeyRange::new(start_key, end_key) };
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        if !self.scanned.iter().any(|scanned| scanned.encloses(&range)) {
+            self.read_range(key::encode_range(&range.start, &range.end))?;
+            self.scanned.push(range.clone());
+        }
+        let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
+        let all = self.values.range::<[u8], _>((Bound::Included(&range.start[..]), end)).filter_map(pair);
+        let limit = limit as usize;
+        let pairs: Vec<_> = if reverse { all.rev().take(limit).collect() } else { all.take(limit).collect() };
+        self.reads += 1 + pairs.len();
+        Ok(pairs)
+    }
+
+    /// Reads a whole range for all commands. That is right if no version lies among their timestamps.
+    fn read_range(&mut self, mut rest: KeyRange) -> Result<(), Left> {
+        // The group has waited only for the writers of the declared ranges.
+        if !self.group.ranges.iter().any(|declared| declared.encloses(&rest)) {
+            return Err(UNFIT);
+        }
+        let reader = Reader::new(self.first.0 + self.request.commands.len() as u64 - 1, None, true);
+        let changed_after = Timestamp(self.first.0 - 1);
+        let at = if planted!("group-reads-newest") { LOOK_AT } else { reader.at };
+        let query = Query { direction: Direction::Forward, at, changed_after, values: Some(MAX_COMMAND_ROWS + 1) };
+        let mut count = 0;
+        while !rest.is_empty() {
+            let turn = self.context.turn;
+            if turn.is_slice_over() {
+                // A worker for long reads begins the pass anew.
+                return Err(if turn.is_long() { again() } else { ReadError::from(EngineError::Unfinished).into() });
+            }
+            let walk = self.group.walk.as_mut().expect("a group with ranges has a walk");
+            let chunk = walk.next(Context { view: &self.group.range_view, ..self.context }, &rest, query)?;
+            count += chunk.rows.len();
+            if count > MAX_COMMAND_ROWS {
+                return Err(UNFIT);
+            }
+            chunk.rows.into_iter().try_for_each(|row| self.take_row(&reader, row))?;
+            rest = chunk.rest;
+        }
+        Ok(())
+    }
+
+    fn take_row(&mut self, reader: &Reader<'_>, Row { row, version, lock }: Row) -> Result<(), Left> {
+        let key = plain(&row)?;
+        // A lock that the look meets may be gone before the run.
+        let lock = lock.filter(|_| self.first != LOOK_AT && !planted!("group-passes-locks"));
+        if let Some(lock) = lock.filter(|lock| matches!(reader.meaning(&key, lock), Meaning::Blocks(_))) {
+            self.check_free(&key, Some(&lock))?;
+        }
+        let backdated =
+            |version: Version| Version { commit_ts: version.commit_ts.min(Timestamp(self.first.0 - 1)), ..version };
+        planted!("group-reads-newest", version = version.map(backdated));
+        if version.as_ref().is_some_and(|version| version.commit_ts >= self.first) {
+            return Err(again());
+        }
+        let value = read_value(self.context, &row, version, &mut self.read_bytes)?;
+        self.values.entry(key).or_insert(value);
+        Ok(())
+    }
+}
+
+fn read_value(context: Context<'_>, row: &[u8], version: Option<Version>, bytes: &mut usize) -> Result<Value, Left> {
+    let Some(Version { commit_ts, record }) = version.filter(Version::has_value) else { return Ok(None) };
+    if *bytes > MAX_READ_BYTES {
+        return Err(UNFIT);
+    }
+    let value = context.versions().value(row, record)?;
+    *bytes += row.len() + value.len();
+    Ok(Some((value, commit_ts)))
+}
+
+fn pair((key, value): (&Bytes, &Value)) -> Option<KvPair> {
+    let (value, commit_ts) = value.clone()?;
+    Some(KvPair { key: key.clone(), value, commit_ts: commit_ts.0, error: None })
+}

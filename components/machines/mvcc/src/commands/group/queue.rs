@@ -1,0 +1,42 @@
+//! The way of a command into the store's queue (N2).
+
+use layer::Call;
+use proto::txn::CommandResponse;
+use proto::txn::command_response::Outcome;
+use types::{Instant, RequestError, Responder};
+
+use crate::key;
+use crate::message::{Answer, Request};
+use crate::state::Mvcc;
+use crate::tasks::{LayerTask, QueuedCommand};
+
+pub(in crate::commands) fn enqueue(
+    mvcc: &Mvcc,
+    call: Call<Request>,
+    now: Instant,
+    mut responder: Responder<Result<Answer, RequestError>>,
+) {
+    let Request::Command(command) = call.request else { unreachable!("only commands are queued") };
+    if let Some(record) = command.keys.first().filter(|_| command.is_renewal).map(|record| key::hash(record)) {
+        mvcc.renewals().note(record, now);
+        let mvcc = mvcc.clone();
+        let caller = responder;
+        responder = Responder::new(move |result| {
+            if ends_note(&result) {
+                mvcc.renewals().forget(record, now);
+            }
+            caller.respond(result);
+        });
+    }
+    let timeout = call.deadline.map(|deadline| deadline.since(now));
+    mvcc.queue(LayerTask::Command(Box::new(QueuedCommand { header: call.header, timeout, command, responder })));
+}
+
+/// Whether no reaper needs to hear of a renewal here: it is written, its lease has ended, or another store leads.
+fn ends_note(result: &Result<Answer, RequestError>) -> bool {
+    matches!(
+        result,
+        Ok(Answer::Command(CommandResponse { outcome: None | Some(Outcome::Done(_)) }))
+            | Err(RequestError::NotLeader { leader: Some(_), .. } | RequestError::RegionNotFound { .. })
+    )
+}

@@ -1,0 +1,63 @@
+//! The request for an advisory range lock (A1, A3).
+
+use std::time::Duration;
+
+use layer::Step;
+use proto::txn::range_lock_request::Action;
+use proto::txn::{RangeLockRequest, RangeLockResponse};
+
+use super::locks::list;
+use super::progress::CommandProgress;
+use crate::context::{Context, Evaluated};
+use crate::key;
+
+/// The longest wait in the store. The owner then asks again.
+const WAIT: Duration = Duration::from_millis(250);
+/// The most locks of transactions in an answer.
+const MAX_LISTED: usize = 1024;
+
+/// How far a request has come.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Stage {
+    #[default]
+    Arrived,
+    HasWaited,
+    /// The request now waits for the writers that the lock has not refused.
+    Stands,
+}
+
+pub(super) fn range_lock(
+    context: Context<'_>,
+    request: &RangeLockRequest,
+    progress: &mut CommandProgress,
+) -> Evaluated<RangeLockResponse> {
+    let range_locks = &context.memory.range_locks;
+    let now = context.turn.now();
+    let mut ahead = 0;
+    match request.action() {
+        Action::Renew => range_locks.renew(request.owner, now),
+        Action::Lift => range_locks.lift(request.owner, now),
+        Action::Take if progress.stage == Stage::Stands => {
+            while let Some(range) = request.ranges.get(progress.done).filter(|_| progress.locks.len() < MAX_LISTED) {
+                let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
+                let has_ended = list(context, rest, u64::MAX, MAX_LISTED, &mut progress.locks)?;
+                if !has_ended {
+                    return Ok(Step::More);
+                }
+                progress.rest = None;
+                progress.done += 1;
+            }
+        }
+        Action::Take => {
+            ahead = range_locks.take(request, now, context.turn.waker()) as u32;
+            if ahead == 0 {
+                progress.stage = Stage::Stands;
+                return Ok(Step::Again);
+            } else if progress.stage == Stage::Arrived {
+                progress.stage = Stage::HasWaited;
+                return Ok(Step::Wait(now + WAIT));
+            }
+        }
+    }
+    Ok(Step::Answer(RangeLockResponse { ahead, locks: std::mem::take(&mut progress.locks) }))
+}

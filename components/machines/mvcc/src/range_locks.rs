@@ -1,0 +1,119 @@
+//! The advisory range locks of one tenure (A1, A2). They serve only progress, so any of them may be lost.
+
+use std::time::Duration;
+
+use layer::Waker;
+use parking_lot::Mutex;
+use proto::txn::RangeLockRequest;
+use types::{Instant, KeyRange};
+
+/// The most ranges of one lock in one region.
+pub const MAX_LOCKED_RANGES: usize = 1024;
+/// A lock ends so long after its owner's last call.
+const SILENCE: Duration = Duration::from_secs(1);
+/// No lock stands for longer.
+const LONGEST_STAND: Duration = Duration::from_secs(60);
+/// The bounds of a tenure. A further owner goes on without a lock.
+const MAX_LOCKS: usize = 4096;
+const MAX_BYTES: usize = 16 << 20;
+
+/// The locks in the order of their arrival.
+#[derive(Default)]
+pub(crate) struct RangeLocks(Mutex<Vec<RangeLock>>);
+
+struct RangeLock {
+    owner: u64,
+    /// Plain keys, sorted.
+    ranges: Vec<KeyRange>,
+    bytes: usize,
+    is_shared: bool,
+    heard_at: Instant,
+    stands_since: Option<Instant>,
+    waker: Option<Waker>,
+}
+
+impl RangeLock {
+    fn new(request: &RangeLockRequest, now: Instant) -> Self {
+        // Copies: the request's bytes may be a part of a large buffer.
+        let ranges = request.ranges.iter().map(|range| KeyRange::new(range.start_key.to_vec(), range.end_key.to_vec()));
+        Self {
+            owner: request.owner,
+            ranges: ranges.collect(),
+            bytes: prost::Message::encoded_len(request) + size_of_val(&request.ranges[..]),
+            is_shared: request.is_shared,
+            heard_at: now,
+            stands_since: None,
+            waker: None,
+        }
+    }
+
+    fn lives(&self, now: Instant) -> bool {
+        now < self.heard_at + SILENCE && self.stands_since.is_none_or(|since| now < since + LONGEST_STAND)
+    }
+
+    /// The first range that ends above a key.
+    fn range_from(&self, key: &[u8]) -> Option<&KeyRange> {
+        self.ranges.get(self.ranges.partition_point(|range| !range.is_below_end(key)))
+    }
+
+    fn excludes(&self, other: &Self) -> bool {
+        let overlaps = |range: &KeyRange| self.range_from(&range.start).is_some_and(|own| own.overlaps(range));
+        !(self.is_shared && other.is_shared) && other.ranges.iter().any(overlaps)
+    }
+}
+
+impl RangeLocks {
+    /// Adds a lock, or renews it. Returns zero if it stands. Otherwise returns the number of earlier locks, and uses
+    /// the waker when the lock stands.
+    pub(crate) fn take(&self, request: &RangeLockRequest, now: Instant, waker: Waker) -> usize {
+        self.renew(request.owner, now);
+        let mut locks = self.0.lock();
+        let is_own = |lock: &RangeLock| lock.owner == request.owner;
+        let has_room = locks.len() < MAX_LOCKS && locks.iter().map(|lock| lock.bytes).sum::<usize>() < MAX_BYTES;
+        if has_room && !locks.iter().any(is_own) {
+            locks.push(RangeLock::new(request, now));
+        }
+        let woken = advance(&mut locks, now);
+        let waiting = locks.iter().position(|lock| is_own(lock) && lock.stands_since.is_none());
+        if let Some(at) = waiting {
+            locks[at].waker = Some(waker);
+        }
+        drop(locks);
+        woken.iter().for_each(Waker::wake);
+        waiting.unwrap_or(0)
+    }
+
+    pub(crate) fn renew(&self, owner: u64, now: Instant) {
+        self.0.lock().iter_mut().filter(|lock| lock.owner == owner).for_each(|lock| lock.heard_at = now);
+    }
+
+    pub(crate) fn lift(&self, owner: u64, now: Instant) {
+        let mut locks = self.0.lock();
+        locks.retain(|lock| lock.owner != owner);
+        let woken = advance(&mut locks, now);
+        drop(locks);
+        woken.iter().for_each(Waker::wake);
+    }
+
+    /// Whether the lock of another owner forbids a new write of a plain key. Ask under the key's latch.
+    pub(crate) fn refuses(&self, key: &[u8], owner: u64, now: Instant) -> bool {
+        let mut locks = self.0.lock();
+        locks.retain(|lock| lock.lives(now));
+        let mut others =
+            locks.iter().filter(|lock| lock.stands_since.is_some() && !lock.is_shared && lock.owner != owner);
+        others.any(|lock| lock.range_from(key).is_some_and(|range| range.contains(key)))
+    }
+}
+
+/// Lets each lock stand that no earlier one excludes. Returns their wakers.
+fn advance(locks: &mut Vec<RangeLock>, now: Instant) -> Vec<Waker> {
+    locks.retain(|lock| lock.lives(now));
+    let mut woken = Vec::new();
+    for at in 0..locks.len() {
+        if locks[at].stands_since.is_none() && !locks[..at].iter().any(|earlier| earlier.excludes(&locks[at])) {
+            locks[at].stands_since = Some(now);
+            woken.extend(locks[at].waker.take());
+        }
+    }
+    woken
+}
