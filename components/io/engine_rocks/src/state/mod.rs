@@ -287,6 +287,7 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn adapt(&self) {
+        self.shapes.lock().note_written(self.options.get_ticker_count(Ticker::BytesWritten), &self.config);
         self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
         let is_low_on_space = self.shapes.lock().is_low_on_space;
         self.collector.adapt(&self.db, is_low_on_space, &self.config, &self.logger);

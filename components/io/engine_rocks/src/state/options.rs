@@ -20,6 +20,9 @@ use crate::options::{self, FileSystem};
 /// Bits of filter for each key: one lookup in a hundred reads a block for nothing.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
 
+/// One key in so many of a block is stored whole. A read decodes each key from there on.
+const RESTART_INTERVAL: i32 = 4;
+
 /// Most ranges that are deleted in one memtable: with more it is flushed, and the others with it (D2). Each read behind
 /// a new one sorts them all again, which takes a third of a millisecond for a thousand. Fewer would make more and
 /// smaller files.
@@ -142,6 +145,7 @@ fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
+    table.set_block_restart_interval(RESTART_INTERVAL);
     let bounded = options::with(base, &format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}"));
     let bounded = options::with(bounded, &format!("memtable_op_scan_flush_trigger={MEMTABLE_DEAD_ENTRIES}"));
     let mut options = options::column_family(bounded, config.memtable_bytes, &table);

@@ -25,6 +25,10 @@ const LARGE_TRIGGER: i32 = 8;
 /// it hides, and not by their blobs. In a level of the usual size it would rest above gigabytes of them.
 const POINTER_LEVEL_BYTES: u64 = 64 << 10;
 
+/// An engine is idle when it has got less than this part of a small memtable in so many passes of the upkeep.
+const IDLE_SHARE: u64 = 16;
+const IDLE_PASSES: u32 = 30;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Shape {
     /// What a family is opened with.
@@ -44,18 +48,35 @@ enum Shape {
 pub(super) struct Shapes {
     families: [Shape; FAMILIES.len()],
     pub is_low_on_space: bool,
+    /// The families that compact their level 0 because the engine is idle.
+    settling: [bool; FAMILIES.len()],
+    /// The written bytes at the last busy pass, and the passes since.
+    written: u64,
+    quiet_passes: u32,
 }
 
 impl Shapes {
+    /// Counts a pass, with all bytes that the engine has got.
+    pub(super) fn note_written(&mut self, written: u64, config: &StateEngineConfig) {
+        self.quiet_passes = self.quiet_passes.saturating_add(1);
+        if written >= self.written + config.memtable_bytes / IDLE_SHARE {
+            self.written = written;
+            self.quiet_passes = 0;
+        }
+    }
+
     /// Gives each family the shape that fits it now.
     pub(super) fn adapt(&mut self, db: &DB, config: &StateEngineConfig, logger: &Logger) {
         let (small, large) = (config.memtable_bytes, config.max_memtable_bytes);
         let wanted = self.wanted(db, config);
-        for ((of, shape), wanted) in present(db, FAMILIES).zip(&mut self.families).zip(wanted) {
-            if *shape == wanted {
+        for (at, (of, wanted)) in present(db, FAMILIES).zip(wanted).enumerate() {
+            // A scan seeks in each file of level 0. A few small files are not worth a rewrite of the level below.
+            let settles = self.quiet_passes >= IDLE_PASSES && level_bytes(db, family(db, of), ..1) >= small;
+            if (self.families[at], self.settling[at]) == (wanted, settles) {
                 continue;
             }
-            *shape = wanted;
+            self.families[at] = wanted;
+            self.settling[at] = settles;
             let small_level = small * COMPACTION_TRIGGER as u64;
             let (memtable, trigger, level) = match wanted {
                 Shape::Small => (small, COMPACTION_TRIGGER, small_level),
@@ -64,6 +85,7 @@ impl Shapes {
                 Shape::Hurried => (small, HURRIED_TRIGGER, small_level),
                 Shape::HurriedPointers => (small, HURRIED_TRIGGER, POINTER_LEVEL_BYTES),
             };
+            let trigger = if settles { HURRIED_TRIGGER } else { trigger };
             let [memtable, trigger, level] = [memtable, trigger as u64, level].map(|number| number.to_string());
             let options =
                 [("write_buffer_size", &*memtable), (TRIGGER_OPTION, &trigger), ("max_bytes_for_level_base", &level)];
@@ -156,6 +178,26 @@ mod tests {
             engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
             engine.adapt();
         }
+    }
+
+    #[test]
+    fn an_idle_engine_compacts_its_level_0() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), 0);
+        let files_after = |puts: u64, bytes: usize, passes: u32| {
+            for seed in 0..puts {
+                batch(&engine, |batch| batch.put(ColumnFamily::Default, "key", noise(seed, bytes)));
+                engine.flush().unwrap();
+            }
+            for _ in 0..passes {
+                engine.adapt();
+                engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            }
+            engine.level0_files()
+        };
+        assert_eq!(files_after(2, 400 << 10, IDLE_PASSES), 2);
+        assert_eq!(files_after(0, 0, 2), 0);
+        assert_eq!(files_after(2, 100, IDLE_PASSES), 2, "small files stay");
     }
 
     #[test]
