@@ -22,11 +22,14 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     let body = |txn: Transaction| async move {
         // Each step reads this record, so a slow front cannot commit after a quick one has begun to serve.
         let record = txn.get(OWNER).await?;
+        let present = txn.start_ts().map_or(0, revision::of);
+        if present == 0 {
+            return Err(txn::Error::Aborted { reason: "the coordinator's clock is before 2020: set it".to_owned() });
+        }
         let owner = record.as_ref().and_then(records::decode_numbers);
         if let Some(([_, origin], _)) = owner.filter(|([owner, _], _)| *owner == cluster) {
             return Ok(Some(origin));
         }
-        let present = txn.start_ts().map_or(0, revision::of);
         // The keys are new. Or a recovery has lost the record, and other fronts may serve leases.
         if record.is_none() {
             txn.put(OWNER, records::encode_numbers([cluster, present]));

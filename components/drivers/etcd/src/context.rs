@@ -1,8 +1,7 @@
 //! What all requests of a front share: its client, its settings, and the bounds of its history.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,12 +13,12 @@ use mvcc::Mvcc;
 use observe::metrics::etcd::EtcdMetrics;
 use parking_lot::Mutex;
 use proto::etcdserverpb::ResponseHeader;
-use txn::{Client, Leases, Oracle, Snapshot, TxnOptions};
+use txn::{Client, Leases, Snapshot, TxnOptions};
 use types::{ClusterId, KeyRange, StoreId, Timestamp};
 
 use crate::error::Error;
 use crate::records::{self, COMPACTED, LEASES};
-use crate::revision::{self, FittingOracle};
+use crate::revision;
 use crate::turns::Turns;
 
 /// How long a request waits for a region or the coordinator. etcd waits as long.
@@ -69,30 +68,13 @@ pub struct Context {
     pub counts: Mutex<VecDeque<(Timestamp, KeyRange, i64)>>,
     /// The revision at which the first front began. It comes when this front may serve (E9).
     origin: Shared<oneshot::Receiver<i64>>,
-    newest: Arc<AtomicI64>,
 }
 
 impl Context {
-    pub fn new(
-        host: Host<Mvcc>,
-        oracle: Arc<dyn Oracle>,
-        config: Config,
-        metrics: EtcdMetrics,
-        origin: oneshot::Receiver<i64>,
-    ) -> Self {
-        let newest = Arc::<AtomicI64>::default();
-        let oracle = Arc::new(FittingOracle { oracle, newest: Arc::clone(&newest) });
-        let client = Client::new(host, oracle).with_timeout(TIMEOUT).with_unique_commits();
-        let leases = Leases::new(&client, config.cluster, LEASES);
-        Self {
-            config,
-            metrics,
-            leases,
-            writers: Turns::new(),
-            counts: Mutex::default(),
-            origin: origin.shared(),
-            newest,
-        }
+    pub fn new(client: &Client, config: Config, metrics: EtcdMetrics, origin: oneshot::Receiver<i64>) -> Self {
+        let client = client.with_timeout(TIMEOUT).with_unique_commits();
+        let leases = Leases::new(&client, config.cluster, LEASES).with_credit();
+        Self { config, metrics, leases, writers: Turns::new(), counts: Mutex::default(), origin: origin.shared() }
     }
 
     pub fn client(&self) -> &Client {
@@ -129,9 +111,9 @@ impl Context {
     /// Recent data at the nearest replica. They have each write that this front has answered.
     pub async fn recent(&self) -> Result<Snapshot, Error> {
         self.ready().await?;
-        // A new timestamp raises the newest revision.
+        // This raises the newest timestamp.
         self.client().stale_snapshot(LOCAL_READ_AGE).await?;
-        Ok(self.client().snapshot(revision::timestamp(self.newest_revision())).at_replica(true))
+        Ok(self.client().snapshot(self.client().newest_timestamp()).at_replica(true))
     }
 
     /// A request for a revision below the result is refused as compacted. A small number still means the whole history,
@@ -152,13 +134,8 @@ impl Context {
         Some(ResponseHeader { cluster_id: cluster.0, member_id: store.0, revision, raft_term: TERM })
     }
 
-    fn newest_revision(&self) -> i64 {
-        let of_commands = Timestamp(self.leases.records().last_command.load(Ordering::Relaxed));
-        self.newest.load(Ordering::Relaxed).max(revision::of(of_commands))
-    }
-
     /// For an answer that shows no keys. Its revision is at least that of each timestamp which the request has used.
     pub fn newest_header(&self) -> Option<ResponseHeader> {
-        self.header(self.newest_revision())
+        self.header(revision::of(self.client().newest_timestamp()))
     }
 }

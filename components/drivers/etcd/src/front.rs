@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::stream::BoxStream;
-use layer::{Host, unless};
-use mvcc::Mvcc;
+use layer::unless;
+
 use observe::LeaseMetrics;
 use observe::metrics::etcd::EtcdMetrics;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use proto::etcdserverpb::{
     WatchRequest,
 };
 use slog::{Logger, info};
-use txn::{Oracle, Reaper};
+use txn::{Client, Reaper};
 
 use crate::context::{Config, Context, TERM};
 use crate::error::Error;
@@ -71,15 +71,14 @@ struct Startup {
 impl Front {
     /// Starts a front. Its requests wait until it has adopted the stored keys (E9).
     pub fn start(
-        host: Host<Mvcc>,
-        oracle: Arc<dyn Oracle>,
+        client: &Client,
         config: Config,
         (metrics, lease_metrics): (EtcdMetrics, LeaseMetrics),
         logger: Logger,
     ) -> Self {
         let (ready, origin) = oneshot::channel();
         let (running, ended) = oneshot::channel::<()>();
-        let context = Arc::new(Context::new(host.clone(), oracle, config, metrics, origin));
+        let context = Arc::new(Context::new(client, config, metrics, origin));
         let start = Arc::<Startup>::default();
         let adoption = {
             let context = Arc::clone(&context);
@@ -97,7 +96,7 @@ impl Front {
                 }
             }
         };
-        host.spawn(async move {
+        client.host().spawn(async move {
             unless(ended, adoption).await;
         });
         let hub = Hub::new(Arc::clone(&context));

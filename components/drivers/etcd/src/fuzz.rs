@@ -86,7 +86,7 @@ impl Fuzzer {
     }
 
     fn command(&mut self, start_ts: u64) -> CommandRequest {
-        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4]);
+        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5]);
         let argument = match procedure {
             1 => [self.number(), self.number() | 1024].map(i64::to_be_bytes).concat(),
             4 => self.txn().encode_to_vec(),
@@ -101,6 +101,7 @@ impl Fuzzer {
             keys: Vec::new(),
             ranges: range("etcd/".into(), "etcd0".into()),
             is_renewal: self.0.one_in(4),
+            has_credit: self.0.one_in(4),
             mutations: Vec::new(),
         };
         match self.0.below(24) {
@@ -130,7 +131,7 @@ impl Fuzzer {
 
 #[test]
 fn no_command_stops_a_store_or_fails_its_group() {
-    let mut writes = [0; 5];
+    let mut writes = [0; 6];
     for seed in 0..20 {
         let mut fuzzer = Fuzzer(Rng::new(seed));
         let (mvcc, mut tasks) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::join;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -40,17 +41,16 @@ pub async fn grant(context: &Context, request: LeaseGrantRequest) -> Result<Leas
 
 pub async fn revoke(context: &Context, id: i64) -> Result<LeaseRevokeResponse, Error> {
     context.ready().await?;
-    let commit_ts = match context.leases.revoke(LeaseId(id as u64)).await {
-        // An earlier step may have ended the lease.
-        Err(error) if error.is_conflict() => return Err(Error::Timeout),
-        result => result?.ok_or(Error::LeaseNotFound)?,
-    };
+    let commit_ts = context.leases.revoke(LeaseId(id as u64)).await?.ok_or(Error::LeaseNotFound)?;
     Ok(LeaseRevokeResponse { header: context.header(revision::of(commit_ts)) })
 }
 
 pub async fn keep_alive(context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
     context.ready().await?;
-    let ttl = match context.leases.keep_alive(LeaseId(id as u64)).await {
+    // A renewal on credit takes no timestamp, and its header must not lie below the writes of other fronts.
+    let (renewed, present) = join(context.leases.keep_alive(LeaseId(id as u64)), context.client().timestamp()).await;
+    present?;
+    let ttl = match renewed {
         Err(txn::Error::LeaseEnded { .. }) => Duration::ZERO,
         result => result?,
     };

@@ -1,13 +1,6 @@
 //! Revisions are timestamps in a form that stays below 2⁵³ (E2).
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
-
-use bytes::Bytes;
-use layer::Reply;
-use txn::Oracle;
-use types::{RequestError, SafePoints, Timestamp};
+use types::Timestamp;
 
 /// The beginning of 2020, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_577_836_800_000;
@@ -39,50 +32,9 @@ pub fn is_shared(revision: i64) -> bool {
     timestamp(revision).logical() == Timestamp::MAX_LOGICAL
 }
 
-/// An oracle that gives only timestamps with a revision of their own.
-pub struct FittingOracle {
-    pub oracle: Arc<dyn Oracle>,
-    /// The revision of the newest timestamp that it has given.
-    pub newest: Arc<AtomicI64>,
-}
-
-impl Oracle for FittingOracle {
-    fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        let answer = self.oracle.timestamps(count);
-        let newest = Arc::clone(&self.newest);
-        Box::pin(async move {
-            let last = answer.await?;
-            if last.physical_ms() <= EPOCH_MS {
-                return Err(RequestError::Invalid {
-                    reason: "the coordinator's clock is before 2020: set it".to_owned(),
-                });
-            }
-            // The caller asks again after a pause, and so in a later millisecond.
-            if !(count - 1..LAST_LOGICAL).contains(&last.logical()) {
-                return Err(RequestError::ServerIsBusy { reason: "this millisecond has no revision left" });
-            }
-            newest.fetch_max(of(last), Ordering::Relaxed);
-            Ok(last)
-        })
-    }
-
-    fn safe_points(&self) -> Reply<SafePoints> {
-        self.oracle.safe_points()
-    }
-
-    fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
-        self.oracle.advance(to)
-    }
-
-    fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
-        self.oracle.barrier(name, at, ttl)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-    use futures::future::{pending, ready};
+
     use types::seed::Rng;
 
     use super::*;
@@ -101,35 +53,5 @@ mod tests {
             assert_eq!(timestamp(of(one)) == one, one.logical() < LAST_LOGICAL);
             assert!(of(one) < 1 << 53);
         }
-    }
-
-    struct Fixed(Timestamp);
-
-    impl Oracle for Fixed {
-        fn timestamps(&self, _: u32) -> Reply<Timestamp> {
-            ready(Ok(self.0)).boxed()
-        }
-
-        fn safe_points(&self) -> Reply<SafePoints> {
-            pending().boxed()
-        }
-
-        fn advance(&self, _: SafePoints) -> Reply<SafePoints> {
-            pending().boxed()
-        }
-
-        fn barrier(&self, _: Bytes, _: Timestamp, _: Duration) -> Reply<()> {
-            pending().boxed()
-        }
-    }
-
-    #[test]
-    fn timestamps_that_would_share_a_revision_are_refused() {
-        let is_given = |logical, count| {
-            let oracle = Arc::new(Fixed(Timestamp::from_parts(LATE_MS, logical)));
-            matches!(FittingOracle { oracle, newest: Arc::default() }.timestamps(count).now_or_never(), Some(Ok(_)))
-        };
-        assert!(is_given(0, 1) && is_given(4094, 1024));
-        assert!(!is_given(4095, 1) && !is_given(70_000, 1) && !is_given(0, 2));
     }
 }

@@ -18,10 +18,6 @@ const FREE_BYTES: usize = 64 << 10;
 /// The most reads that one request has in flight.
 const MAX_PARALLEL: usize = 16;
 
-/// A page is in memory before the budget counts it. So the first page is short, and the next ones aim at so many bytes.
-const FIRST_PAGE_PAIRS: usize = 16;
-const PAGE_BYTES: usize = 4 << 20;
-
 /// Takes so many more bytes of the server's memory for answers, or refuses.
 pub type Budget<'a> = &'a (dyn Fn(usize) -> Result<(), RequestError> + Sync);
 
@@ -71,8 +67,6 @@ pub struct Pages {
     /// The stored keys that are still to read.
     rest: Option<KeyRange>,
     is_backward: bool,
-    /// The most pairs of the next page.
-    length: usize,
 }
 
 impl Pages {
@@ -151,7 +145,7 @@ impl View {
         if let (Some(txn), Some(range)) = (&self.txn, &rest) {
             txn.depend_on(range.clone());
         }
-        Pages { rest, is_backward, length: FIRST_PAGE_PAIRS }
+        Pages { rest, is_backward }
     }
 
     /// How many keys a walk still has.
@@ -176,7 +170,7 @@ impl View {
     ) -> Result<Option<Vec<KeyValue>>, txn::Error> {
         let Some(range) = pages.rest.take() else { return Ok(None) };
         let is_backward = pages.is_backward;
-        let limit = if keys_only { limit } else { limit.min(pages.length) };
+
         let (found, rest) =
             self.snapshot.scan_versioned(range.clone(), VersionScan { limit, is_backward, keys_only }).await?;
         let covered = match &rest {
@@ -186,8 +180,7 @@ impl View {
         };
         pages.rest = rest;
         let mut pairs: Vec<KeyValue> = found.into_iter().map(records::decode).collect();
-        pages.length =
-            pairs.iter().map(records::weight).max().map_or(pages.length, |largest| PAGE_BYTES.div_ceil(largest));
+
         if self.has_writes() {
             let start = covered.start.strip_prefix(KEYS).unwrap_or_default();
             let end = covered.end.strip_prefix(KEYS).map_or(Bound::Unbounded, Bound::Excluded);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,12 +60,19 @@ impl Client {
     }
 
     /// The same client, whose commits never share a timestamp with each other (E1). It takes no async commit, and a
-    /// one-phase commit becomes a two-phase commit if a newer read has reached the region first.
+    /// one-phase commit becomes a two-phase commit if a newer read has reached the region first. Its timestamps fit
+    /// [`LOGICAL_BOUND`](crate::LOGICAL_BOUND).
     #[must_use]
     pub fn with_unique_commits(&self) -> Self {
         let mut cluster = self.cluster.clone();
         cluster.has_unique_commits = true;
+        cluster.newest = Arc::default();
         Self { cluster }
+    }
+
+    /// The newest timestamp at which a client with unique commits has read or written.
+    pub fn newest_timestamp(&self) -> Timestamp {
+        Timestamp(self.cluster.newest.load(Ordering::Relaxed))
     }
 
     pub(crate) fn with_lease_records(&self, records: Arc<Records>) -> Self {
@@ -76,7 +84,7 @@ impl Client {
         self.cluster.lease_records().ok().map(|records| records.prefix())
     }
 
-    /// Whether a leader of release 0.3 has refused a command or a range lock within the last ten seconds.
+    /// Whether a command, a range lock or a page has met a store of release 0.3 within the last ten seconds.
     pub fn has_met_old_store(&self) -> bool {
         self.cluster.has_met_old_store()
     }
@@ -153,6 +161,7 @@ impl Client {
     /// When a new timestamp is needed, and the oracle gives none within the timeout.
     pub async fn stale_snapshot(&self, max_age: Duration) -> Result<Snapshot, Error> {
         let timestamp = self.cluster.oracle().stale(max_age, self.cluster.deadline()).await?;
+        self.cluster.newest.fetch_max(timestamp.0, Ordering::Relaxed);
         Ok(self.snapshot(timestamp).at_replica(true))
     }
 

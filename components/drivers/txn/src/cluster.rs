@@ -77,6 +77,8 @@ pub struct ClusterSession {
     pub range_lock: u64,
     /// Until this moment the client sends no commands.
     pub old_store_until: Arc<AtomicU64>,
+    /// With unique commits: the newest timestamp that the client has got, from the oracle or with a command's answer.
+    pub newest: Arc<AtomicU64>,
     lease_records: Option<Arc<Records>>,
 }
 
@@ -90,6 +92,7 @@ impl ClusterSession {
             has_unique_commits: false,
             range_lock: 0,
             old_store_until: Arc::default(),
+            newest: Arc::default(),
             lease_records: None,
         }
     }
@@ -140,7 +143,14 @@ impl ClusterSession {
     }
 
     pub fn timestamp(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        Box::pin(async move { Ok(self.oracle.timestamp(self.deadline()).await?) })
+        Box::pin(async move {
+            if !self.has_unique_commits {
+                return Ok(self.oracle.timestamp(self.deadline()).await?);
+            }
+            let timestamp = self.oracle.fitting(1, Timestamp::ZERO, self.deadline()).await?;
+            self.newest.fetch_max(timestamp.0, Ordering::Relaxed);
+            Ok(timestamp)
+        })
     }
 
     pub fn safe_points(&self) -> BoxFuture<'_, Result<SafePoints, Error>> {

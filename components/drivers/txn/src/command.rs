@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use layer::{Retry, Target, WireError};
 use mvcc::{fits_group, key};
-use proto::txn::command_response::Outcome;
+use proto::txn::command_response::{Done, Outcome};
 use proto::txn::{CommandRequest, RetireRequest};
-use types::{KeyRange, RegionDescriptor, RequestError, Timestamp, planted};
+use types::{RegionDescriptor, RequestError, Timestamp, planted};
 
 use crate::cluster::{ClusterSession, Direction, response};
 use crate::error::Error;
-use crate::ranges::{joined, message, only, span, within};
+use crate::ranges::{from_messages, joined, message, only, span, within};
 
 /// After the refusal of a store that knows no commands, none is sent for so long.
 const OLD_STORE_PAUSE: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub enum Tried {
 }
 
 impl ClusterSession {
-    /// Whether a leader has just refused a command or a range lock, because its release knows neither.
+    /// Whether a store has just shown that its release knows no commands, range locks, or bounds of pages.
     pub fn has_met_old_store(&self) -> bool {
         self.host().now().0 < self.old_store_until.load(Ordering::Relaxed)
     }
@@ -42,27 +42,32 @@ impl ClusterSession {
         let rows = key::span(command).filter(|_| fits_group(command) && !self.has_met_old_store());
         let Some(rows) = rows else { return Ok(Tried::Unfit) };
         let build = |region: &RegionDescriptor| region.range.encloses(&rows).then(|| command.clone().into());
-        Ok(match self.host().call(Target::at(rows.start.clone(), self.end_of_try(retry)), &build).await {
+        let tried = match self.host().call(Target::at(rows.start.clone(), self.end_of_try(retry)), &build).await {
             Ok((_, None)) => Tried::Unfit,
-            Ok((_, answer)) => {
-                response::<CommandRequest>(answer).map_err(unknown)?.outcome.map_or(Tried::Unfit, Tried::Answered)
-            }
+            Ok((_, answer)) => response::<CommandRequest>(answer)
+                .map_err(Error::undetermined)?
+                .outcome
+                .map_or(Tried::Unfit, Tried::Answered),
             Err(error) if WireError::is_unknown_request(&error) => {
                 self.note_old_store();
                 Tried::Unfit
             }
             Err(error @ RequestError::Undetermined { .. }) if !planted!("lost-command-repeated") => {
-                let found = Box::pin(self.with_timeout(retry.left()).retire(command)).await.map_err(unknown)?;
+                let found =
+                    Box::pin(self.with_timeout(retry.left()).retire(command)).await.map_err(Error::undetermined)?;
                 found.map_or(Tried::Failed(error), Tried::Found)
             }
             Err(error) => Tried::Failed(error),
-        })
+        };
+        if let Tried::Answered(Outcome::Done(Done { commit_ts, .. })) | Tried::Found(Timestamp(commit_ts)) = tried {
+            self.newest.fetch_max(commit_ts, Ordering::Relaxed);
+        }
+        Ok(tried)
     }
 
     /// The commit timestamp of a command, if it has written. Its region may have split since.
     async fn retire(self, command: &CommandRequest) -> Result<Option<Timestamp>, Error> {
-        let ranges = command.ranges.iter().map(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()));
-        let ranges = joined(command.keys.iter().map(only).chain(ranges).collect());
+        let ranges = joined(command.keys.iter().map(only).chain(from_messages(&command.ranges)).collect());
         let start_ts = command.start_ts;
         let request = |part| RetireRequest { start_ts, ranges: within(&ranges, &part).map(message).collect() };
         let mut rest = Some(span(&ranges));
@@ -75,8 +80,4 @@ impl ClusterSession {
         }
         Ok(None)
     }
-}
-
-pub fn unknown(cause: Error) -> Error {
-    Error::Undetermined { reason: cause.to_string() }
 }

@@ -88,6 +88,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error of an operation that may have had an effect before this error.
+    pub(crate) fn undetermined(self) -> Self {
+        Self::Undetermined { reason: self.to_string() }
+    }
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -37,15 +37,14 @@ pub struct Records {
     prefix: Bytes,
     /// How many leases the reaper of this process counts.
     pub counted: AtomicUsize,
-    /// The newest timestamp at which a command of this process has run. Its leader has asked the oracle for it.
-    pub last_command: AtomicU64,
+
     /// The committed leases of `put_for`, the newest first.
     shared: Mutex<VecDeque<SharedLease>>,
 }
 
 impl Records {
     pub fn new(prefix: Bytes) -> Self {
-        Self { prefix, counted: AtomicUsize::new(0), last_command: AtomicU64::new(0), shared: Mutex::default() }
+        Self { prefix, counted: AtomicUsize::new(0), shared: Mutex::default() }
     }
 
     pub fn prefix(&self) -> &Bytes {
@@ -159,7 +158,8 @@ impl SharedLease {
 pub struct Countdown {
     /// What each renewal gives.
     pub ttl: Duration,
-    /// What was left when this record was written. Zero if the lease has ended, and some of its keys remain.
+    /// What was left when this record was written, with its credit (X13). Zero if the lease has ended, and some of its
+    /// keys remain.
     pub left: Duration,
     /// The start timestamp of the grant or of the last renewal. It only names that renewal, and is never read as a
     /// time.

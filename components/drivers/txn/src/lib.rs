@@ -55,11 +55,11 @@ pub use leases::{
     TimeToLive, Token, procedures,
 };
 pub use long_read::LongRead;
-pub use oracle::Oracle;
+pub use oracle::{LOGICAL_BOUND, Oracle};
 pub use pending::{Pending, TxnOperation};
 pub use resolver::LockResolver;
 pub use scan::{Readable, Scan, ScanStream};
 pub use snapshot::{Snapshot, VersionScan, Versioned};
-pub use tasks::{GcConfig, GcStatus, LOGICAL_BOUND, Tasks, start};
+pub use tasks::{GcConfig, GcStatus, Tasks, start};
 pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Runs, Transaction, TxnOptions};
 pub use typed::{IntoRange, TypedRange};

@@ -15,6 +15,8 @@ use types::{Instant, RequestError, SafePoints, Timestamp};
 
 /// The pauses between the tries of a command or a question. Most locks go within a few milliseconds.
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
+/// A timestamp whose logical part is below this number has a revision of its own (E2).
+pub const LOGICAL_BOUND: u32 = 4095;
 /// The most timestamps of one question, and the most callers that share one.
 const MAX_SHARES: u32 = 1024;
 /// A client takes so many start timestamps of commands at a time, and uses them for so long (N1).
@@ -159,9 +161,21 @@ impl SharedOracle {
         self.retry(deadline, &|| self.join(1)).await
     }
 
-    /// The same with the last of several consecutive timestamps.
-    pub async fn timestamps(self: &Arc<Self>, count: u32, deadline: Instant) -> Result<Timestamp, RequestError> {
-        self.retry(deadline, &|| self.join(count)).await
+    /// The last of several consecutive timestamps. All lie above `above`, and fit [`LOGICAL_BOUND`].
+    pub async fn fitting(
+        self: &Arc<Self>,
+        count: u32,
+        above: Timestamp,
+        deadline: Instant,
+    ) -> Result<Timestamp, RequestError> {
+        let mut retry = Retry::until(&**self.host.executor(), PAUSES, deadline);
+        loop {
+            let last: Timestamp = self.retry(deadline, &|| self.join(count)).await?;
+            if (count - 1..LOGICAL_BOUND).contains(&last.logical()) && last.0 - u64::from(count - 1) > above.0 {
+                return Ok(last);
+            }
+            retry.pause_or(RequestError::ServerIsBusy { reason: "this millisecond has no revision left" }).await?;
+        }
     }
 
     /// A timestamp that no other caller gets, as a rule without a question. It lies above `fence`, if the oracle has
@@ -181,7 +195,7 @@ impl SharedOracle {
         if is_ordered {
             return self.timestamp(deadline).await;
         }
-        let end = self.timestamps(STOCK, deadline).await?.0 + 1;
+        let end = self.retry(deadline, &|| self.join::<Timestamp>(STOCK)).await?.0 + 1;
         let first = end.saturating_sub(STOCK.into());
         *self.stock.lock() = Stock { unused: first + 1..end, usable_until: now + STOCK_AGE, is_ordered: false };
         Ok(Timestamp(first))

@@ -14,8 +14,8 @@ pub const GROWTH: usize = 32;
 /// A refused page is followed by one that is so many times shorter.
 const SHRINKAGE: usize = 16;
 
-/// The length of the next page. A store fills each page, so the client must bound its bytes: by the sizes in the last
-/// page.
+/// The length of the next page. A store may fill the whole page, so the client bounds its bytes: by the sizes in the
+/// last page.
 pub struct PageSize(usize);
 
 impl PageSize {

@@ -106,8 +106,7 @@ impl RangeLock {
             } else if response.ahead == 0 {
                 let is_patient = now < *stands_since.get_or_insert(now) + PESSIMISTIC_PATIENCE;
                 response.locks.retain(|lock| is_patient || !is_pessimistic(lock));
-                // A shared lock keeps no new locks out, so a wait for all of them might never end.
-                if response.locks.is_empty() || self.mode == Mode::Shared {
+                if response.locks.is_empty() {
                     return Ok(beyond);
                 }
                 resolver.resolve(response.locks).await?;

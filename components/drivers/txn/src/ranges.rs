@@ -37,3 +37,7 @@ pub fn within<'a>(ranges: &'a [KeyRange], part: &'a KeyRange) -> impl Iterator<I
 pub fn message(range: KeyRange) -> kvrpcpb::KeyRange {
     kvrpcpb::KeyRange { start_key: range.start, end_key: range.end }
 }
+
+pub fn from_messages(ranges: &[kvrpcpb::KeyRange]) -> impl Iterator<Item = KeyRange> {
+    ranges.iter().map(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()))
+}

@@ -13,6 +13,8 @@ use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
 use crate::resolver::LockResolver;
 
 const FIRST_PAGE_PAIRS: usize = 128;
+/// The same for values of any size, at a store that does not bound the bytes of a page.
+const UNBOUNDED_PAGE_PAIRS: usize = 16;
 /// The most keys that one request counts, so that it ends within its time.
 const MAX_COUNTED: u32 = if cfg!(test) { 100 } else { 256 << 10 };
 
@@ -214,42 +216,16 @@ impl Snapshot {
         range: KeyRange,
         VersionScan { limit, is_backward, keys_only }: VersionScan,
     ) -> Result<(Vec<Versioned>, Option<KeyRange>), Error> {
-        let first_page = if keys_only { MAX_PAGE_LENGTH } else { FIRST_PAGE_PAIRS };
+        let first_page =
+            if !keys_only && self.cluster.has_met_old_store() { UNBOUNDED_PAGE_PAIRS } else { MAX_PAGE_LENGTH };
         let limits = Limits { first_page, pairs: limit, bytes: PAGE_BYTES, keys_only };
         self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
     }
 
     /// How many keys of a range have a value. The stores count them.
     pub async fn count(&self, range: KeyRange) -> Result<u64, Error> {
-        let mut resolver = self.lock_resolver();
-        let mut rest = Some(range).filter(|range| !range.is_empty());
-        let mut page = PageSize::new(FIRST_PAGE_PAIRS);
-        let mut count = 0;
-        while let Some(range) = rest {
-            let asked = page.at_most(MAX_PAGE_LENGTH);
-            let request = |part| ScanRequest {
-                key_only: true,
-                skip: MAX_COUNTED,
-                ..self.scan_request(part, asked, Direction::Forward, self.context(&resolver))
-            };
-            let (response, beyond) = self.cluster.call_range(&range, Direction::Forward, &request).await?;
-            Error::check(response.error)?;
-            check_page(&response.pairs, &range, Direction::Forward, self.timestamp)?;
-            page.fit(response.pairs.iter().map(pair_bytes), response.pairs.len());
-            let (keys, locks) = until_lock::<(Bytes, Bytes)>(response.pairs, usize::MAX)?;
-            rest = match (locks.first(), keys.last()) {
-                (Some(lock), _) => Some(from(range, &lock.key, Direction::Forward)),
-                (None, Some((last, _))) if keys.len() >= asked => behind(range, last, Direction::Forward),
-                (None, _) => beyond,
-            };
-            let found = u64::from(response.skipped) + keys.len() as u64;
-            if found > 0 || locks.is_empty() {
-                resolver.renew();
-            }
-            count += found;
-            resolver.resolve(locks).await?;
-        }
-        Ok(count)
+        let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: usize::MAX, bytes: usize::MAX, keys_only: true };
+        Ok(self.walk::<(Bytes, Bytes)>(range, limits, Direction::Forward, None).await?.0)
     }
 
     pub(crate) fn read(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
@@ -318,51 +294,75 @@ impl Snapshot {
     }
 
     /// Gives the rest of the range too.
-    fn read_pages<P: Scanned>(
+    async fn read_pages<P: Scanned>(
         &self,
+        range: KeyRange,
+        limits: Limits,
+        direction: Direction,
+    ) -> Result<Page<P>, Error> {
+        let mut pairs = Vec::new();
+        let (_, rest) = self.walk(range, limits, direction, Some(&mut pairs)).await?;
+        Ok((pairs, rest))
+    }
+
+    /// Gives the number of the pairs, and the rest of the range. Without a list for the pairs, the stores count them.
+    fn walk<'a, P: Scanned>(
+        &'a self,
         range: KeyRange,
         Limits { first_page, pairs: limit, bytes: max_bytes, keys_only }: Limits,
         direction: Direction,
-    ) -> BoxFuture<'_, Result<Page<P>, Error>> {
+        mut pairs: Option<&'a mut Vec<P>>,
+    ) -> BoxFuture<'a, Result<(u64, Option<KeyRange>), Error>> {
         Box::pin(async move {
             let mut resolver = self.lock_resolver();
             let mut rest = Some(range);
-            let mut pairs = Vec::new();
+            let skip = if pairs.is_none() { MAX_COUNTED } else { 0 };
+            let mut count = 0;
             let mut bytes = 0;
             let mut page = PageSize::new(first_page);
             // Locks take the places of pairs. So after locks a page may be longer than the pairs that are still wanted.
             let mut spare = 0;
-            while let Some(range) =
-                rest.clone().filter(|range| !range.is_empty() && pairs.len() < limit && bytes < max_bytes)
+            while let Some(range) = rest.clone().filter(|range| !range.is_empty() && count < limit && bytes < max_bytes)
             {
-                let wanted = limit - pairs.len();
+                let wanted = limit - count;
                 let asked = page.at_most(wanted.saturating_add(spare));
                 let request = |part: KeyRange| ScanRequest {
                     key_only: keys_only,
                     need_commit_ts: P::NEEDS_COMMIT,
+                    skip,
+                    max_bytes: PAGE_BYTES as u32,
                     ..self.scan_request(part, asked, direction, self.context(&resolver))
                 };
                 let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
                 let Some((response, beyond)) = page.accept(asked, result)? else { continue };
                 Error::check(response.error)?;
                 check_page(&response.pairs, &range, direction, self.timestamp)?;
+                if P::NEEDS_COMMIT && response.is_full.is_none() {
+                    self.cluster.note_old_store();
+                }
                 let sizes: Vec<usize> = response.pairs.iter().map(pair_bytes).collect();
                 let (read, locks) = until_lock::<P>(response.pairs, wanted)?;
                 rest = match (locks.first(), read.last().map(P::parts)) {
                     (Some(lock), _) => Some(from(range, &lock.key, direction)),
-                    (None, Some((last, _))) if sizes.len() >= asked.min(wanted) => behind(range, last, direction),
+                    (None, Some((last, _))) if response.is_full == Some(true) || sizes.len() >= asked.min(wanted) => {
+                        behind(range, last, direction)
+                    }
                     (None, _) => beyond,
                 };
                 page.fit(sizes.into_iter(), read.len() + locks.len());
                 spare = spare.max(GROWTH * locks.len());
-                if !read.is_empty() || locks.is_empty() {
+                let found = response.skipped as usize + read.len();
+                count += found;
+                if found > 0 || locks.is_empty() {
                     resolver.renew();
                 }
                 bytes += read.iter().map(P::parts).map(|(key, value)| key.len() + value.len()).sum::<usize>();
-                pairs.extend(read);
+                if let Some(pairs) = &mut pairs {
+                    pairs.extend(read);
+                }
                 resolver.resolve(locks).await?;
             }
-            Ok((pairs, rest.filter(|rest| !rest.is_empty())))
+            Ok((count as u64, rest.filter(|rest| !rest.is_empty())))
         })
     }
 

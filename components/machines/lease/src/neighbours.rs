@@ -12,6 +12,9 @@ use crate::promise::{Life, Promise, PromiseNumber, Support};
 use crate::reach::Reach;
 use crate::signal::{LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
 
+/// After so many election timeouts without a write, the last writes say nothing about the disk.
+const WRITE_MEMORY_TIMEOUTS: u64 = 60;
+
 /// All times of the protocol follow from two settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
@@ -31,6 +34,11 @@ impl Timing {
     /// The least time that a promise lasts after a heartbeat.
     pub fn promise(self) -> Duration {
         self.tick * self.promise_ticks()
+    }
+
+    /// A store sends no heartbeats during a round that has lasted more ticks (P8).
+    pub fn stuck_ticks(self) -> u32 {
+        self.promise_ticks() / 2
     }
 
     /// The ticks from one heartbeat to the next.
@@ -82,6 +90,8 @@ pub struct Neighbours {
     stores: Mutex<BTreeMap<StoreId, Neighbour>>,
     /// What this store's heartbeats tell.
     reach: Mutex<Reach>,
+    /// The ticks of the store's last two writes of the log, and the age of the process at the last one.
+    log_writes: Mutex<([u32; 2], u64)>,
 }
 
 impl Neighbours {
@@ -98,6 +108,7 @@ impl Neighbours {
             numbers,
             stores: Mutex::default(),
             reach: Mutex::default(),
+            log_writes: Mutex::default(),
         }
     }
 
@@ -125,6 +136,19 @@ impl Neighbours {
     /// The ticks since the start of the process.
     pub fn age(&self) -> u64 {
         self.ticks.load(Ordering::Acquire)
+    }
+
+    /// A write of the store's log has ended.
+    pub fn note_log_write(&self, took: Duration) {
+        let mut writes = self.log_writes.lock();
+        *writes = ([writes.0[1], took.div_duration_f32(self.timing.tick) as u32], self.age());
+    }
+
+    /// The ticks of a write of the log, if the last two have both stopped the heartbeats (P12). Otherwise zero.
+    pub fn slow_write_ticks(&self) -> u32 {
+        let ([before, last], at) = *self.log_writes.lock();
+        let is_recent = self.age() - at < u64::from(self.timing.election_ticks) * WRITE_MEMORY_TIMEOUTS;
+        Some(before.min(last)).filter(|ticks| is_recent && *ticks >= self.timing.stuck_ticks()).unwrap_or(0)
     }
 
     /// Whether a promise of the store's previous process may still last (P6).

@@ -5,3 +5,4 @@
 mod clocks;
 mod exhaustive;
 mod reach;
+mod slow_disk;

@@ -30,6 +30,7 @@
 mod changes;
 mod commands;
 mod context;
+mod credits;
 mod errors;
 mod feed_reads;
 mod gaps;
@@ -60,6 +61,7 @@ mod versions;
 mod waiters;
 
 pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
+pub use credits::CREDIT;
 pub use feed_reads::{MAX_HOLDERS, MAX_PUSHED, change_bytes};
 pub use gaps::GapBounds;
 pub use journal::{JournalBounds, Subscribed, Upkeep, Visit};

@@ -9,6 +9,7 @@ use layer::Waker;
 use parking_lot::Mutex;
 use types::{KeyRange, Responder, Timestamp, planted};
 
+use crate::credits::Credits;
 use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
 use crate::lock_table::LockTable;
@@ -26,6 +27,7 @@ pub struct Memory {
     pub(crate) range: KeyRange,
     pub(crate) locks: LockTable,
     pub(crate) range_locks: RangeLocks,
+    pub(crate) credits: Credits,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
     pub(crate) gaps: Arc<Gaps>,
@@ -39,7 +41,7 @@ struct Reads {
     max_ts: AtomicU64,
     /// The oracle's newest answer. Unlike max_ts it cannot lie in the future (T11).
     given: AtomicU64,
-    /// No command with this start timestamp or an earlier one runs any more (N5).
+    /// A command runs only if its start timestamp lies above this timestamp (N5).
     fence: AtomicU64,
     /// Whether max_ts covers the reads of earlier tenures.
     is_synced: AtomicBool,

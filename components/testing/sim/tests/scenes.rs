@@ -244,6 +244,12 @@ scenes! {
     // A reaper revokes although a renewal has come first (X10).
     a_renewal_races_the_reaper: 1;
     disks_are_full_under_a_lease: 1;
+    a_command_races_the_reaper: 1;
+    a_leader_changes_under_a_credit: 1;
+    the_coordinator_is_away_for_a_credit: 1;
+    a_credit_races_the_reaper: 1;
+    a_lease_is_revoked_under_a_credit: 1;
+    a_disk_refuses_a_command: 1;
     a_command_follows_a_read_in_the_future: 1;
     keys_are_written_around_a_group: 1;
     a_group_meets_a_lock_in_its_range: 1;
@@ -252,6 +258,9 @@ scenes! {
     two_commit_commands_cross: 1;
     // A key joins a dying lease, or a lock has two owners (X9, F2, F3).
     leases_and_locks_are_contended: 1;
+    // Stores with equally slow disks take the leaders from each other (P12).
+    all_disks_are_slow: 2;
+    all_disks_are_slow_under_the_coordinator: 1;
 
     // A hosted coordinator gives timestamps without a lease or a quorum (C5).
     // A put keeps the end of the old value (X2).

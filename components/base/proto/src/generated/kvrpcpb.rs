@@ -433,6 +433,9 @@ pub struct ScanRequest {
     /// Ours alone: up to so many pairs before the first lock are only counted. Stores of release 0.3 skip none.
     #[prost(uint32, tag = "1002")]
     pub skip: u32,
+    /// Ours alone: the page ends with the pair that reaches so many bytes; 0 for no bound. Stores of release 0.3 fill it.
+    #[prost(uint32, tag = "1003")]
+    pub max_bytes: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {
@@ -447,6 +450,9 @@ pub struct ScanResponse {
     /// Ours alone: see `skip`.
     #[prost(uint32, tag = "1000")]
     pub skipped: u32,
+    /// Ours alone: `max_bytes` has ended the page. Only the answer to a request with that bound has the field.
+    #[prost(bool, optional, tag = "1001")]
+    pub is_full: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Mutation {

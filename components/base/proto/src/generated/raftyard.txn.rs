@@ -237,6 +237,9 @@ pub struct PollRequest {
     /// The answer ends with the change that reaches this size. Zero or more than 1 MiB counts as 1 MiB.
     #[prost(uint32, tag = "9")]
     pub max_bytes: u32,
+    /// Not zero: the store first waits like `News`, and the news takes the place of `wanted_ts`.
+    #[prost(uint32, tag = "10")]
+    pub wait_ms: u32,
 }
 /// The *answered* keys are those of the cover, without `unsure` and `behind`. All ranges are plain, sorted, and within
 /// the request's range.
@@ -282,6 +285,9 @@ pub struct PollResponse {
     /// False from release 0.3, whose cover can outlast its read leases. A reader takes no key from such an answer (W12).
     #[prost(bool, tag = "14")]
     pub has_true_cover: bool,
+    /// The `wanted_ts` that the store has used. Absent from a store that knows no `wait_ms`.
+    #[prost(uint64, optional, tag = "15")]
+    pub wanted_ts: ::core::option::Option<u64>,
 }
 /// A place in the order of versions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -419,6 +425,10 @@ pub struct CommandRequest {
     /// since its start.
     #[prost(message, repeated, tag = "8")]
     pub mutations: ::prost::alloc::vec::Vec<super::super::kvrpcpb::Mutation>,
+    /// The renewal stores a credit, and answers with its time to live: milliseconds in 8 big-endian bytes. The leader then
+    /// answers its repeats from memory (X13).
+    #[prost(bool, tag = "9")]
+    pub has_credit: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommandResponse {
@@ -499,6 +509,9 @@ pub struct RenewalResponse {
     /// How long such a renewal still keeps the lease.
     #[prost(uint64, tag = "1")]
     pub left_ms: u64,
+    /// The leader knows all renewals on credit of this last time (X13).
+    #[prost(uint64, tag = "2")]
+    pub known_ms: u64,
 }
 #[cfg(feature = "services")]
 pub mod layers_client {

@@ -120,7 +120,10 @@ async fn host(discovery: &Arc<Discovery>) {
     let env = &discovery.env;
     let weak = Arc::downgrade(discovery);
     let hand_over = Box::new(move |cause: HandOver| {
-        if let Some(discovery) = weak.upgrade() {
+        let Some(discovery) = weak.upgrade() else { return };
+        // The other disks may be as slow. If they are not, the scheduler moves this leader (B7).
+        let is_in_vain = cause == HandOver::Stalled && discovery.store().is_some_and(|store| store.is_steadily_slow());
+        if !is_in_vain || types::planted!("slow-coordinator-leaves") {
             warn!(discovery.logger(), "the coordinator asks for another leader"; "cause" => %cause);
             discovery.change(|state| state.must_hand_over = true);
         }

@@ -72,7 +72,7 @@ impl Liveness {
 
     /// Whether a watched thread has been in one round for as long as stops the liveness heartbeats (P8).
     pub(crate) fn hangs(&self) -> bool {
-        self.delays.hung_ticks.load(Ordering::Relaxed) > self.neighbours.timing().promise_ticks() / 2
+        self.delays.hung_ticks.load(Ordering::Relaxed) > self.neighbours.timing().stuck_ticks()
     }
 
     /// Whether a message must not leave (P8). While the log hangs for long, each client's request would otherwise make
@@ -101,6 +101,7 @@ impl Liveness {
     /// A write of the log has ended.
     pub(crate) fn note_log_write(&self, took: Duration) {
         self.note_wait(took);
+        self.neighbours.note_log_write(took);
         let mean = (self.log_write_mean() * (MEAN_WEIGHT - 1) + took.min(LONGEST_WRITE)) / MEAN_WEIGHT;
         *self.delays.log_write.lock() = (mean, self.neighbours.age());
     }

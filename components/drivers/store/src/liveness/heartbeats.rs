@@ -24,7 +24,7 @@ impl Liveness {
         let (env, neighbours) = (&self.env, &self.neighbours);
         let round_ticks = self.delays.tick();
         self.router.set_hangs(round_ticks > HANG_PROMISES * neighbours.timing().promise_ticks());
-        let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2;
+        let is_stuck = round_ticks > neighbours.timing().stuck_ticks();
         planted!("stuck-store-beats", is_stuck = false);
         // A stuck store counts the tick too: its promises must end on time (P1).
         let are_due = neighbours.tick();

@@ -20,6 +20,8 @@ pub struct Counts {
     mark: (Timestamp, Instant),
     /// The clock at that mark.
     served: Duration,
+    /// The clock in the last outage.
+    stopped_at: Duration,
     /// How many rising marks in a row have come after an outage.
     late_marks: usize,
     leases: BTreeMap<LeaseId, Count>,
@@ -35,7 +37,9 @@ pub struct Counts {
 struct Count {
     ttl: Duration,
     renewal: Timestamp,
+    /// When the lease may end, and when the time of its record is over. A credit lies in between (X13).
     end: Duration,
+    record_end: Duration,
     due: Duration,
 }
 
@@ -47,8 +51,12 @@ pub struct Due {
     pub renewal: Timestamp,
     /// What a further renewal would give. Zero if the lease has ended.
     pub ttl: Duration,
-    /// Zero for a revoke.
+    /// False for a checkpoint.
+    pub may_end: bool,
+    /// The rest of the record's time.
     pub left: Duration,
+    /// The time since the last outage.
+    pub calm: Duration,
     /// From this moment on, an outage may have begun before the lease was due.
     pub valid_until: Instant,
 }
@@ -56,7 +64,16 @@ pub struct Due {
 impl Counts {
     pub fn new(now: Instant) -> Self {
         let (leases, ends, queue, working) = Default::default();
-        Self { mark: (Timestamp::ZERO, now), served: Duration::ZERO, late_marks: 0, leases, ends, queue, working }
+        Self {
+            mark: (Timestamp::ZERO, now),
+            served: Duration::ZERO,
+            stopped_at: Duration::ZERO,
+            late_marks: 0,
+            leases,
+            ends,
+            queue,
+            working,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -85,6 +102,9 @@ impl Counts {
             let clock = self.clock(now);
             self.late_marks = if clock.is_some() { 0 } else { self.late_marks + 1 };
             self.served = clock.unwrap_or(self.served);
+            if clock.is_none() && !planted!("credit-ignores-outage") {
+                self.stopped_at = self.served;
+            }
             self.mark = (resolved, now);
         }
     }
@@ -101,11 +121,12 @@ impl Counts {
         let clock = self.clock(now).unwrap_or(self.served);
         // A checkpoint comes a little late. An older count of the same renewal stays, or these delays would add up.
         let same = before.filter(|before| before.renewal == countdown.renewal);
-        let end = same.map_or(Duration::MAX, |same| same.end).min(clock + countdown.left);
+        let end = same.map_or(Duration::MAX, |same| same.end).min(clock + countdown.left.min(countdown.ttl));
+        let record_end = same.map_or(Duration::MAX, |same| same.record_end).min(clock + countdown.left);
         // The delay of the other reapers begins again with each step of a long revoke.
         let due = if countdown.has_ended() { clock } else { end.min(clock + countdown.checkpoint_period()) };
         let ttl = if countdown.has_ended() { Duration::ZERO } else { countdown.ttl };
-        self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, due });
+        self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, record_end, due });
         self.ends.insert((end, id));
         if !self.working.contains(&id) {
             self.queue.insert((due, id));
@@ -122,8 +143,17 @@ impl Counts {
         self.next_in(now, delay).filter(Duration::is_zero)?;
         let (_, id) = self.queue.pop_first()?;
         self.working.insert(id);
-        let Count { ttl, renewal, end, .. } = self.leases[&id];
-        Some(Due { id, renewal, ttl, left: end.saturating_sub(self.clock(now)?), valid_until: self.mark.1 + MAX_GAP })
+        let Count { ttl, renewal, end, record_end, .. } = self.leases[&id];
+        let clock = self.clock(now)?;
+        Some(Due {
+            id,
+            renewal,
+            ttl,
+            may_end: end <= clock,
+            left: record_end.saturating_sub(clock),
+            calm: clock - self.stopped_at,
+            valid_until: self.mark.1 + MAX_GAP,
+        })
     }
 
     /// A lease that the reaper works on has this time left, by a renewal that is not written (X12).
@@ -133,6 +163,8 @@ impl Counts {
             self.ends.remove(&(count.end, id));
             self.ends.insert((end, id));
             count.end = end;
+            // A checkpoint of no time would end the lease.
+            count.record_end = count.record_end.max(end);
             count.due = end;
         }
     }

@@ -12,7 +12,7 @@ use layer::{Target, unless};
 use mvcc::key;
 use observe::LeaseMetrics;
 use parking_lot::Mutex;
-use proto::txn::RenewalRequest;
+
 use slog::{Logger, info, warn};
 use types::{Instant, planted};
 
@@ -25,6 +25,8 @@ use crate::watch::{Batch, Start, WatchError, WatchOptions};
 
 /// The most leases that a reaper works on at a time.
 const MAX_JOBS: usize = 32;
+/// The same while its leases turn out to live. Such a job is only a question, and many of them share a frame (X13).
+const MAX_QUESTIONS: usize = 512;
 /// The reaper at the leader of the records acts at once. The other reapers wait for this time, so that they seldom
 /// conflict with it.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(1);
@@ -70,16 +72,6 @@ impl Leases {
         host.led(&region.range.start, 1).first().is_some_and(|led| led.region.id == region.id)
     }
 
-    /// How long a renewal that has arrived at the leader still keeps a lease (X12).
-    async fn left_at_leader(&self, due: &Due) -> Result<Duration, Error> {
-        let key = self.records.countdown(due.id);
-        let request = RenewalRequest { key: key.clone(), ttl_ms: due.ttl.as_millis() as u64 };
-        match self.client.cluster().call(&key, request).await {
-            Err(error) if error.is_unknown_request() => Ok(Duration::ZERO),
-            result => Ok(Duration::from_millis(result?.left_ms)),
-        }
-    }
-
     /// Revokes a lease or writes its checkpoint, unless it was renewed.
     async fn reap(self, due: Due) -> Result<Reaped, Error> {
         let was_in_time = AtomicBool::new(false);
@@ -90,8 +82,11 @@ impl Leases {
             was_in_time.fetch_or(self.client.host().now() <= due.valid_until, Ordering::Relaxed);
             found.is_some_and(is_same) && was_in_time.load(Ordering::Relaxed)
         };
-        if due.left.is_zero() {
-            let left = self.left_at_leader(&due).await?;
+        if due.may_end {
+            let unwritten = self.unwritten(due.id, due.ttl).await?;
+            // The leader's clock runs on in an outage, in which the owner cannot renew (X13).
+            let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
+            let left = unwritten.left.max(in_doubt.min(due.left));
             if !left.is_zero() && !planted!("reaper-ignores-arrival") {
                 return Ok(Reaped::Lives(left));
             }
@@ -150,14 +145,15 @@ impl Task {
         self.counts = Counts::new(host.now());
         let mut delay = FOLLOWER_DELAY;
         let mut jobs = FuturesUnordered::new();
+        let mut most_jobs = MAX_JOBS;
         loop {
             self.publish();
-            while jobs.len() < MAX_JOBS {
+            while jobs.len() < most_jobs {
                 let Some(due) = self.counts.take_due(host.now(), delay) else { break };
                 let job = leases.clone().reap(due);
                 jobs.push(async move { (due.id, job.await) });
             }
-            let next = self.counts.next_in(host.now(), delay).filter(|_| jobs.len() < MAX_JOBS);
+            let next = self.counts.next_in(host.now(), delay).filter(|_| jobs.len() < most_jobs);
             let event = {
                 let job = pin!(async { if jobs.is_empty() { pending().await } else { jobs.next().await } });
                 // The jobs come first: a stream of renewals must not keep them from running.
@@ -175,6 +171,9 @@ impl Task {
                         Ok(Reaped::Lives(left)) => self.counts.extend(id, left, host.now()),
                         Ok(Reaped::Nothing) | Err(_) => {}
                     }
+                    let lives = matches!(result, Ok(Reaped::Lives(_)));
+                    most_jobs =
+                        if lives { most_jobs + 1 } else { most_jobs - most_jobs / 16 }.clamp(MAX_JOBS, MAX_QUESTIONS);
                     self.last_error = result.err();
                     self.counts.repeat(id, host.now());
                 }

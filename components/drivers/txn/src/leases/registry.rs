@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use layer::BoxFuture;
+use proto::txn::{RenewalRequest, RenewalResponse};
 use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, planted, successor};
 
-use super::procedure::{Footprint, RENEW, decode, encode};
+use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
 use crate::client::Client;
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId, Ownership, Records, Reserved, id_in};
@@ -24,6 +25,7 @@ pub struct Leases {
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
     pub(super) records: Arc<Records>,
+    has_credit: bool,
 }
 
 /// How long a lease lives.
@@ -34,6 +36,14 @@ pub struct TimeToLive {
     pub granted: Duration,
     /// An estimate of the rest, by the cluster's timestamps. After an outage the lease lives longer than this.
     pub left: Duration,
+}
+
+/// How long a lease lives by renewals that are not written.
+pub(super) struct Unwritten {
+    /// By the last one that has arrived at the leader (X12).
+    pub(super) left: Duration,
+    /// By one that an earlier leader may have answered on credit (X13).
+    pub(super) unknown: Duration,
 }
 
 /// What a lease's list says of a key.
@@ -53,7 +63,14 @@ impl Leases {
     /// Starts nothing: leases expire only while some process runs a reaper for the prefix.
     pub fn new(client: &Client, cluster: ClusterId, prefix: Bytes) -> Self {
         let records = Arc::new(Records::new(prefix));
-        Self { client: client.with_lease_records(Arc::clone(&records)), cluster, records }
+        Self { client: client.with_lease_records(Arc::clone(&records)), cluster, records, has_credit: false }
+    }
+
+    /// The same leases, whose leader answers most renewals without a write (X13). After an election or an outage, such
+    /// a lease may live up to a minute longer.
+    #[must_use]
+    pub fn with_credit(self) -> Self {
+        Self { has_credit: true, ..self }
     }
 
     /// The client whose transactions can use these leases.
@@ -73,21 +90,42 @@ impl Leases {
     pub fn keep_alive(&self, id: LeaseId) -> BoxFuture<'_, Result<Duration, Error>> {
         Box::pin(async move {
             let footprint = Footprint { keys: vec![self.records.countdown(id)], ranges: Vec::new() };
-            if let Some(done) = self.submit(RENEW, encode([id.0]), &footprint).await? {
+            let procedure = if self.has_credit { RENEW_ON_CREDIT } else { RENEW };
+            if let Some(done) = self.submit(procedure, encode([id.0]), &footprint).await? {
                 return decode(&done.answer).map(|[ttl_ms]| Duration::from_millis(ttl_ms));
             }
-            self.client.transact_with(options(), |txn| async move { self.renew_in(&txn, id).await }).await
+            self.client
+                .transact_with(options(), |txn| async move { self.renew_in(&txn, id, Duration::ZERO).await })
+                .await
         })
     }
 
-    pub(super) async fn renew_in(&self, txn: &Transaction, id: LeaseId) -> Result<Duration, Error> {
+    pub(super) async fn renew_in(&self, txn: &Transaction, id: LeaseId, credit: Duration) -> Result<Duration, Error> {
         // The read is the rule: a blind put would bring a revoked lease back (X9).
         let found = self.countdown(txn, id).await?.filter(|countdown| !countdown.has_ended());
         let start_ts = txn.start().await?;
         planted!("renewal-blind", found = found.or(Some(Countdown::full(crate::MIN_LEASE_TTL, start_ts))));
         let ttl = found.ok_or(Error::LeaseEnded { lease: id })?.ttl;
-        txn.put(self.records.countdown(id), Countdown::full(ttl, start_ts).encode());
+        txn.put(
+            self.records.countdown(id),
+            Countdown { left: ttl + credit, ..Countdown::full(ttl, start_ts) }.encode(),
+        );
         Ok(ttl)
+    }
+
+    /// Asks the leader for the renewals that a lease's record does not show. A leader of release 0.3 knows none.
+    pub(super) async fn unwritten(&self, id: LeaseId, ttl: Duration) -> Result<Unwritten, Error> {
+        let key = self.records.countdown(id);
+        let request = RenewalRequest { key: key.clone(), ttl_ms: ttl.as_millis() as u64 };
+        let RenewalResponse { left_ms, known_ms } = match self.client.cluster().call(&key, request).await {
+            Err(error) if error.is_unknown_request() => RenewalResponse::default(),
+            result => result?,
+        };
+        planted!("credit-ignores-tenure", known_ms = u64::MAX);
+        Ok(Unwritten {
+            left: Duration::from_millis(left_ms),
+            unknown: ttl.saturating_sub(Duration::from_millis(known_ms)),
+        })
     }
 
     /// `None` if the lease has ended.
@@ -98,11 +136,20 @@ impl Leases {
         let txn = self.client.begin(options()).await?;
         let now = txn.start().await?;
         let living = self.countdown(&txn, id).await?.filter(|countdown| !countdown.has_ended());
-        Ok(living.map(|countdown| {
-            // A greater age is a jump of the timestamps or an outage, or a reaper would have written a checkpoint.
-            let age = now.since(countdown.written).min(countdown.checkpoint_period());
-            TimeToLive { granted: countdown.ttl, left: countdown.left.saturating_sub(age) }
-        }))
+        let Some(countdown) = living else { return Ok(None) };
+        // A greater age is a jump of the timestamps or an outage, or a reaper would have written a checkpoint.
+        let age = now.since(countdown.written).min(countdown.checkpoint_period());
+        let mut left = countdown.left.saturating_sub(age);
+        let has_credit = countdown.left > countdown.ttl;
+        // A checkpoint hides whether its renewal had a credit.
+        if has_credit || self.has_credit && countdown.written != countdown.renewal {
+            let unwritten = self.unwritten(id, countdown.ttl).await?;
+            if has_credit || !unwritten.left.is_zero() {
+                let heard = if unwritten.left.is_zero() { unwritten.unknown } else { unwritten.left };
+                left = heard.clamp(left.saturating_sub(mvcc::CREDIT), left);
+            }
+        }
+        Ok(Some(TimeToLive { granted: countdown.ttl, left }))
     }
 
     /// The first `limit` keys that the end of a lease would delete now, in their order.

@@ -14,7 +14,7 @@ use crate::lease_records::{Countdown, LeaseId};
 use crate::transaction::{Transaction, TxnOptions};
 
 /// The most keys that one transaction of a revoke deletes.
-const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
+pub(super) const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
 /// After so many conflicts a revoke first ends the lease alone. Otherwise a stream of leased puts could keep the lease
 /// for ever.
 const MAX_CONFLICTS: usize = 4;
@@ -70,7 +70,9 @@ impl Leases {
             let was_living = last.was_living;
             while !last.is_done {
                 // Another process may finish the revoke, and the id may then be granted again.
-                let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await?;
+                let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await;
+                // A conflict would say that the revoke has had no effect.
+                let next = next.map_err(|error| if error.is_conflict() { error.undetermined() } else { error })?;
                 last = next.unwrap_or(Step { is_done: true, ..last });
             }
             Ok(was_living.then_some(last.commit_ts))
@@ -99,7 +101,7 @@ impl Leases {
     }
 
     /// Ends the lease, and deletes up to `limit` keys. Returns whether no key remains.
-    async fn delete(
+    pub(super) async fn delete(
         &self,
         txn: &Transaction,
         id: LeaseId,

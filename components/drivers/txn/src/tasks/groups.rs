@@ -14,8 +14,6 @@ use types::{Instant, RegionId, RequestError, RequestHeader, StoreId, Timestamp};
 
 use crate::cluster::ClusterSession;
 
-/// The logical part of a command's timestamp is below this number, so it has a revision of its own (E2).
-pub const LOGICAL_BOUND: u32 = 4095;
 /// A group ends with the command that reaches so many bytes.
 const GROUP_BYTES: usize = 1 << 20;
 /// A range counts as so many bytes: its command may read a thousand pairs, while the group holds its latches.
@@ -162,17 +160,7 @@ impl Groups {
 
 /// The last of a group's commit timestamps.
 pub(super) async fn timestamps(cluster: ClusterSession, count: u32, above: Timestamp) -> Option<Timestamp> {
-    let cluster = cluster.with_timeout(ORACLE_PATIENCE);
-    let deadline = cluster.deadline();
-    let mut retry = cluster.retry();
-    loop {
-        let last = cluster.oracle().timestamps(count, deadline).await.ok()?;
-        // A read may lie a little ahead of the oracle (T11).
-        if (count - 1..LOGICAL_BOUND).contains(&last.logical()) && last.0 - u64::from(count - 1) > above.0 {
-            return Some(last);
-        }
-        retry.pause_or(()).await.ok()?;
-    }
+    cluster.oracle().fitting(count, above, cluster.host().now() + ORACLE_PATIENCE).await.ok()
 }
 
 #[cfg(test)]

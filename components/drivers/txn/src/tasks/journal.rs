@@ -9,7 +9,7 @@ use futures::future::join_all;
 use layer::Room;
 use mvcc::{Answer, Mvcc, Poll, Polled, Request, Subscribed, Upkeep, Visit, watched_rows};
 use proto::txn::{NewsRequest, NewsResponse, PollRequest, PollResponse};
-use types::{Instant, RequestError, Timestamp, planted};
+use types::{Instant, KeyRange, RequestError, Timestamp, planted};
 
 use crate::cluster::ClusterSession;
 
@@ -41,27 +41,47 @@ impl JournalTasks {
         let visit = Visit { now: host.now(), seed: host.executor().seed() };
         match request {
             Request::News(request) => self.news(&request, visit).await.map(Answer::News),
-            Request::Poll(request) => {
+            Request::Poll(mut request) => {
+                if request.wait_ms > 0 {
+                    let rows = watched_rows(&request.start_key, &request.end_key)?;
+                    request.wanted_ts =
+                        self.await_news(rows, Timestamp(request.after_ts), request.wait_ms, visit).await?.0;
+                }
+                let wanted_ts = Some(request.wanted_ts);
+                let visit = Visit { now: host.now(), ..visit };
                 let response = self.poll(request, room, visit).await?;
                 self.mvcc.metrics().poll_duration.observe(host.now().since(visit.now).as_secs_f64());
-                Ok(Answer::Poll(*response))
+                Ok(Answer::Poll(PollResponse { wanted_ts, ..*response }))
             }
             _ => unreachable!("the layer queues no other request for the store"),
         }
+    }
+
+    /// A timestamp above `after` at which the rows may have a version; zero after the wait.
+    async fn await_news(
+        &self,
+        rows: KeyRange,
+        after: Timestamp,
+        wait_ms: u32,
+        visit: Visit,
+    ) -> Result<Timestamp, RequestError> {
+        let host = self.cluster.host();
+        let deadline = visit.now + MAX_NEWS_WAIT.min(Duration::from_millis(wait_ms.into()));
+        let news = self.mvcc.news(rows, after, visit).await.map_err(|_| STOPPED)?;
+        let news = host.before(deadline, news).await.and_then(Result::ok);
+        if news.is_none() {
+            // Also after the subscription has had to make room: a quick answer would make its reader spin.
+            host.executor().sleep_until(deadline).await;
+        }
+        Ok(news.unwrap_or_default())
     }
 
     async fn news(&self, request: &NewsRequest, visit: Visit) -> Result<NewsResponse, RequestError> {
         let host = self.cluster.host();
         let rows = watched_rows(&request.start_key, &request.end_key)?;
         if request.wait_ms > 0 {
-            let deadline = visit.now + MAX_NEWS_WAIT.min(Duration::from_millis(request.wait_ms.into()));
-            let news = self.mvcc.news(rows, Timestamp(request.after_ts), visit).await.map_err(|_| STOPPED)?;
-            let news = host.before(deadline, news).await.and_then(Result::ok);
-            if news.is_none() {
-                // Also after the subscription has had to make room: a quick answer would make its reader spin.
-                host.executor().sleep_until(deadline).await;
-            }
-            return Ok(NewsResponse { news_ts: news.unwrap_or_default().0, stores: Vec::new() });
+            let news = self.await_news(rows, Timestamp(request.after_ts), request.wait_ms, visit).await?;
+            return Ok(NewsResponse { news_ts: news.0, stores: Vec::new() });
         }
         loop {
             match self.mvcc.subscribe(rows.clone(), visit).await.map_err(|_| STOPPED)? {

@@ -24,7 +24,7 @@ use types::{KeyRange, StoreId, Timestamp};
 
 pub use self::config::GcConfig;
 use self::groups::Groups;
-pub use self::groups::LOGICAL_BOUND;
+
 use self::journal::JournalTasks;
 pub use self::status::GcStatus;
 use self::status::{Reports, Task};

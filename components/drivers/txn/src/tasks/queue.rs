@@ -14,7 +14,7 @@ use futures::{FutureExt, StreamExt};
 use mvcc::{Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
 use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
-use proto::txn::DetectRequest;
+use proto::txn::{DetectRequest, PollRequest};
 use types::{RequestError, Responder, SafePoints, Timestamp};
 
 use super::close::close;
@@ -26,8 +26,8 @@ use crate::resolver::TxnResolver;
 /// The most running tasks of one kind, so that no kind stops another. A further task is dropped, and the layer asks
 /// again.
 const MAX_RUNNING: usize = 4096;
-/// The same for `News`, which waits long. An embedded member answers 4,096 calls of another member at a time, and
-/// commits need some.
+/// The same for the requests that wait for news. An embedded member answers 4,096 calls of another member at a time,
+/// and commits need some.
 const MAX_WAITING_NEWS: usize = 3072;
 /// The most requests that wait for the end of one transaction.
 const MAX_RESPONDERS: usize = 1024;
@@ -89,7 +89,7 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
                 if let Some(keeper) = keeper.take() {
                     host.spawn(keeper.tend());
                 }
-                let is_news = matches!(call.request, mvcc::Request::News(_));
+                let is_news = !matches!(call.request, mvcc::Request::Poll(PollRequest { wait_ms: 0, .. }));
                 let slot = if is_news { news.take(MAX_WAITING_NEWS) } else { polls.take(MAX_RUNNING) };
                 match slot {
                     Some(slot) => host.spawn(serve(journal.clone(), *call, slot)),

@@ -216,3 +216,26 @@ fn unique_commits_share_no_timestamp_after_one_read_of_two_regions() {
     assert_eq!(found, [first, commits[0], commits[1], commits[0], second]);
     assert_eq!(world.run(snapshot.get_versioned("z".into())).unwrap().as_ref(), pairs.last());
 }
+
+#[test]
+fn unique_commits_take_no_timestamp_that_shares_a_revision() {
+    let mut world = World::new(&[]);
+    let plain = world.client.clone();
+    let unique = plain.with_unique_commits();
+    let many = futures::future::try_join_all((0..crate::LOGICAL_BOUND).map(|_| plain.timestamp()));
+    let last = world.run(many).unwrap().into_iter().max().unwrap();
+    assert!(last.logical() >= crate::LOGICAL_BOUND, "other clients of the same oracle get each timestamp");
+    assert!(world.run(unique.timestamp()).unwrap().physical_ms() > last.physical_ms());
+}
+
+#[test]
+fn a_commit_at_the_leader_raises_the_newest_timestamp() {
+    let mut world = World::new(&[]);
+    world.client = world.client.with_unique_commits();
+    world.put(&["read"], "");
+    let txn = world.begin(Protocol::OnePhase);
+    world.run(txn.get("read")).unwrap();
+    txn.put("written", "");
+    let commit_ts = world.run(txn.clone().commit()).unwrap();
+    assert_eq!((txn.protocol(), world.client.newest_timestamp()), (Some(Protocol::OnePhase), commit_ts));
+}

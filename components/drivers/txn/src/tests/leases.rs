@@ -350,7 +350,10 @@ fn a_renewal_is_one_write_and_a_dropped_keeper_sends_none() {
     let writes = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&writes);
     world.rule(move |request| {
-        counted.fetch_add(usize::from(matches!(request, Request::Prewrite(_) | Request::Group(_))), Ordering::Relaxed);
+        counted.fetch_add(
+            usize::from(matches!(request, Request::Prewrite(_) | Request::Commit(_) | Request::Group(_))),
+            Ordering::Relaxed,
+        );
         Fate::Serve
     });
     let keeper = world.run(lease.keep()).unwrap();
@@ -443,4 +446,28 @@ fn mistakes_with_reservations_are_named() {
     let txn = begin(&mut world, &leases);
     world.run(txn.reserve("a", &lease)).unwrap();
     assert!(matches!(world.run(txn.commit()), Err(Error::AlreadyExists { .. })));
+}
+
+#[test]
+fn renewals_on_credit_seldom_write_and_the_lease_ends_in_time() {
+    for ttl in [6 * SECOND, 200 * SECOND] {
+        let (mut world, leases) = world();
+        let leases = leases.with_credit();
+        let _reaper = reaper(&world);
+        let lease = world.run(leases.grant(ttl)).unwrap();
+        put(&mut world, "key", "1", &lease);
+        let mut records = std::collections::BTreeSet::new();
+        for _ in 0..20 {
+            world.pass(4 * SECOND);
+            assert_eq!(world.run(lease.keep_alive()).unwrap(), ttl);
+            let txn = begin(&mut world, &leases);
+            records.insert(world.run(txn.get(leases.records().countdown(lease.id()))).unwrap());
+        }
+        assert_eq!(records.len(), 2, "a credit is open for 50 s");
+        world.pass(ttl - SECOND);
+        let left = world.run(lease.time_to_live()).unwrap().unwrap().left;
+        assert!(left.abs_diff(SECOND) < MOMENT, "{left:?}");
+        world.pass(2 * SECOND + MOMENT);
+        assert_eq!(data(&mut world), "");
+    }
 }

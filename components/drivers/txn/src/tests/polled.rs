@@ -29,6 +29,7 @@ pub struct Script {
     /// The stores answer as those of release 0.3 do.
     pub is_released: bool,
     pub late: Option<Position>,
+
     /// The number of writes that the stores have heard of, and a timestamp at or above them.
     news: (usize, u64),
 }
@@ -42,6 +43,7 @@ impl PolledStores {
         *world.shared.store_calls.lock() = Some(Box::new(move |store, request| {
             let stores = serving.clone();
             let world = world_state.upgrade().unwrap();
+
             let answer = async move {
                 if stores.0.lock().silent == Some(store.0) {
                     return std::future::pending().await;
@@ -78,6 +80,8 @@ impl PolledStores {
     }
 
     async fn poll(&self, world: &Arc<WorldState>, store: u64, request: PollRequest) -> PollResponse {
+        let wait = NewsRequest { after_ts: request.after_ts, wait_ms: request.wait_ms, ..Default::default() };
+        let wanted_ts = request.wanted_ts.max(self.news(world, &world.client(), wait).await.news_ts);
         let closed_ts = world.client().timestamp().await.unwrap().0;
         let Script { leaders, is_behind, late, is_released, .. } = self.0.lock().clone();
         let cover_changed = vec![KeyRange::default()];
@@ -87,6 +91,7 @@ impl PolledStores {
             cover_changed,
             late,
             has_true_cover: !is_released,
+            wanted_ts: (!is_released).then_some(wanted_ts),
             ..Default::default()
         };
         let ends = leaders.keys().skip(1).copied().chain([""]);

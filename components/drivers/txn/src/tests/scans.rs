@@ -117,3 +117,19 @@ fn a_count_passes_borders_deletes_and_locks() {
         assert_eq!(world.run(snapshot.count(types::KeyRange::new(start, end))).unwrap(), count, "from {start}");
     }
 }
+
+#[test]
+fn a_page_is_one_request_and_ends_at_its_bytes() {
+    let mut world = World::new(&[]);
+    world.write(|txn| (0..500).for_each(|number| txn.put(key(number), ""))).unwrap();
+    world.write(|txn| (500..506).for_each(|number| txn.put(key(number), vec![0; 1 << 20]))).unwrap();
+    let client = world.client.clone();
+    let snapshot = client.snapshot(world.run(client.timestamp()).unwrap());
+    let scan = crate::VersionScan { limit: usize::MAX, is_backward: false, keys_only: false };
+    world.pass(super::world::SECOND);
+    world.shared.sent.lock().clear();
+    let (first, rest) = world.run(snapshot.scan_versioned(KeyRange::all(), scan)).unwrap();
+    let (second, rest) = world.run(snapshot.scan_versioned(rest.unwrap(), scan)).unwrap();
+    assert_eq!((first.len(), second.len(), rest), (504, 2, None));
+    assert_eq!(world.shared.sent.lock().iter().filter(|sent| matches!(sent, Request::Scan(_))).count(), 2);
+}

@@ -556,6 +556,33 @@ fn an_event_waits_for_no_timer_and_asks_no_region() {
     assert!(world.shared.sent.lock().len() <= 2 * (11 + 15), "{}", world.shared.sent.lock().len());
 }
 
+#[test]
+fn an_event_of_a_sole_leader_is_one_call() {
+    let mut world = World::new(&[]);
+    let stores = PolledStores::new(&world, &[("", 1)]);
+    let mut watch = world.watch(Start::Now, options());
+    let sent =
+        |world: &World, counts: fn(&Request) -> bool| world.shared.sent.lock().iter().filter(|it| counts(it)).count();
+    let is_call = |request: &Request| matches!(request, Request::News(_) | Request::Poll(_));
+    for leader in [1, 2] {
+        stores.lead("", leader);
+        (0..2).for_each(|_| assert!(time_to_event(&mut world, &mut watch, "a") < Duration::from_millis(10)));
+        let before = sent(&world, is_call);
+        (0..10).for_each(|_| assert!(time_to_event(&mut world, &mut watch, "a") < Duration::from_millis(10)));
+        assert!(sent(&world, is_call) - before <= 12, "{}", sent(&world, is_call) - before);
+    }
+
+    // Each wish ends a wait. The store must not be left with a poll for each of them.
+    let is_waiting = |request: &Request| matches!(request, Request::Poll(poll) if poll.wait_ms > 0);
+    let before = sent(&world, is_waiting);
+    for _ in 0..20 {
+        let host = world.client.host().clone();
+        world.run(host.before(host.now() + SECOND / 100, async { while watch.next().await.is_some() {} }));
+        world.batches(&mut watch);
+    }
+    assert!((1..=3).contains(&(sent(&world, is_waiting) - before)), "{}", sent(&world, is_waiting) - before);
+}
+
 /// W12: `Changes` fills what no cover has, also while a store is silent. Without read leases there is no cover, but
 /// there is news.
 #[test]

@@ -192,15 +192,15 @@ impl Commit {
         if planted!("doubt-as-failure") {
             return Err(failure);
         }
-        let unknown = |cause: Error| Error::Undetermined { reason: cause.to_string() };
+
         let resolver = self.owner.resolver();
         let decided = match self.protocol {
             Protocol::TwoPhase => None,
-            _ => resolver.decide_by(&self.keys, Timestamp::ZERO).await.map_err(unknown)?,
+            _ => resolver.decide_by(&self.keys, Timestamp::ZERO).await.map_err(Error::undetermined)?,
         };
         let outcome = match decided {
             Some(outcome) => outcome,
-            None => resolver.roll_back().await.map_err(unknown)?,
+            None => resolver.roll_back().await.map_err(Error::undetermined)?,
         };
         if let Outcome::Committed(commit_ts) = outcome {
             return Ok(commit_ts);
@@ -208,7 +208,7 @@ impl Commit {
         // The safe point is read after the keys: a GC pass before that read may have deleted the record of the commit.
         // Only the txn safe point bounds all GC passes: a recovered coordinator does not know the earlier GC safe point
         // (T18).
-        let safe_points = self.owner.cluster.safe_points().await.map_err(unknown)?;
+        let safe_points = self.owner.cluster.safe_points().await.map_err(Error::undetermined)?;
         if safe_points.txn >= self.owner.start_ts {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();
             return Err(Error::Undetermined { reason });

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use layer::in_parallel;
-
 use proto::txn::{ValidateRequest, ValidateResponse};
 use types::{KeyRange, Timestamp};
 

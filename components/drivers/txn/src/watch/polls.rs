@@ -11,7 +11,7 @@ use futures::{FutureExt, StreamExt};
 use layer::{BoxFuture, Host};
 use mvcc::Mvcc;
 use proto::txn::{PollRequest, PollResponse, Position, Pushed};
-use types::{KeyRange, KeySet, StoreId, Timestamp, planted};
+use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 
 use super::cursor::{Keys, Point};
 use super::error::WatchError;
@@ -19,7 +19,8 @@ use super::handle::WatchHandle;
 use super::options::WatchOptions;
 use super::pages::Pages;
 use super::round::Round;
-use super::stores::{Stores, ranges};
+use super::stores::{Flying, Stores};
+use crate::ranges::from_messages;
 
 /// A round waits so long for the stores before it asks the regions. Then it polls again after each such time.
 const PATIENCE: Duration = Duration::from_millis(50);
@@ -35,6 +36,8 @@ pub(super) struct Polls {
     handle: WatchHandle,
     /// Covers that span the range. While they stay, a round need not walk through 100,000 regions.
     spanning: Vec<Arc<KeySet>>,
+    /// The poll that has waited for news, for the round from this point.
+    awaited: Option<(Point, StoreId, Flying)>,
 }
 
 /// The polls of one round.
@@ -50,6 +53,13 @@ struct Polling {
     is_behind: bool,
 }
 
+impl Polling {
+    fn add(&mut self, store: StoreId, poll: Flying) {
+        self.asked.insert(store);
+        self.flying.push(poll.map(move |answer| (store, answer)).boxed());
+    }
+}
+
 impl Polls {
     pub(super) fn new(
         host: Host<Mvcc>,
@@ -58,7 +68,52 @@ impl Polls {
         options: WatchOptions,
         handle: WatchHandle,
     ) -> Self {
-        Self { stores, max_bytes: options.limits.catch_up_bytes, host, range, options, handle, spanning: Vec::new() }
+        Self {
+            stores,
+            max_bytes: options.limits.catch_up_bytes,
+            host,
+            range,
+            options,
+            handle,
+            spanning: Vec::new(),
+            awaited: None,
+        }
+    }
+
+    fn request(&self, from: &Point, pushed: Vec<Pushed>) -> PollRequest {
+        PollRequest {
+            after_ts: from.commit.0,
+            after_key: from.key(),
+            previous: self.options.previous,
+            pushed,
+            max_bytes: u32::try_from(self.options.limits.batch_bytes).unwrap_or(u32::MAX),
+            ..PollRequest::default()
+        }
+    }
+
+    /// Waits until the range may have a version behind a point, and at most about until a moment. While one store leads
+    /// the whole range, the next round's poll waits there. That saves a call.
+    pub(super) async fn await_news(&mut self, from: &Point, pushed: Vec<Pushed>, until: Instant) {
+        let done = from.whole();
+        let has_news = self.stores.news(done) > done;
+        let wait_ms = until.since(self.host.now()).as_millis() as u32;
+        if let Some(store) = self.stores.sole().filter(|_| !has_news && wait_ms > 0 && from.key().is_none()) {
+            let mut poll = self.stores.poll(store, &PollRequest { wait_ms, ..self.request(from, pushed) });
+            self.stores.begin_wait(until);
+            let poll = match self.host.before(until + PATIENCE, &mut poll).await {
+                // The round takes a slow poll over, and asks the regions if the store hangs.
+                None => Some(poll),
+                Some(answer) => {
+                    self.stores.end_wait(answer.as_ref());
+                    answer.map(|answer| std::future::ready(Some(answer)).boxed())
+                }
+            };
+            if let Some(poll) = poll {
+                self.awaited = Some((from.clone(), store, poll));
+                return;
+            }
+        }
+        self.host.before(until, self.stores.await_news(done)).await;
     }
 
     /// The changes behind a point. The stores wait a moment for the locks below `wanted`, unless that is zero.
@@ -69,21 +124,21 @@ impl Polls {
         wanted: Timestamp,
         pushed: Vec<Pushed>,
     ) -> Result<Round, WatchError> {
-        let request = PollRequest {
-            after_ts: from.commit.0,
-            after_key: from.key(),
-            wanted_ts: wanted.0,
-            previous: self.options.previous,
-            pushed,
-            max_bytes: u32::try_from(self.options.limits.batch_bytes).unwrap_or(u32::MAX),
-            ..PollRequest::default()
-        };
+        let request = PollRequest { wanted_ts: wanted.0, ..self.request(&from, pushed) };
         let (asked, flying, answers) = Default::default();
         let mut polling = Polling { from, request, asked, flying, answers, is_behind: false };
+        if let Some((from, store, poll)) = self.awaited.take()
+            && from == polling.from
+            && self.stores.is_up(store)
+        {
+            polling.add(store, poll);
+        }
         let host = self.host.clone();
         let is_spanned = host.before(host.now() + PATIENCE, self.poll_twice(&mut polling)).await.transpose()?;
         let filled = if is_spanned == Some(true) { None } else { self.fill(pages, &mut polling).await? };
-        self.stores.note_round(|store| polling.answers.contains_key(&store), filled.is_some());
+        let only = polling.answers.first_key_value().filter(|_| polling.answers.len() == 1 && filled.is_none());
+        let sole = only.and_then(|(store, (_, answer))| answer.wanted_ts.and(Some(*store)));
+        self.stores.note_round(|store| polling.answers.contains_key(&store), filled.is_some(), sole);
         Ok(filled
             .or_else(|| self.join(polling.from, polling.answers.into_values()))
             .expect("the answers span the range"))
@@ -145,11 +200,8 @@ impl Polls {
 
     fn send(&self, polling: &mut Polling, wants_all: bool) {
         for store in self.stores.to_poll(wants_all) {
-            let is_free = polling.asked.insert(store);
-            if is_free {
-                polling
-                    .flying
-                    .push(self.stores.poll(store, &polling.request).map(move |answer| (store, answer)).boxed());
+            if !polling.asked.contains(&store) {
+                polling.add(store, self.stores.poll(store, &polling.request));
             }
         }
     }
@@ -170,8 +222,8 @@ impl Polls {
                 polling.is_behind = true;
                 continue;
             }
-            ranges(&answer.unsure)
-                .chain(ranges(&answer.behind))
+            from_messages(&answer.unsure)
+                .chain(from_messages(&answer.behind))
                 .for_each(|range| Arc::make_mut(&mut keys).remove(&range));
             // The R of an answer without keys says nothing. An earlier answer of the store still holds.
             if !keys.is_empty() {

@@ -171,7 +171,7 @@ impl Reader {
     /// Runs one round when it is due, or begins a window.
     async fn follow(&mut self, from: Point) -> Result<(), WatchError> {
         let done = from.whole();
-        self.wait(done).await;
+        self.wait(&from).await;
         let began = self.cluster.host().now();
         let wanted = self.handle.wanted().max(self.polls.stores.news(done));
         let mut round = if self.options.order == Order::Key {
@@ -248,8 +248,9 @@ impl Reader {
         }
     }
 
-    /// Waits until a round is due. The watch has all changes up to `done`.
-    async fn wait(&mut self, done: Timestamp) {
+    /// Waits until a round is due. The watch has all changes up to `from`.
+    async fn wait(&mut self, from: &Point) {
+        let done = from.whole();
         let Some(Tried { began, ended, wanted, locks, closed, is_busy }) = self.last.take() else { return };
         if is_busy {
             self.cluster.host().executor().sleep_until(began + BUSY_PERIOD).await;
@@ -265,8 +266,10 @@ impl Reader {
             let blind_pause = (4 * ended.since(began)).clamp(BLIND_PAUSE, IDLE_PAUSE);
             let next =
                 if self.polls.stores.is_blind() { began + blind_pause } else { common_moment(began + IDLE_PAUSE) };
-            let due = unless(self.handle.wanted_above(done), self.polls.stores.await_news(done));
-            self.cluster.host().before(next, due).await;
+            // First: a poll that has left would be read in vain.
+            if self.handle.wanted() <= done {
+                unless(self.handle.wanted_above(done), self.polls.await_news(from, self.locks.pushed(), next)).await;
+            }
         }
     }
 

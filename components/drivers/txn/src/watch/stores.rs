@@ -9,11 +9,12 @@ use futures::channel::mpsc;
 use futures::{FutureExt, StreamExt};
 use layer::BoxFuture;
 use mvcc::Command;
-use proto::kvrpcpb;
+
 use proto::txn::{NewsRequest, NewsResponse, PollRequest, PollResponse};
 use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 
 use crate::cluster::ClusterSession;
+use crate::ranges::from_messages;
 
 /// How long a store waits for news.
 const NEWS_WAIT: Duration = Duration::from_secs(1);
@@ -32,6 +33,9 @@ const MAX_DOWN: Duration = Duration::from_secs(60);
 /// A store, whether it was asked for the other stores, and its answer.
 type Heard = (StoreId, bool, Option<NewsResponse>);
 
+/// A poll on its way. It gives `None` if the store has failed.
+pub(super) type Flying = BoxFuture<'static, Option<PollResponse>>;
+
 /// What one watch knows of the stores.
 pub(super) struct Stores {
     cluster: ClusterSession,
@@ -41,6 +45,10 @@ pub(super) struct Stores {
     news: Timestamp,
     /// Whether the last round has needed `Changes`. Any store may then lead a part of the range.
     has_gaps: bool,
+    /// The store that has answered for the whole range in the last round, if its polls can wait. It gets no `News`.
+    sole: Option<StoreId>,
+    /// Until this moment a poll may still wait whose reader has gone on. Each wish of a consumer would add such a poll.
+    poll_waits_until: Instant,
     /// Has at most one answer of each store.
     sender: mpsc::UnboundedSender<Heard>,
     heard: mpsc::UnboundedReceiver<Heard>,
@@ -76,6 +84,8 @@ impl Stores {
             stores: BTreeMap::new(),
             news: Timestamp::ZERO,
             has_gaps: true,
+            sole: None,
+            poll_waits_until: Instant::ORIGIN,
             sender,
             heard,
         }
@@ -114,7 +124,8 @@ impl Stores {
         while self.hear().now_or_never().is_some() {}
         let now = self.cluster.host().now();
         let has_gaps = self.has_gaps;
-        self.ask(done, |store| has_gaps || store.is_leading || store.needs_listing(now));
+        let is_divided = self.sole().is_none();
+        self.ask(done, |store| has_gaps || store.is_leading && is_divided || store.needs_listing(now));
         self.news
     }
 
@@ -127,9 +138,33 @@ impl Stores {
         }
     }
 
+    /// The store whose poll can take the place of `News`.
+    pub(super) fn sole(&self) -> Option<StoreId> {
+        self.sole.filter(|id| self.is_up(*id) && self.cluster.host().now() >= self.poll_waits_until)
+    }
+
+    pub(super) fn is_up(&self, id: StoreId) -> bool {
+        self.stores.get(&id).is_some_and(|store| store.down_since.is_none())
+    }
+
+    /// A poll leaves that waits until a moment.
+    pub(super) fn begin_wait(&mut self, until: Instant) {
+        self.poll_waits_until = until;
+    }
+
+    /// Takes the outcome of a poll that has waited. After a failure, `News` finds out whether the store is down.
+    pub(super) fn end_wait(&mut self, answer: Option<&PollResponse>) {
+        self.poll_waits_until = Instant::ORIGIN;
+        match answer.and_then(|answer| answer.wanted_ts) {
+            Some(news_ts) => self.news = self.news.max(Timestamp(news_ts)),
+            None => self.sole = None,
+        }
+    }
+
     /// Takes the outcome of a round.
-    pub(super) fn note_round(&mut self, has_answered: impl Fn(StoreId) -> bool, has_gaps: bool) {
+    pub(super) fn note_round(&mut self, has_answered: impl Fn(StoreId) -> bool, has_gaps: bool, sole: Option<StoreId>) {
         self.has_gaps = has_gaps;
+        self.sole = sole;
         self.stores.iter_mut().for_each(|(id, store)| store.is_leading = has_answered(*id));
     }
 
@@ -141,7 +176,7 @@ impl Stores {
     }
 
     /// Polls a store. Its answer must go to [`cover`](Self::cover), or be dropped, before the next poll of this store.
-    pub(super) fn poll(&self, id: StoreId, request: &PollRequest) -> BoxFuture<'static, Option<PollResponse>> {
+    pub(super) fn poll(&self, id: StoreId, request: &PollRequest) -> Flying {
         let KeyRange { start: start_key, end: end_key } = self.range.clone();
         let token = self.stores[&id].token.clone();
         self.call(id, PollRequest { start_key, end_key, token, ..request.clone() })
@@ -154,8 +189,8 @@ impl Stores {
         if planted!("cover-not-kept") {
             store.cover = Arc::default();
         }
-        ranges(&answer.cover_changed).for_each(|range| Arc::make_mut(&mut store.cover).remove(&range));
-        ranges(&answer.cover_within).for_each(|range| Arc::make_mut(&mut store.cover).insert(&range));
+        from_messages(&answer.cover_changed).for_each(|range| Arc::make_mut(&mut store.cover).remove(&range));
+        from_messages(&answer.cover_within).for_each(|range| Arc::make_mut(&mut store.cover).insert(&range));
         Arc::clone(&store.cover)
     }
 
@@ -212,10 +247,6 @@ impl Stores {
         let host = self.cluster.host().clone();
         Box::pin(async move { C::response(host.call_store(store, request.into(), host.now() + TIMEOUT).await.ok()?) })
     }
-}
-
-pub(super) fn ranges(ranges: &[kvrpcpb::KeyRange]) -> impl Iterator<Item = KeyRange> {
-    ranges.iter().map(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()))
 }
 
 /// A moment shortly before `latest` that other watches choose too. Their calls then share frames, and questions to the

@@ -1,13 +1,11 @@
 //! Starts a store's etcd front, and serves its port.
 
 use std::os::fd::AsRawFd;
-use std::sync::Arc;
 
 use client::PdClient;
 use engine::StoreIdent;
 use etcd::Front;
-use layer::Host;
-use mvcc::Mvcc;
+
 use net::{Bounds, Port, Security};
 use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;
@@ -39,7 +37,7 @@ pub(super) struct EtcdParts<'a> {
     pub(super) runtime: &'a NodeRuntime,
     pub(super) registry: &'a Registry,
     pub(super) ident: StoreIdent,
-    pub(super) host: Host<Mvcc>,
+    pub(super) client: &'a txn::Client,
     pub(super) pd: &'a PdClient,
     pub(super) bounds: SharedBounds,
     pub(super) security: Security,
@@ -59,8 +57,19 @@ impl EtcdPort {
     }
 
     pub(super) fn serve(self, parts: EtcdParts<'_>) -> Front {
-        let EtcdParts { config, runtime, registry, ident, host, pd, bounds, security, connections, used_bytes, logger } =
-            parts;
+        let EtcdParts {
+            config,
+            runtime,
+            registry,
+            ident,
+            client,
+            pd,
+            bounds,
+            security,
+            connections,
+            used_bytes,
+            logger,
+        } = parts;
         let scheme = if security.is_encrypted() { "https" } else { "http" };
         let settings = etcd::Config {
             cluster: ident.cluster,
@@ -73,7 +82,7 @@ impl EtcdPort {
             ring_bytes: config.etcd_ring_bytes() as usize,
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
-        let front = Front::start(host, Arc::new(pd.clone()), settings, metrics, logger.clone());
+        let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let routes = routes(front.clone(), bounds, pd.clone(), used_bytes, guard);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.

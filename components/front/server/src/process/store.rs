@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::PdConfig;
 use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
-use client::layer::GrpcLinks;
+
 use coordinator::discovery::Hosted;
 use net::{Bounds, Port};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
@@ -15,7 +15,7 @@ use proto::metapb;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use services::kv::moves::Splits;
-use services::kv::{Forwarder, TikvService, links_of_transactions};
+use services::kv::{Forwarder, TikvService};
 use services::pd::PdServices;
 use services::read_only;
 use services::{health, notices};
@@ -316,8 +316,7 @@ async fn start(
             runtime,
             registry,
             ident,
-            host: transactions
-                .host_with(&handle, links_of_transactions(GrpcLinks::multiplexed(pd.clone(), Arc::clone(&clock)))),
+            client: transactions.client(),
             pd: &pd,
             bounds: kv.bounds(),
             security: security.clone(),

@@ -115,7 +115,8 @@ pub(super) fn wants_index(request: &Request) -> bool {
 }
 
 /// A request's view of the locks, just before its snapshot (T28).
-pub(super) fn view(memory: &Memory, request: &Request, rows: &[Bytes]) -> LockView {
+pub(super) fn view(memory: &Memory, request: &Request, progress: &CommandProgress) -> LockView {
+    let rows = &progress.rows;
     let table = &memory.locks;
     let reading = |stored| LockView::of_reader(stored, Vec::new());
     let listing = |range: KeyRange| {
@@ -129,10 +130,12 @@ pub(super) fn view(memory: &Memory, request: &Request, rows: &[Bytes]) -> LockVi
         Request::Validate(validate) => reading(table.stored_in(&encode_ranges(&validate.ranges))),
         Request::Changes(changes) => reading(table.stored_in(&[changes_range(changes)])),
         Request::ScanLock(scan) => listing(listed_range(scan)),
-        Request::RangeLock(lock) => match lock.ranges.first().zip(lock.ranges.last()) {
-            Some((first, last)) => listing(key::encode_range(&first.start_key, &last.end_key)),
-            None => LockView::default(),
-        },
+        Request::RangeLock(lock) if progress.stage == Stage::Stands => {
+            match lock.ranges.first().zip(lock.ranges.last()) {
+                Some((first, last)) => listing(key::encode_range(&first.start_key, &last.end_key)),
+                None => LockView::default(),
+            }
+        }
         Request::ResolveLock(_) | Request::PessimisticRollback(_) if rows.is_empty() => listing(KeyRange::all()),
         _ => LockView::default(),
     }

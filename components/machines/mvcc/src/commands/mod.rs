@@ -19,7 +19,6 @@ mod status;
 mod walk;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use engine::EngineError;
 use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
@@ -77,7 +76,7 @@ impl Layer for Mvcc {
     }
 
     fn prepare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) {
-        progress.view = access::view(memory, request, &progress.rows);
+        progress.view = access::view(memory, request, progress);
         if let Some(group) = &mut progress.group {
             group.prepare(memory);
         }
@@ -223,6 +222,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
     }
     let rows = &progress.rows;
     let now = context.turn.now();
+    context.memory.credits.note_request(now);
     Ok(match request {
         Request::Get(request) => read::get(context, request, &rows[0])?.map(Answer::Get),
         Request::BatchGet(request) => read::batch_get(context, request, progress)?.map(Answer::BatchGet),
@@ -266,11 +266,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
             group.evaluate(context, request, &mut progress.pending)?.map(Answer::Group)
         }
         Request::Retire(request) => group::retire(context, request, progress)?.map(Answer::Retire),
-        Request::Renewal(request) => {
-            let left =
-                context.mvcc.renewals().left(key::hash(&request.key), Duration::from_millis(request.ttl_ms), now);
-            Step::Answer(Answer::Renewal(txn::RenewalResponse { left_ms: left.as_nanos().div_ceil(1_000_000) as u64 }))
-        }
+        Request::Renewal(request) => Step::Answer(Answer::Renewal(group::last_renewal(context, request))),
         Request::Command(_) => return Err(errors::abort("a command runs only in a group").into()),
         Request::News(_) | Request::Poll(_) => {
             return Err(errors::abort("this request is for a store: name no region").into());

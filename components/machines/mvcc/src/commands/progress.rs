@@ -44,6 +44,8 @@ pub struct CommandProgress {
     pub(super) is_exhausted: bool,
     /// How many of the request's keys or ranges are done.
     pub(super) done: usize,
+    /// The size of the pairs of a scan.
+    pub(super) bytes: usize,
     /// The part of a range that is still to be read; `None` before the first slice.
     pub(super) rest: Option<KeyRange>,
     pub(super) gaps: GapRole,

@@ -50,10 +50,11 @@ pub(super) fn range_lock(
         }
         Action::Take => {
             ahead = range_locks.take(request, now, context.turn.waker()) as u32;
-            if ahead == 0 {
+            // A shared lock keeps no new writers out, so a wait for the present writers is of no use.
+            if ahead == 0 && !request.is_shared {
                 progress.stage = Stage::Stands;
                 return Ok(Step::Again);
-            } else if progress.stage == Stage::Arrived {
+            } else if ahead > 0 && progress.stage == Stage::Arrived {
                 progress.stage = Stage::HasWaited;
                 return Ok(Step::Wait(now + WAIT));
             }

@@ -59,11 +59,12 @@ pub(super) fn scan(
     context.check_read(reader.at)?;
     super::delete_range::check_backup(context, request)?;
     let limit = request.limit as usize;
+    let max_bytes = if request.max_bytes == 0 { usize::MAX } else { request.max_bytes as usize };
     let direction = if request.reverse { Direction::Reverse } else { Direction::Forward };
     let rest = progress.rest.get_or_insert_with(|| scan_range(request));
     let pairs = &mut progress.pairs;
     // A short page tells the client that the region has no more keys, so the page is filled.
-    while pairs.len() < limit && !rest.is_empty() {
+    while pairs.len() < limit && progress.bytes < max_bytes && !rest.is_empty() {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
         }
@@ -73,7 +74,7 @@ pub(super) fn scan(
         let chunk = progress.gaps.walk().next(context, rest, query)?;
         pairs.reserve(chunk.rows.len().min(limit - pairs.len()));
         for row in chunk.rows {
-            if pairs.len() == limit {
+            if pairs.len() == limit || progress.bytes >= max_bytes {
                 break;
             }
             let is_plain = row.lock.is_none() && row.version.as_ref().is_some_and(|it| it.commit_ts <= reader.at);
@@ -81,13 +82,17 @@ pub(super) fn scan(
                 progress.done += 1;
                 continue;
             }
-            pairs.extend(pair(context, &reader, row, request)?);
+            if let Some(pair) = pair(context, &reader, row, request)? {
+                progress.bytes += pair.key.len() + pair.value.len();
+                pairs.push(pair);
+            }
         }
         *rest = chunk.rest;
     }
     Ok(Step::Answer(ScanResponse {
         pairs: std::mem::take(pairs),
         skipped: progress.done as u32,
+        is_full: (request.max_bytes > 0).then_some(progress.bytes >= max_bytes),
         ..ScanResponse::default()
     }))
 }

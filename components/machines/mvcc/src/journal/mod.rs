@@ -16,6 +16,7 @@ mod cover;
 mod index;
 mod queue;
 mod range_map;
+mod recent;
 mod subscriptions;
 mod upkeep;
 
@@ -33,6 +34,7 @@ use self::cover::NumberedCover;
 pub(crate) use self::index::Listed;
 use self::index::{Index, Part};
 use self::queue::{Item, Queue, Taken};
+pub(crate) use self::recent::Recent;
 use self::subscriptions::{MAX_SUBSCRIPTIONS, Subscriptions};
 pub use self::upkeep::Upkeep;
 use crate::key;
@@ -77,6 +79,7 @@ pub(crate) struct Active {
     /// The store's safe points come from a question that has left after the cover had this number (W5).
     pub(crate) synced: u64,
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) recent: Arc<Mutex<Recent>>,
     metrics: Arc<TxnMetrics>,
 }
 
@@ -225,6 +228,7 @@ impl Journal {
             cover: NumberedCover::new(store.cover()),
             synced: 0,
             subscriptions: Subscriptions::default(),
+            recent: Arc::default(),
             metrics,
         }
     }

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use layer::{Alarm, Caller, ReadError, Room, Turn, Waker};
+use parking_lot::Mutex;
 use proto::kvrpcpb::LockInfo;
-use proto::txn::PollResponse;
+use proto::txn::{Change, PollResponse};
 use types::{ColumnFamily, Instant, RegionDescriptor, RequestError};
 
 use super::resolve::{Resolved, Round, position};
 use crate::errors::{lock_bytes, lock_info};
 use crate::feed_reads::change_bytes;
+use crate::journal::{Listed, Recent};
 use crate::key;
 use crate::record::Lock;
 use crate::state::Mvcc;
@@ -69,7 +71,7 @@ pub(super) fn read(
 }
 
 fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollResponse, ReadError> {
-    let Resolved { mut response, versions, has_more, change_bytes: mean_bytes, .. } = resolved;
+    let Resolved { mut response, versions, has_more, change_bytes: mean_bytes, recent, .. } = resolved;
     for head in std::mem::take(&mut response.locks) {
         let stored =
             turn.get(ColumnFamily::Lock, &key::encode(&head.key))?.map(|lock| Lock::decode(&lock)).transpose()?;
@@ -81,9 +83,8 @@ fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollRespon
         }
     }
     let mut room = round.max_bytes();
-    for (count, listed @ (commit_ts, row)) in (1..).zip(&versions) {
-        if let Some(version) = Versions(turn).at(row, *commit_ts)? {
-            let change = Versions(turn).change(row, version, round.request.previous)?;
+    for (count, listed) in (1..).zip(&versions) {
+        if let Some(change) = change(turn, &recent, listed, round.request.previous)? {
             turn.take_room(change_bytes(&change))?;
             room = room.saturating_sub(change_bytes(&change));
             response.changes.push(change);
@@ -96,4 +97,20 @@ fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollRespon
         }
     }
     Ok(response)
+}
+
+fn change(
+    turn: &Turn<'_>,
+    recent: &Mutex<Recent>,
+    listed: &Listed,
+    previous: bool,
+) -> Result<Option<Change>, ReadError> {
+    if let Some(change) = recent.lock().get(listed, previous) {
+        return Ok(Some(change));
+    }
+    let (commit_ts, row) = listed;
+    let Some(version) = Versions(turn).at(row, *commit_ts)? else { return Ok(None) };
+    let change = Versions(turn).change(row, version, previous)?;
+    recent.lock().add(listed, previous, &change);
+    Ok(Some(change))
 }

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use engine::StateRead;
 use futures::channel::oneshot;
 use layer::{Local, ReadError};
+use parking_lot::Mutex;
 use proto::kvrpcpb;
 use proto::txn::{Change, PollRequest, PollResponse, Position};
 use types::{KeyRange, RequestError, Timestamp, planted};
 
 use crate::feed_reads::Holders;
-use crate::journal::{Active, Listed, MAX_VISITED_VERSIONS, Visit};
+use crate::journal::{Active, Listed, MAX_VISITED_VERSIONS, Recent, Visit};
 use crate::key;
 use crate::state::Mvcc;
 use crate::versions::plain;
@@ -50,6 +51,7 @@ pub(super) struct Resolved {
     pub(super) has_more: bool,
     /// That of the subscription.
     pub(super) change_bytes: Arc<AtomicUsize>,
+    pub(super) recent: Arc<Mutex<Recent>>,
 }
 
 /// What a reader knows of a journal: its life, the number of its cover, and its count of alarms.
@@ -164,7 +166,8 @@ impl Round {
         let likely = self.max_bytes() / change_bytes.load(Ordering::Relaxed).max(1) + SPARE_VERSIONS;
         let most = likely.min(self.max_bytes().div_ceil(size_of::<Change>()));
         let (versions, has_more) = if has_news { self.pick(active, most, &mut response) } else { (Vec::new(), false) };
-        Ok(Resolution::Resolved(Box::new(Resolved { response, data, versions, has_more, change_bytes })))
+        let recent = Arc::clone(&active.recent);
+        Ok(Resolution::Resolved(Box::new(Resolved { response, data, versions, has_more, change_bytes, recent })))
     }
 
     /// Whether the answer holds for a row of the range.

@@ -1,6 +1,8 @@
-//! How long a candidate waits for its votes, and a leader for the answers of a quorum (P10).
+//! How long a candidate waits for its votes, a leader for the answers of a quorum, and a follower for its leader (P10,
+//! P12).
 
 use raft::StateRole;
+use types::planted;
 
 use crate::core::Core;
 
@@ -8,6 +10,8 @@ use crate::core::Core;
 const MAX_EXTENSIONS: u8 = 7;
 /// After so many election timeouts without a late answer, the next wait is short again.
 const MEMORY_TIMEOUTS: u32 = 60;
+/// A store with a slow disk waits for as long as so many of its own writes take.
+const AWAITED_WRITES: u32 = 4;
 
 /// Each answer waits for its sender's disk, which may take longer than a timeout. So after a wait in vain the next
 /// waits take four timeouts, and then eight.
@@ -20,6 +24,8 @@ pub(super) struct Patience {
     role: StateRole,
     /// The store's tick at which the answers were last late, modulo 2³².
     late_at: u32,
+    /// The store's tick at which the present wait would have ended with a quick disk.
+    overdue_at: Option<u32>,
 }
 
 impl Patience {
@@ -29,15 +35,20 @@ impl Patience {
         if std::mem::replace(&mut self.role, raft.state) != raft.state {
             self.used = 0;
         }
-        let is_late = match raft.state {
-            StateRole::Candidate if raft.election_elapsed + 1 >= raft.randomized_election_timeout() => true,
-            StateRole::Leader if raft.election_elapsed + 1 >= raft.election_timeout() => {
-                let active = raft.prs().iter().filter(|(_, progress)| progress.recent_active);
-                !raft.prs().has_quorum(&active.map(|(id, _)| *id).chain([raft.id]).collect())
-            }
-            _ => return,
-        };
-        if is_late && self.extend(core) {
+        let leads = raft.state == StateRole::Leader;
+        let timeout = if leads { raft.election_timeout() } else { raft.randomized_election_timeout() };
+        let overdue_at = self.overdue_at.take();
+        if raft.election_elapsed + 1 < timeout {
+            return;
+        }
+        let is_late = !leads || !has_active_quorum(core);
+        let now = core.neighbours().map_or(0, |neighbours| neighbours.age() as u32);
+        let overdue_at = overdue_at.unwrap_or(now);
+        if is_late && self.used == 0 && now.wrapping_sub(overdue_at) < grace_ticks(core) {
+            self.overdue_at = Some(overdue_at);
+            // The tick adds one. A follower still gives its vote to a peer with a quicker disk.
+            core.raft_mut().election_elapsed = timeout - 2;
+        } else if is_late && (leads || raft.state == StateRole::Candidate) && self.extend(core, now) {
             core.raft_mut().election_elapsed = 0;
             // Raft ends a transfer by the same timeout.
             core.raft_mut().abort_leader_transfer();
@@ -47,8 +58,7 @@ impl Patience {
     }
 
     /// Notes that the answers are late. Returns whether the wait goes on.
-    fn extend(&mut self, core: &Core) -> bool {
-        let now = core.neighbours().map_or(0, |neighbours| neighbours.age() as u32);
+    fn extend(&mut self, core: &Core, now: u32) -> bool {
         if now.wrapping_sub(std::mem::replace(&mut self.late_at, now)) > core.election_timeouts(MEMORY_TIMEOUTS) {
             self.allowed = 0;
         }
@@ -59,4 +69,18 @@ impl Patience {
         }
         goes_on
     }
+}
+
+/// The other disks may be as slow as the own one, and a leader on this store would then be no better (P12).
+fn grace_ticks(core: &Core) -> u32 {
+    let write_ticks = core.neighbours().map_or(0, |neighbours| neighbours.slow_write_ticks());
+    planted!("slow-store-campaigns", write_ticks = 0);
+
+    write_ticks.saturating_mul(AWAITED_WRITES).min(core.election_timeouts(MAX_EXTENSIONS.into()))
+}
+
+fn has_active_quorum(core: &Core) -> bool {
+    let raft = core.raft();
+    let active = raft.prs().iter().filter(|(_, progress)| progress.recent_active);
+    raft.prs().has_quorum(&active.map(|(id, _)| *id).chain([raft.id]).collect())
 }

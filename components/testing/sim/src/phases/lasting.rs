@@ -18,9 +18,6 @@ const LASTS: Duration = Duration::from_secs(60);
 /// A raw client gives a request up after about three of these.
 const SLOWEST_SYNC: Duration = Duration::from_millis(600);
 
-/// About so many messages reach a region during the slowest sync.
-const MESSAGES_PER_SYNC: usize = 8;
-
 /// One run in so many has such a fault.
 const ONE_IN: u64 = 4;
 
@@ -84,11 +81,6 @@ fn draw(world: &World, dice: &mut Dice, node: usize, others: &[usize], is_large:
             // An election needs up to four syncs in a row (P10). The store that is away makes each vote count.
             let by = (world.shape.election_timeout() * dice.within(60, 250) as u32 / 100).min(SLOWEST_SYNC);
             let by = world.static_cluster.as_ref().map_or(by, |members| by.min(members.timeout / 5));
-            // Each round takes a sync. Here it may have only one region, and only one of that region's messages.
-            let store = &world.shape.store;
-            let rounds = world.led_regions().len().div_ceil(store.regions_per_round).max(1)
-                * MESSAGES_PER_SYNC.div_ceil(store.messages_per_round);
-            let by = by.min(2 * SLOWEST_SYNC / rounds as u32);
             let slow = dice.one_in(2).then(|| *dice.pick(others));
             let away = Fault::CutOff { node, from_all: false, incoming: true, outgoing: true, lasts };
             vec![Fault::SlowSyncs { node: slow, by, lasts }, away]

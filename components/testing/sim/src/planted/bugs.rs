@@ -294,6 +294,12 @@ bugs! {
     an_election_that_ignores_disks: "election-ignores-disks", "P10", Calm about Lasting,
         "A candidate gives up before slow disks have written the votes.",
         &[("service", "SlowSyncs")];
+    a_slow_store_that_campaigns: "slow-store-campaigns", "P12", Calm in all_disks_are_slow,
+        "A follower replaces a leader whose disk is no slower than its own.",
+        &[("scene", "the leader must stay")];
+    a_slow_coordinator_that_leaves: "slow-coordinator-leaves", "C6", Calm in all_disks_are_slow_under_the_coordinator,
+        "The coordinator moves to a store whose disk is as slow as its own.",
+        &[("scene", "the coordinator must stay")];
     a_cut_off_store_that_leads: "cut-off-store-leads", "B11", Calm about Lasting with Txn by Init,
         "A store that cannot reach the coordinator keeps its leaders, and acknowledges no commit.",
         &[("service", "Cut")];
@@ -440,6 +446,24 @@ bugs! {
     a_reaper_that_ignores_an_arrival: "reaper-ignores-arrival", "X12", Calm in disks_are_full_under_a_lease,
         "A reaper revokes a lease whose renewals the disks have refused.",
         &[("scene", "LeaseEnded")];
+    a_credit_that_is_not_stored: "credit-not-stored", "X13", Calm in a_leader_changes_under_a_credit,
+        "A reaper counts a record's time, and the leader has answered renewals beyond it.",
+        &[("scene", "LeaseEnded")];
+    a_credit_that_ignores_the_tenure: "credit-ignores-tenure", "X13", Calm in a_leader_changes_under_a_credit,
+        "A new leader knows of no renewal, and allows the revoke.",
+        &[("scene", "LeaseEnded")];
+    a_credit_that_ignores_an_outage: "credit-ignores-outage", "X13", Calm in the_coordinator_is_away_for_a_credit,
+        "A lease ends by the time that its leader has counted in an outage.",
+        &[("scene", "LeaseEnded")];
+    a_credit_that_stays_open: "credit-stays-open", "X13", Calm in a_credit_races_the_reaper,
+        "A renewal is acknowledged between the leader's answer to a reaper and the revoke.",
+        &[("key-leases", "ends early")];
+    a_credit_that_ignores_the_record: "credit-ignores-record", "X13", Calm in a_lease_is_revoked_under_a_credit,
+        "A leader acknowledges the renewal of a revoked lease.",
+        &[("scene", "must refuse")];
+    a_group_that_shows_a_refused_write: "group-shows-refused", "N3", Calm in a_disk_refuses_a_command,
+        "A command's answer shows a value that a full disk has refused.",
+        &[("scene", "no refused write")];
     an_outage_that_counts: "outage-counts", "X11", Calm in the_coordinator_is_away_for_a_lease,
         "A reaper counts the time in which no renewal was possible.",
         &[("scene", "LeaseEnded")];

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mvcc::Answer;
 use proto::txn::command_response::Outcome;
-use proto::txn::{CommandRequest, CommandResponse, RetireRequest};
+use proto::txn::{CommandRequest, CommandResponse, GroupRequest, RetireRequest};
 use types::{KeyRange, Timestamp};
 
 use super::requests::{commit, get, one_phase, prewrite};
@@ -97,6 +97,17 @@ pub(super) fn a_leader_is_deposed_under_a_group(stage: &mut StagedCluster<'_>) -
     stage.await_successor()?;
     stage.put("a")?;
     stage.check_list(sent).map(drop)
+}
+
+/// A group repeats its commands for a full disk. The second command lists the key that the first one would put.
+pub(super) fn a_disk_refuses_a_command(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open()?;
+    let refused = put(stage.timestamp()?);
+    let start_ts = stage.timestamp()?;
+    let list = CommandRequest { procedure: LIST.number, start_ts, ranges: ranges(), ..Default::default() };
+    let responses = stage.send(GroupRequest { commands: vec![refused, list], is_disk_full: true })?.responses;
+    let is_empty = matches!(&responses[1].outcome, Some(Outcome::Done(done)) if done.answer.is_empty());
+    require(responses[0].outcome.is_none() && is_empty, "a command must see no refused write", responses)
 }
 
 /// One command is retired while its batch waits for apply, and another one before it arrives.

@@ -1,11 +1,11 @@
-//! Scenes of key leases: outages, elections and wrong clocks end no lease, and a renewal wins against a reaper (X10,
-//! X11).
+//! Scenes of key leases: outages, elections and wrong clocks end no lease, and a renewal wins against a reaper (X10
+//! to X13).
 
 use std::time::Duration;
 
 use engine::Reserve;
 use proto::kvrpcpb::{Op, PrewriteRequest};
-use txn::Lease;
+use txn::{Error, Lease};
 
 use super::actors::Mishap;
 use super::requests::{mutation, one_phase};
@@ -14,6 +14,7 @@ use crate::check::txn::{TxnEvent, value_of};
 use crate::faults::{self, Fault};
 use crate::node::txn::shared::key_leases;
 use crate::observation::key_leases::{LeaseEvent, living};
+use crate::world::transactions::with_state;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(6);
@@ -31,12 +32,32 @@ impl StagedCluster<'_> {
         faults::carry_out(&mut self.simulation.world, fault)
     }
 
-    /// The lease lives, and ends by itself after one more renewal.
-    fn outlast(&mut self, lease: &Lease) -> Played {
+    /// A lease whose record has a credit.
+    fn open_with_credit(&mut self) -> Played<Lease> {
+        let id = self.open_with_lease()?.id();
+        let lease = key_leases(&self.client).with_credit().lease(id);
+        self.renew(&lease).map(|()| lease)
+    }
+
+    /// The checker hears of an acknowledged renewal.
+    fn try_renewal(&mut self, lease: &Lease) -> Played<Result<Duration, Error>> {
         let called = self.simulation.world.now;
         let renewed = lease.clone();
-        self.run("a renewal", Box::pin(async move { renewed.keep_alive().await }))?;
-        self.tell(TxnEvent::Lease(LeaseEvent::Promised { key: living(lease.id().0), called, ttl: TTL }));
+        let renewal = self.spawn(Box::pin(async move { renewed.keep_alive().await }))?;
+        let result = self.wait(renewal)?;
+        if result.is_ok() {
+            self.tell(TxnEvent::Lease(LeaseEvent::Promised { key: living(lease.id().0), called, ttl: TTL }));
+        }
+        Ok(result)
+    }
+
+    fn renew(&mut self, lease: &Lease) -> Played {
+        self.try_renewal(lease)?.map(drop).map_err(|error| format!("scene: a renewal fails: {error:?}"))
+    }
+
+    /// The lease lives, and ends by itself after one more renewal.
+    fn outlast(&mut self, lease: &Lease) -> Played {
+        self.renew(lease)?;
         self.pass(TTL + SECOND / 2)?;
         let asked = lease.clone();
         let left = self.run("a question", Box::pin(async move { asked.time_to_live().await }))?;
@@ -87,6 +108,59 @@ pub(super) fn a_renewal_races_the_reaper(stage: &mut StagedCluster<'_>) -> Playe
     stage.outlast(&key_leases(&client).lease(lease.id()))
 }
 
+/// The same with a renewal that is a command.
+pub(super) fn a_command_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_lease()?;
+    stage.pass(TTL - 2 * MOMENT)?;
+    stage.stall_apply();
+    stage.outlast(&lease)
+}
+
+/// Only the old leader knows of the last renewal.
+pub(super) fn a_leader_changes_under_a_credit(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_credit()?;
+    stage.pass(TTL - SECOND)?;
+    stage.renew(&lease)?;
+    stage.lead("a", 2)?;
+    stage.pass(TTL - 2 * SECOND)?;
+    stage.outlast(&lease)
+}
+
+/// The leader's clock passes the last renewal's time while no owner can renew.
+pub(super) fn the_coordinator_is_away_for_a_credit(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_credit()?;
+    stage.pass(TTL - SECOND)?;
+    stage.renew(&lease)?;
+    stage.strike(Fault::Pause { node: stage.simulation.world.home(), lasts: 2 * TTL })?;
+    stage.pass(2 * TTL + TTL / 2)?;
+    stage.outlast(&lease)
+}
+
+/// A renewal comes when the leader has allowed the revoke, and the reaper waits for its start timestamp.
+pub(super) fn a_credit_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_credit()?;
+    stage.pass(TTL - SECOND / 2)?;
+    // With this, the renewal's start timestamp is in stock, and passes the gate without a question.
+    let leases = key_leases(&stage.client);
+    stage.run("a grant", Box::pin(async move { leases.grant(TTL).await }))?;
+    with_state(&stage.simulation.world, |state| state.oracle_delays = Some([SECOND / 4, Duration::ZERO]));
+    stage.pass(SECOND / 2 + MOMENT)?;
+    with_state(&stage.simulation.world, |state| state.oracle_delays = None);
+    // Either one may win.
+    drop(stage.try_renewal(&lease)?);
+    stage.pass(TTL + SECOND)
+}
+
+/// A client revokes a lease whose credit is open.
+pub(super) fn a_lease_is_revoked_under_a_credit(stage: &mut StagedCluster<'_>) -> Played {
+    let lease = stage.open_with_credit()?;
+    stage.tell(TxnEvent::Lease(LeaseEvent::Revokes(lease.id().0)));
+    let revoked = lease.clone();
+    stage.run("a revoke", Box::pin(async move { revoked.revoke().await }))?;
+    let result = stage.try_renewal(&lease)?;
+    require(matches!(result, Err(Error::LeaseEnded { .. })), "a revoked lease must refuse a renewal", result)
+}
+
 /// Full disks take a renewal. Then they refuse all writes for longer than the time to live, and the owner goes on
 /// renewing (X12).
 pub(super) fn disks_are_full_under_a_lease(stage: &mut StagedCluster<'_>) -> Played {
@@ -100,9 +174,7 @@ pub(super) fn disks_are_full_under_a_lease(stage: &mut StagedCluster<'_>) -> Pla
     // Each step takes two seconds.
     for quarters in [3, 1, 1, 1, 1] {
         stage.leave_free(KEPT_BACK * quarters / 4)?;
-        let renewed = lease.clone();
-        let renewal = stage.spawn(Box::pin(async move { renewed.keep_alive().await }))?;
-        let result = stage.wait(renewal)?;
+        let result = stage.try_renewal(&lease)?;
         require(result.is_ok() == (quarters == 3), "only a spent disk must refuse a renewal", result)?;
     }
     stage.leave_free(1 << 30)?;

@@ -33,6 +33,7 @@ mod repeats;
 mod replicas;
 mod requests;
 mod resolving;
+mod slow_disks;
 mod stage;
 mod tenures;
 
@@ -190,6 +191,12 @@ pub const SCENES: &[Scene] = &[
     scene!(key_leases::clocks_jump_under_a_lease),
     scene!(key_leases::a_renewal_races_the_reaper),
     scene!(key_leases::disks_are_full_under_a_lease),
+    scene!(key_leases::a_command_races_the_reaper),
+    scene!(key_leases::a_leader_changes_under_a_credit),
+    scene!(key_leases::the_coordinator_is_away_for_a_credit),
+    scene!(key_leases::a_credit_races_the_reaper),
+    scene!(key_leases::a_lease_is_revoked_under_a_credit),
+    scene!(groups::a_disk_refuses_a_command),
     scene!(groups::a_command_follows_a_read_in_the_future),
     scene!(groups::keys_are_written_around_a_group),
     scene!(groups::a_group_meets_a_lock_in_its_range),
@@ -197,6 +204,8 @@ pub const SCENES: &[Scene] = &[
     scene!(groups::commands_are_retired),
     scene!(groups::two_commit_commands_cross),
     scene!(key_leases::leases_and_locks_are_contended),
+    scene!(slow_disks::all_disks_are_slow),
+    scene!(slow_disks::all_disks_are_slow_under_the_coordinator by Init),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use layer::BoxFuture;
 use types::{KeyRange, Timestamp};
 
-pub(super) use self::own::{GRANT, RENEW, REVOKE, decode, encode};
+pub(super) use self::own::{GRANT, RENEW, RENEW_ON_CREDIT, REVOKE, decode, encode};
 pub use self::runner::procedures;
 use crate::error::Error;
 use crate::leases::Leases;

@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use types::planted;
 
 use super::{Answering, Procedure};
 use crate::error::Error;
 use crate::lease_records::LeaseId;
 use crate::leases::Leases;
+use crate::leases::revoke::MAX_KEYS_AT_ONCE;
 use crate::transaction::Transaction;
 
 /// Takes the id and the time to live in milliseconds.
 pub const GRANT: Procedure = Procedure { number: 1, run: grant };
 /// Takes the id, and gives the time to live in milliseconds.
-pub const RENEW: Procedure = Procedure { number: 2, run: renew };
+pub const RENEW: Procedure = Procedure { number: 2, run: renew::<false> };
+/// The same with a credit (X13).
+pub const RENEW_ON_CREDIT: Procedure = Procedure { number: 5, run: renew::<true> };
 /// Takes the id, and gives 1 if the lease has lived.
 pub const REVOKE: Procedure = Procedure { number: 3, run: revoke };
 
@@ -34,18 +38,20 @@ fn grant<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<
     })
 }
 
-fn renew<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+fn renew<'a, const HAS_CREDIT: bool>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     Box::pin(async move {
         let [id] = decode(&argument)?;
-        Ok(encode([leases.renew_in(txn, LeaseId(id)).await?.as_millis() as u64]))
+        let credit = if HAS_CREDIT && !planted!("credit-not-stored") { mvcc::CREDIT } else { Duration::ZERO };
+        Ok(encode([leases.renew_in(txn, LeaseId(id), credit).await?.as_millis() as u64]))
     })
 }
 
 fn revoke<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     Box::pin(async move {
         let [id] = decode(&argument)?.map(LeaseId);
-        let is_living = leases.countdown(txn, id).await?.is_some_and(|countdown| !countdown.has_ended());
-        let is_done = leases.revoke_in(txn, id).await?;
+        let found = leases.countdown(txn, id).await?;
+        let is_living = found.is_some_and(|countdown| !countdown.has_ended());
+        let is_done = leases.delete(txn, id, found, MAX_KEYS_AT_ONCE).await?;
         if is_done { Ok(encode([is_living.into()])) } else { Err(Error::aborted("the revoke needs several steps")) }
     })
 }

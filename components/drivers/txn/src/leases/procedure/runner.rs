@@ -17,7 +17,7 @@ use types::{
     Timestamp,
 };
 
-use super::{Answering, GRANT, Procedure, RENEW, REVOKE};
+use super::{Answering, GRANT, Procedure, RENEW, RENEW_ON_CREDIT, REVOKE};
 use crate::client::Client;
 use crate::leases::Leases;
 use crate::oracle::Oracle;
@@ -25,7 +25,7 @@ use crate::transaction::{Transaction, TxnOptions};
 
 /// The procedures of leases and some others, in the form that the layer takes.
 pub fn procedures(others: &[Procedure]) -> Procedures {
-    let known: Arc<[Procedure]> = [&[GRANT, RENEW, REVOKE], others].concat().into();
+    let known: Arc<[Procedure]> = [&[GRANT, RENEW, RENEW_ON_CREDIT, REVOKE], others].concat().into();
     Box::new(move || {
         let known = Arc::clone(&known);
         let closed = Arc::new(ClosedCluster::default());

@@ -1,15 +1,13 @@
 //! The tries of a procedure's command (N4).
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use proto::txn::CommandRequest;
 use proto::txn::command_response::Outcome;
 use types::{RequestError, Timestamp};
 
-use super::{Done, Footprint, Procedure, RENEW};
+use super::{Done, Footprint, Procedure, RENEW, RENEW_ON_CREDIT};
 use crate::cluster::pause_after;
-use crate::command::{Tried, unknown};
+use crate::command::Tried;
 use crate::error::Error;
 use crate::leases::Leases;
 use crate::range_lock::{Mode, RangeLock};
@@ -34,26 +32,17 @@ impl Leases {
         argument: Bytes,
         footprint: &Footprint,
     ) -> Result<Option<Done>, Error> {
-        let command = CommandRequest {
+        let mut command = CommandRequest {
             procedure: procedure.number,
             argument,
             lease_prefix: self.records().prefix().clone(),
             keys: footprint.keys.clone(),
             ranges: footprint.ranges.iter().cloned().map(message).collect(),
-            is_renewal: procedure.number == RENEW.number,
+            is_renewal: [RENEW.number, RENEW_ON_CREDIT.number].contains(&procedure.number),
+            has_credit: procedure.number == RENEW_ON_CREDIT.number,
             ..Default::default()
         };
-        let done = self.send(procedure, command, footprint).await?;
-        self.records().last_command.fetch_max(done.as_ref().map_or(0, |done| done.at.0), Ordering::Relaxed);
-        Ok(done)
-    }
 
-    async fn send(
-        &self,
-        procedure: Procedure,
-        mut command: CommandRequest,
-        footprint: &Footprint,
-    ) -> Result<Option<Done>, Error> {
         let cluster = self.client().cluster();
         let mut retry = cluster.retry();
         let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);
@@ -99,7 +88,7 @@ impl Leases {
     /// below gives the same answer.
     async fn replay(&self, procedure: Procedure, argument: Bytes, at: Timestamp) -> Result<Done, Error> {
         let txn = Transaction::new(self.client().cluster().clone(), TxnOptions::default(), Some(Timestamp(at.0 - 1)));
-        let answer = (procedure.run)(self, &txn, argument).await.map_err(unknown)?;
+        let answer = (procedure.run)(self, &txn, argument).await.map_err(Error::undetermined)?;
         Ok(Done { at, answer, has_written: true })
     }
 }

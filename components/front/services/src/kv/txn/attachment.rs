@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use layer::{Call, Executor, Host, Links};
+use layer::{Call, Executor, Links};
 use mvcc::{Answer, LockBounds, Mvcc, Request, TaskQueue};
 use observe::metrics::txn::TxnMetrics;
 use parking_lot::Mutex;
@@ -120,11 +120,6 @@ impl Transactions {
     /// The store's own client.
     pub fn client(&self) -> &txn::Client {
         &self.0.client
-    }
-
-    /// A view of the cluster like that of the store's own client, with another way to the other stores.
-    pub fn host_with(&self, store: &StoreHandle, others: Arc<dyn Links<Mvcc>>) -> Host<Mvcc> {
-        store_host(store, &self.0.layer, others, Arc::clone(self.0.client.host().executor()))
     }
 
     /// Hands a call to the layer, when the oracle has passed its timestamps (T11, T12).

@@ -91,7 +91,7 @@ pub(super) fn write_bytes(request: &Request) -> usize {
         Request::BatchRollback(request) => keys(&request.keys),
         Request::PessimisticRollback(request) => keys(&request.keys),
         Request::ResolveLock(request) => keys(&request.keys),
-        Request::Command(request) => prost::Message::encoded_len(request),
+        Request::Command(request) => mvcc::command_bytes(request),
         Request::Group(request) => prost::Message::encoded_len(request),
         _ => 0,
     }

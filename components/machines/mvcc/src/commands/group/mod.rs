@@ -18,7 +18,7 @@ use proto::txn::{CommandRequest, CommandResponse, GroupRequest, GroupResponse};
 use types::{Growth, Instant, KeyRange, RequestError, Timestamp, planted, successor};
 
 use self::pass::{Latched, Left, Pass, needs_room};
-pub(super) use self::queue::enqueue;
+pub(super) use self::queue::{enqueue, last_renewal};
 pub(super) use self::retire::retire;
 use super::access::{NOTHING, encode_ranges};
 use super::prewrite::{VERSION_VALUE_BYTES, kind};
@@ -43,7 +43,7 @@ const MAX_LOOKS: u8 = 3;
 /// What a group keeps between its evaluations.
 pub(super) struct Group {
     stage: Stage,
-    /// The responses of the commands that have left without an effect.
+    /// The responses of the commands that have left without a write.
     left: Vec<Option<CommandResponse>>,
     /// By plain key.
     rows: BTreeMap<Bytes, Latched>,
@@ -203,6 +203,9 @@ impl Group {
                 let put = Some(&mutation.value).filter(|_| kind == Kind::Put);
                 let value = put.and_then(|value| changes.place_value(row, start_ts, value, VERSION_VALUE_BYTES));
                 changes.put_newest(row, commit_ts, &Record { kind, start_ts, value });
+            }
+            if let Some(record) = mutations.first().filter(|_| command.has_credit) {
+                context.memory.credits.open(&record.key, commit_ts, &answer, context.turn.now());
             }
             let has_written = !mutations.is_empty();
             context.mvcc.metrics().commits[CommitMode::OnePhase].inc_by(has_written.into());

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use engine::EngineError;
 use layer::ReadError;
 use proto::kvrpcpb::{BatchGetResponse, GetResponse, KvPair, Op, ScanRequest, ScanResponse};
-use proto::txn::command_response::Outcome;
+use proto::txn::command_response::{Done, Outcome};
 use proto::txn::{CommandRequest, GroupRequest};
 use types::{KeyRange, Timestamp, planted};
 
@@ -111,6 +111,9 @@ impl<'a, 'b> Pass<'a, 'b> {
 
     /// Runs a command. The later commands see its writes only if it stays in the group.
     pub(super) fn run(&mut self, runner: &Runner, command: &CommandRequest, at: Timestamp) -> Result<Effect, Left> {
+        if let Some(done) = self.renew_on_credit(command)? {
+            return Err(Outcome::Done(done).into());
+        }
         // Under the latches, so a `Retire` either has raised the fence, or waits for the batch (N5). And after the
         // snapshot (T18).
         let fence = self.context.memory.fence().max(self.context.mvcc.safe_points().txn);
@@ -118,11 +121,20 @@ impl<'a, 'b> Pass<'a, 'b> {
             return Err(Outcome::Fence(fence.0).into());
         }
         let effect = if command.mutations.is_empty() { self.call(runner, command, at)? } else { self.commit(command)? };
-        self.check_writes(command, &effect)?;
-        for mutation in &effect.mutations {
+        let checked = self.check_writes(command, &effect);
+        for mutation in effect.mutations.iter().filter(|_| checked.is_ok() || planted!("group-shows-refused")) {
             self.values.insert(mutation.key.clone(), (mutation.op() != Op::Del).then(|| (mutation.value.clone(), at)));
         }
-        Ok(effect)
+        planted!("group-shows-refused", checked = if self.first == LOOK_AT { Ok(()) } else { checked });
+        checked.map(|()| effect)
+    }
+
+    /// A renewal on credit needs no timestamp, so it leaves with the look (X13). A lock may be a committed revoke.
+    fn renew_on_credit(&mut self, command: &CommandRequest) -> Result<Option<Done>, Left> {
+        let Some(key) = command.keys.first().filter(|_| command.has_credit) else { return Ok(None) };
+        let Found { lock: None, newest, .. } = self.latched(key)? else { return Ok(None) };
+        let answer = self.context.memory.credits.renew(key, newest, self.context.turn.now());
+        Ok(answer.map(|answer| Done { commit_ts: newest.0, answer, has_written: false }))
     }
 
     fn call(&mut self, runner: &Runner, command: &CommandRequest, at: Timestamp) -> Result<Effect, Left> {
@@ -192,7 +204,9 @@ impl<'a, 'b> Pass<'a, 'b> {
                 let pairs = get.keys.iter().filter_map(|key| self.get(key).transpose()).collect::<Result<_, _>>()?;
                 Answer::BatchGet(BatchGetResponse { pairs, ..Default::default() })
             }
-            Request::Scan(scan) => Answer::Scan(ScanResponse { pairs: self.scan(scan)?, ..Default::default() }),
+            Request::Scan(scan) => {
+                Answer::Scan(ScanResponse { pairs: self.scan(scan)?, is_full: Some(false), ..Default::default() })
+            }
             _ => return Err(UNFIT),
         };
         if self.reads > MAX_COMMAND_READS { Err(UNFIT) } else { Ok(answer) }

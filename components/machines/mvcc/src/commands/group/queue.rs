@@ -1,10 +1,13 @@
-//! The way of a command into the store's queue (N2).
+//! The way of a command into the store's queue (N2), and what a reaper hears of the renewals among them (X12, X13).
+
+use std::time::Duration;
 
 use layer::Call;
-use proto::txn::CommandResponse;
 use proto::txn::command_response::Outcome;
+use proto::txn::{CommandResponse, RenewalRequest, RenewalResponse};
 use types::{Instant, RequestError, Responder};
 
+use crate::context::Context;
 use crate::key;
 use crate::message::{Answer, Request};
 use crate::state::Mvcc;
@@ -39,4 +42,16 @@ fn ends_note(result: &Result<Answer, RequestError>) -> bool {
         Ok(Answer::Command(CommandResponse { outcome: None | Some(Outcome::Done(_)) }))
             | Err(RequestError::NotLeader { leader: Some(_), .. } | RequestError::RegionNotFound { .. })
     )
+}
+
+pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalRequest) -> RenewalResponse {
+    let now = context.turn.now();
+    let ttl = Duration::from_millis(request.ttl_ms);
+    let credits = &context.memory.credits;
+    let arrived = context.mvcc.renewals().left(key::hash(&request.key), ttl, now);
+    let left = arrived.max(credits.left(&request.key, ttl, now));
+    RenewalResponse {
+        left_ms: left.as_nanos().div_ceil(1_000_000) as u64,
+        known_ms: credits.known(now).as_millis() as u64,
+    }
 }

@@ -14,7 +14,7 @@ use mvcc::record::Kind;
 use mvcc::{Answer, Request};
 use proto::kvrpcpb::{
     Context, KvPair, PrewriteRequest, PrewriteResponse, ResolveLockRequest, ScanLockRequest, ScanLockResponse,
-    ScanRequest,
+    ScanRequest, ScanResponse,
 };
 use types::range::successor;
 use types::{KeyRange, SafePoints, Timestamp};
@@ -104,11 +104,12 @@ fn check(
         (Request::BatchGet(get), Answer::BatchGet(got)) if got.error.is_none() => {
             read(get.context.as_ref(), get.version, get.keys.iter().map(only).collect(), &got.pairs[..])
         }
-        // The checker `etcd` judges counts.
-        (Request::Scan(scan), Answer::Scan(got))
-            if got.error.is_none() && scan.sample_step == 0 && got.skipped == 0 =>
-        {
-            let ranges = scanned(scan, &got.pairs, region).into_iter().collect();
+        (Request::Scan(scan), Answer::Scan(got)) if got.error.is_none() && scan.sample_step == 0 => {
+            let mut range = scanned(scan, got, region);
+            if let Some(whole) = range.take_if(|_| got.skipped > 0) {
+                range = check_count(history, scan, got, whole)?;
+            }
+            let ranges = range.into_iter().collect();
             Read { is_key_only: scan.key_only, ..read(scan.context.as_ref(), scan.version, ranges, &got.pairs[..]) }
         }
         _ => return check_status(history, request, answer, called, region),
@@ -216,11 +217,37 @@ fn within(region: &KeyRange, start: &Bytes, end: &Bytes) -> Option<KeyRange> {
     Some(KeyRange::new(start.clone(), end.clone()).intersect(&region))
 }
 
+/// Checks the keys that a forward scan has only counted. Gives the range of its pairs.
+fn check_count(
+    history: &mut History,
+    scan: &ScanRequest,
+    got: &ScanResponse,
+    mut counted: KeyRange,
+) -> Result<Option<KeyRange>, String> {
+    let rest = got
+        .pairs
+        .first()
+        .map(key_of)
+        .map(|first| KeyRange::new(first.clone(), std::mem::replace(&mut counted.end, first)));
+    let at = Timestamp(scan.version);
+    let has_value = |key: &&Bytes| history.visible(key, at).is_some_and(|write| write.value.is_some());
+    let count = history.keys(&counted).filter(has_value).count();
+    require(count == got.skipped as usize, || {
+        format!("a scan at {at} counts {} of {count} keys in {counted:?}", got.skipped)
+    })?;
+    history.mark_read(&counted, &BTreeSet::new(), at);
+    Ok(rest)
+}
+
 /// The keys that a page covers.
-fn scanned(scan: &ScanRequest, pairs: &[KvPair], region: &KeyRange) -> Option<KeyRange> {
+fn scanned(
+    scan: &ScanRequest,
+    ScanResponse { pairs, is_full, .. }: &ScanResponse,
+    region: &KeyRange,
+) -> Option<KeyRange> {
     let (start, end) = if scan.reverse { (&scan.end_key, &scan.start_key) } else { (&scan.start_key, &scan.end_key) };
     let range = within(region, start, end)?;
-    if pairs.len() < scan.limit as usize {
+    if pairs.len() < scan.limit as usize && *is_full != Some(true) {
         return Some(range);
     }
     let last = key_of(pairs.last()?);

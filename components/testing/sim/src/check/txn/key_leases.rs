@@ -5,7 +5,7 @@
 //! - The places of a lock are committed in the order of their tokens, and a holder has no place before its own.
 //! - A guarded write commits only while its token has the first place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +30,8 @@ pub(super) struct KeyLeases {
     promises: Vec<(Bytes, Instant, Duration)>,
     /// When a client first began to revoke the lease of an `l/id`.
     revokes: BTreeMap<Bytes, Instant>,
+    /// The `l/id` of the leases with a credit. Their leader takes each jump of its clock for time (X13).
+    on_credit: BTreeSet<Bytes>,
     jumps: Vec<(Instant, Duration)>,
     /// From when until when a store's clock may have run ahead.
     leads: Vec<(Instant, Instant)>,
@@ -48,7 +50,8 @@ impl KeyLeases {
         match event {
             LeaseEvent::Promised { key, called, ttl } => self.promises.push((key.clone(), *called, *ttl)),
             LeaseEvent::Revokes(id) => _ = self.revokes.entry(living(*id)).or_insert(at),
-            LeaseEvent::Jumped(by) => self.jumps.extend((*by <= LONGEST_COUNTED_JUMP).then_some((at, *by))),
+            LeaseEvent::UsesCredit(id) => _ = self.on_credit.insert(living(*id)),
+            LeaseEvent::Jumped(by) => self.jumps.push((at, *by)),
             LeaseEvent::RunsAhead(lasts) => self.leads.push((at, at + *lasts)),
             LeaseEvent::Holds { name, token } => {
                 if let Some(first) = first_place(history, name.as_bytes(), Timestamp::MAX).filter(|first| first < token)
@@ -85,7 +88,8 @@ impl KeyLeases {
         if ended < called && !ttl.is_zero() {
             return Err(format!("{key:?} has ended at {ended}, and a renewal from {called} was acknowledged"));
         }
-        let jumped = self.jumps.iter().filter(|(at, _)| (began..=ended).contains(at)).map(|(_, by)| *by).sum();
+        let jumps = self.jumps.iter().filter(|(at, _)| (began..=ended).contains(at)).map(|(_, by)| *by);
+        let jumped = jumps.filter(|by| *by <= LONGEST_COUNTED_JUMP || self.on_credit.contains(key)).sum();
         let has_true_clocks = self.leads.iter().all(|(from, until)| *until < began || ended < *from);
         // The clock of a store goes at most a tenth too fast.
         let is_early = has_true_clocks && ended + jumped < called + ttl * 10 / 11;

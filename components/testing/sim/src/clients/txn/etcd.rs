@@ -62,7 +62,7 @@ async fn work(user: Arc<User>, place: u64) {
         ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),
     };
     let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
-    let front = Front::start(user.client.host().clone(), user.port.clone(), config, metrics, observe::discard_logger());
+    let front = Front::start(&user.client, config, metrics, observe::discard_logger());
     let client = &Client { user, front, place };
     // Errors are part of a disturbed run.
     let task = |kind: u64| async move {
@@ -70,7 +70,6 @@ async fn work(user: Arc<User>, place: u64) {
             let _ = match kind {
                 0 => client.lock().await,
                 1 => client.list().await,
-
                 2 if client.user.one_in(2) => client.burst().await,
                 _ => client.change().await,
             };

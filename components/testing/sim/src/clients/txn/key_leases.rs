@@ -114,13 +114,24 @@ impl Tenant {
         let ttl = self.ttl();
         let called = self.now();
         let lease = &self.leases.grant(ttl).await?;
-        let granted = self.now();
+        let mut renewed = self.now();
         self.promise(lease.id(), called, ttl);
         self.put_leased(lease).await?;
         if self.user.one_in(2) { self.put_plain().await } else { self.put_for().await }?;
         let is_revoked = self.user.one_in(2);
+        let on_credit = self.leases.clone().with_credit().lease(lease.id());
+        let has_credit = self.user.one_in(3);
+        let lease = if has_credit { &on_credit } else { lease };
+        if has_credit {
+            self.tell(LeaseEvent::UsesCredit(lease.id().0));
+            for _ in 0..self.user.within(1, 4) {
+                self.user.rest(ttl / 2).await;
+                self.renew(lease).await?;
+                renewed = self.now();
+            }
+        }
         if !is_revoked {
-            self.user.client.host().executor().sleep_until(granted + ttl).await;
+            self.user.client.host().executor().sleep_until(renewed + ttl).await;
         }
         let revoke = async {
             self.user.rest(MOMENT).await;
