@@ -185,7 +185,8 @@ fix: setup ## format, and repair what clippy can repair
 
 bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_BEFORE (empty for none); ARGS goes to the benches
 	@$(if $(filter --list,$(ARGS)),,export RAFTYARD_BENCH_BEFORE=$${RAFTYARD_BENCH_BEFORE-$$(scripts/released $(LAST_RELEASE) $(FEATURES) \
-	  || echo 'the bench goes on without the last release' >&2)};) \
+	  || echo 'the bench goes on without the last release' >&2)}; \
+	  if etcd=$$(scripts/etcd); then PATH=$$etcd:$$PATH; else echo 'the bench goes on with the etcd on PATH' >&2; fi;) \
 	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile measure --workspace --bench '*' -- $(ARGS)
 
 # For `.ci/run`, with ARGS=--check or ARGS=--record. The bench is that of `make build`, so nothing is built again.

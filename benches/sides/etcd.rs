@@ -1,4 +1,4 @@
-//! Three members of etcd, as Debian's etcd-server ships it.
+//! Three members of etcd, from the program on `PATH`.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,8 @@
 //! A client of etcd's API over gRPC, for etcd and for our servers.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use prost::Message;
@@ -20,14 +23,20 @@ use types::KeyRange;
 
 use crate::harness::clients::Client;
 
-/// One connection to a member. As a [`Client`] it puts.
-#[derive(Clone)]
+/// Sends each call to the next member, like etcd's own client. As a [`Client`] it puts.
 pub struct EtcdClient {
-    channel: Channel,
+    channels: Arc<[Channel]>,
+    next: AtomicUsize,
+}
+
+impl Clone for EtcdClient {
+    fn clone(&self) -> Self {
+        Self { channels: Arc::clone(&self.channels), next: self.next.load(Ordering::Relaxed).into() }
+    }
 }
 
 impl EtcdClient {
-    /// So many clients for each address. Neighbours in the result have different addresses.
+    /// So many connections and clients for each address. Neighbours in the result begin at different addresses.
     ///
     /// # Errors
     /// When an address makes no sense.
@@ -35,18 +44,21 @@ impl EtcdClient {
         let _in_runtime = runtime.enter();
         let connect = |address: &String| {
             let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
-            Ok(Self { channel: endpoint.connect_lazy() })
+            Ok(endpoint.connect_lazy())
         };
-        std::iter::repeat_n(addresses, connections).flatten().map(connect).collect()
+        let channels: Arc<[Channel]> =
+            std::iter::repeat_n(addresses, connections).flatten().map(connect).collect::<Result<_, String>>()?;
+        Ok((0..channels.len()).map(|first| Self { channels: Arc::clone(&channels), next: first.into() }).collect())
     }
 
-    /// Whether the member takes a put. Blocks, and leaves the key `first` behind.
+    /// Whether the next member takes a put. Blocks, and leaves the key `first` behind.
     pub fn is_served(&self, runtime: &Runtime) -> bool {
-        runtime.block_on(self.request(Bytes::from("first"), Bytes::from("write")))
+        runtime.block_on(self.clone().request(Bytes::from("first"), Bytes::from("write")))
     }
 
     async fn ready(&self) -> Result<Grpc<Channel>, Status> {
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
+        let channel = &self.channels[self.next.fetch_add(1, Ordering::Relaxed) % self.channels.len()];
+        let mut grpc = Grpc::new(channel.clone()).max_decoding_message_size(usize::MAX);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(grpc)
     }

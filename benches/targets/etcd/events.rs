@@ -1,4 +1,4 @@
-//! The time from the start of a put to its event at another server.
+//! The time from the start of a put to its event.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! ETCD: the same clients at our port for etcd's protocol, and at etcd.
 //!
-//! Each side is three processes on this machine, started afresh for each turn with default settings. Clients are spread
-//! over all three.
+//! Each side is three processes on this machine, started afresh for each turn with default settings. A client sends
+//! each call to the next process.
 
 mod capacity;
 mod events;
@@ -29,16 +29,18 @@ const CONNECTIONS: usize = 2;
 /// Measures the wanted parts.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     let Some(version) = etcd::version() else {
-        report.skipped("ETCD", "all parts", "etcd is not installed (Debian's etcd-server)");
+        report.skipped("ETCD", "all parts", "no etcd is on PATH");
         return Ok(());
     };
     println!(" against {version}");
-    let parts: [(&str, Part); 7] = [
+    let parts: [(&str, Part); 9] = [
         ("ETCD-put", writes::puts),
+        ("ETCD-hot", writes::hot_puts),
         ("ETCD-update", writes::updates),
         ("ETCD-fan", writes::fan_out),
         ("ETCD-get", reads::gets),
         ("ETCD-list", reads::lists),
+        ("ETCD-count", reads::counts),
         ("ETCD-event", events::delays),
         ("ETCD-capacity", capacity::measure),
     ];

@@ -1,4 +1,4 @@
-//! Linearizable gets, and lists in pages.
+//! Linearizable gets, lists in pages, and counts.
 
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
@@ -18,13 +18,19 @@ const VALUE_BYTES: usize = 1024;
 
 pub fn gets(options: &Options, report: &mut Report) -> Result<(), String> {
     let turns = Turns::take(options, |cluster| read(cluster, Getter, 64, options))?;
-    turns.report("gets/s", Sample::rate, Goal::None, report);
+    turns.report("gets/s", Sample::rate, Goal::AtLeast(1.0), report);
     Ok(())
 }
 
 pub fn lists(options: &Options, report: &mut Report) -> Result<(), String> {
     let turns = Turns::take(options, |cluster| read(cluster, Lister, 3, options))?;
-    turns.report("lists/s of 10,000 keys in pages", Sample::rate, Goal::None, report);
+    turns.report("lists/s of 10,000 keys in pages", Sample::rate, Goal::AtLeast(1.1), report);
+    Ok(())
+}
+
+pub fn counts(options: &Options, report: &mut Report) -> Result<(), String> {
+    let turns = Turns::take(options, |cluster| read(cluster, Counter, 3, options))?;
+    turns.report("counts/s of 10,000 keys", Sample::rate, Goal::AtLeast(0.5), report);
     Ok(())
 }
 
@@ -60,5 +66,20 @@ struct Lister(EtcdClient);
 impl Client for Lister {
     async fn request(&self, _: Bytes, _: Bytes) -> bool {
         objects::list(&self.0, |_| {}).await == Ok(OBJECTS)
+    }
+}
+
+#[derive(Clone)]
+struct Counter(EtcdClient);
+
+impl Client for Counter {
+    async fn request(&self, _: Bytes, _: Bytes) -> bool {
+        let request = RangeRequest {
+            key: objects::key(0),
+            range_end: objects::key(OBJECTS),
+            limit: 1,
+            ..RangeRequest::default()
+        };
+        self.0.range(request).await.is_ok_and(|answer| answer.count == OBJECTS as i64)
     }
 }

@@ -25,14 +25,32 @@ const UPDATES: Load = Load { writers: 64, regions: WATCHERS, value_bytes: 1024, 
 
 pub fn puts(options: &Options, report: &mut Report) -> Result<(), String> {
     let turn = |cluster: &Cluster| clients::run(&cluster.runtime, &cluster.clients, cluster.processes(), PUTS, options);
-    Turns::take(options, turn)?.report("puts/s", Sample::rate, Goal::None, report);
+    Turns::take(options, turn)?.report("puts/s", Sample::rate, Goal::AtLeast(1.3), report);
     Ok(())
+}
+
+pub fn hot_puts(options: &Options, report: &mut Report) -> Result<(), String> {
+    let turn = |cluster: &Cluster| {
+        let writers = Vec::from_iter(cluster.clients.iter().cloned().map(HotWriter));
+        clients::run(&cluster.runtime, &writers, cluster.processes(), PUTS, options)
+    };
+    Turns::take(options, turn)?.report("puts/s of one key", Sample::rate, Goal::AtLeast(1.1), report);
+    Ok(())
+}
+
+#[derive(Clone)]
+struct HotWriter(EtcdClient);
+
+impl Client for HotWriter {
+    async fn request(&self, _: Bytes, value: Bytes) -> bool {
+        self.0.request("hot".into(), value).await
+    }
 }
 
 /// Each watcher has a resource of its own.
 pub fn updates(options: &Options, report: &mut Report) -> Result<(), String> {
     let turns = Turns::take(options, |cluster| update(cluster, resource, 1, options))?;
-    turns.report("compare-and-puts/s, 100 watchers of a prefix each", Sample::rate, Goal::AtLeast(0.7), report);
+    turns.report("compare-and-puts/s, 100 watchers of a prefix each", Sample::rate, Goal::AtLeast(1.1), report);
     Ok(())
 }
 
