@@ -183,10 +183,11 @@ fix: setup ## format, and repair what clippy can repair
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
+bench: NEEDS_ETCD = $(if $(filter-out --%,$(ARGS)),$(filter etcd% txn% r8,$(ARGS)),all)
 bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_BEFORE (empty for none); ARGS goes to the benches
 	@$(if $(filter --list,$(ARGS)),,export RAFTYARD_BENCH_BEFORE=$${RAFTYARD_BENCH_BEFORE-$$(scripts/released $(LAST_RELEASE) $(FEATURES) \
 	  || echo 'the bench goes on without the last release' >&2)}; \
-	  if etcd=$$(scripts/etcd); then PATH=$$etcd:$$PATH; else echo 'the bench goes on with the etcd on PATH' >&2; fi;) \
+	  $(if $(NEEDS_ETCD),if etcd=$$(scripts/etcd); then PATH=$$etcd:$$PATH; else echo 'the bench goes on with the etcd on PATH' >&2; fi;)) \
 	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile measure --workspace --bench '*' -- $(ARGS)
 
 # For `.ci/run`, with ARGS=--check or ARGS=--record. The bench is that of `make build`, so nothing is built again.
@@ -198,6 +199,7 @@ counts: setup
 	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench instructions $(ARGS)
 
 release dist dist-test deb: RELEASE := yes
+release dist dist-test deb: export WANTED := curl
 # Such a program must run on other machines.
 release dist dist-test deb: export ROCKSDB := compiled
 release: setup ## build the program for production, as target/release/raftyard, with RocksDB inside; PGO=no for no profile

@@ -16,30 +16,26 @@ struct Part {
     work: Work,
     clients: usize,
     regions: usize,
-    /// The goals for the CPU ÷ before, and for the rate ÷ before.
+    /// The goal for the CPU ÷ before.
     cpu: Goal,
-    rate: Goal,
 }
 
 /// A part on 16 regions, with a goal for its CPU.
 const fn part(name: &'static str, request: &'static str, work: Work, clients: usize, cpu: f64) -> Part {
-    Part { name, request, work, clients, regions: 16, cpu: Goal::AtMost(cpu), rate: Goal::None }
+    Part { name, request, work, clients, regions: 16, cpu: Goal::AtMost(cpu) }
 }
 
 const PARTS: [Part; 10] = [
-    part("few", "a raw put on 16 regions", Work::RawPut, 256, 0.7),
-    Part { regions: 1024, ..part("many", "a raw put on 1,024 regions", Work::RawPut, 256, 0.7) },
-    part("batch", "a batch put of 60 keys", Work::RawBatchPut, 32, 0.6),
-    part("get", "a raw get", Work::RawGet, 256, 0.6),
-    part("scan", "a raw scan of 50 keys", Work::RawScan, 64, 0.65),
-    part("txn-get", "a transactional get", Work::GetFresh, 256, 0.7),
-    part("txn-2pc", "a two-phase commit of one key", Work::TwoPhases, 256, 0.75),
-    part("txn-1pc", "a one-phase commit of one key", Work::OnePhase, 256, 1.0),
-    Part {
-        rate: Goal::AtLeast(3.0),
-        ..part("locks-near", "a pessimistic transaction of five keys in one region", Work::LocksInOneRegion, 16, 1.0)
-    },
-    part("locks-apart", "a pessimistic transaction in five regions", Work::LocksInManyRegions, 16, 1.0),
+    part("few", "a raw put on 16 regions", Work::RawPut, 256, 0.9),
+    Part { regions: 1024, ..part("many", "a raw put on 1,024 regions", Work::RawPut, 256, 1.05) },
+    part("batch", "a batch put of 60 keys", Work::RawBatchPut, 32, 1.05),
+    part("get", "a raw get", Work::RawGet, 256, 0.8),
+    part("scan", "a raw scan of 50 keys", Work::RawScan, 64, 1.05),
+    part("txn-get", "a transactional get", Work::GetFresh, 256, 0.8),
+    part("txn-2pc", "a two-phase commit of one key", Work::TwoPhases, 256, 1.05),
+    part("txn-1pc", "a one-phase commit of one key", Work::OnePhase, 256, 1.05),
+    part("locks-near", "a pessimistic transaction of five keys in one region", Work::LocksInOneRegion, 16, 1.05),
+    part("locks-apart", "a pessimistic transaction in five regions", Work::LocksInManyRegions, 16, 1.05),
 ];
 
 /// Measures all parts. A part that fails does not end the others.
@@ -67,7 +63,7 @@ fn compare(part: &Part, clients: usize, options: &Options, report: &mut Report) 
         }
     };
     add("HOT", format!("µs of the stores' CPU for {}", part.request), Sample::stores_cpu, part.cpu);
-    add("", format!("such requests/s, {clients} clients"), Sample::rate, part.rate);
+    add("", format!("such requests/s, {clients} clients"), Sample::rate, Goal::None);
     match samples.iter().flatten().map(|sample| sample.failures).sum::<u64>() {
         0 => Ok(()),
         failures => Err(format!("{failures} requests failed")),

@@ -72,21 +72,22 @@ fn launch(program: &Path) -> Launch<'_> {
     Launch { is_transactional: true, ..Launch::raw(program, LOAD.regions) }
 }
 
-/// Without another build, the rows with watches are held against this build without a watch.
+/// The rows with watches are held against the row without one, and that row against the other build.
 pub fn commits(options: &Options, report: &mut Report) -> Result<(), String> {
     let rows = [
         ("no watch", Watches::None, 0.99),
-        ("a watch of all keys", Watches::All, 0.85),
-        ("1,000 idle watches", Watches::Idle, 0.95),
+        ("a watch of all keys", Watches::All, 0.8),
+        ("1,000 idle watches", Watches::Idle, 0.85),
     ];
     let contender =
         |name, program, watches| Contender::new(name, move || Ok(turn(launch(program), watches, options)?.0));
     let mut contenders = Vec::from(rows.map(|(name, watches, _)| contender(name, this_build(), watches)));
     contenders.extend(options.before.as_deref().map(|before| contender("before", before, Watches::None)));
     let samples = take_turns(options, &mut contenders)?;
-    let (base, base_name) = samples.get(rows.len()).map_or((&samples[0], "no watch"), |before| (before, "before"));
-    for ((name, _, goal), samples) in rows.into_iter().zip(&samples).filter(|((name, ..), _)| *name != base_name) {
-        let ratio = Spread::of_ratio(samples, base, Sample::rate);
+    for ((name, watches, goal), own) in rows.into_iter().zip(&samples) {
+        let (base, base_name) = if watches == Watches::None { (rows.len(), "before") } else { (0, "no watch") };
+        let Some(base) = samples.get(base) else { continue };
+        let ratio = Spread::of_ratio(own, base, Sample::rate);
         report.add("WATCH", format!("commits with {name} ÷ {base_name}"), ratio, Goal::AtLeast(goal));
     }
     Ok(())

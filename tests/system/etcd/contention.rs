@@ -181,3 +181,23 @@ fn local_reads_show_own_writes_at_once_and_pages_at_three_servers_have_true_coun
         }
     });
 }
+
+/// E4
+#[test]
+fn without_a_quorum_only_a_local_read_of_one_key_is_answered() {
+    run(async {
+        let mut fronts = Fronts::start(ClusterShape::default().setting("ETCD__LOCAL_READS", true), &[]).await;
+        fronts.cluster.healthy().await;
+        let written = fronts.at(0).put("key", "value").await;
+        let strict = json!({ "key": base64("key") });
+        let [local, range] = [strict.clone(), with_prefix("key")].map(|request| with(request, "serializable", true));
+        let port = fronts.at(0);
+        served(&port, "kv/range", local.clone()).await;
+        fronts.cluster.stores[1..].iter_mut().for_each(|store| store.kill());
+        // The leases of the leaders end.
+        sleep(Duration::from_secs(2)).await;
+        let answers = join_all([local, strict, range].map(|request| port.call("kv/range", request))).await;
+        assert_eq!((&answers[0]["kvs"][0]["value"], revision(&answers[0])), (&json!(base64("value")), written));
+        assert!(answers[1..].iter().all(|answer| answer["code"] == 14), "{answers:?}");
+    });
+}

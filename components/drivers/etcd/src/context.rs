@@ -1,7 +1,6 @@
 //! What all requests of a front share: its client, its settings, and the bounds of its history.
 
 use std::collections::VecDeque;
-
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -111,9 +110,7 @@ impl Context {
     /// Recent data at the nearest replica. They have each write that this front has answered.
     pub async fn recent(&self) -> Result<Snapshot, Error> {
         self.ready().await?;
-        // This raises the newest timestamp.
-        self.client().stale_snapshot(LOCAL_READ_AGE).await?;
-        Ok(self.client().snapshot(self.client().newest_timestamp()).at_replica(true))
+        Ok(self.client().recent_snapshot(LOCAL_READ_AGE).await?)
     }
 
     /// A request for a revision below the result is refused as compacted. A small number still means the whole history,

@@ -1,12 +1,12 @@
 //! The way in: one method for each call of etcd's API.
 
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::stream::BoxStream;
 use layer::unless;
-
 use observe::LeaseMetrics;
 use observe::metrics::etcd::EtcdMetrics;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ use crate::context::{Config, Context, TERM};
 use crate::error::Error;
 use crate::view::{Budget, Room, View};
 use crate::watch::{Hub, WatchStream};
-use crate::{adoption, check, leases, range, revision, write};
+use crate::{adoption, check, leases, range, records, revision, write};
 
 /// The version of etcd that a front names. kube-apiserver asks for the progress of watches only from this one on (E7).
 pub const VERSION: &str = "3.5.13";
@@ -34,6 +34,8 @@ pub const VERSION: &str = "3.5.13";
 const PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed write to the list of members.
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_secs(5);
+/// A local read of one key then takes a value of any age. A replica that only lags has asked the leader by then.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
 /// Watches that stand still for so long are a problem of health.
 const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
 
@@ -135,11 +137,25 @@ impl Front {
         check::range(&request)?;
         // Only a new timestamp can prove that a revision lies in the future.
         let is_local = self.config().has_local_reads && request.serializable && request.revision <= 0;
-        let present = if is_local { self.context.recent().await? } else { self.context.present().await? };
-        let header = self.context.header(revision::of(present.timestamp()));
-        let response =
-            range::range(Some(&self.context), &mut View::new(present, None), &request, &mut Room::new(budget)).await?;
-        Ok(RangeResponse { header, ..response })
+        let mut current = pin!(async {
+            let present = if is_local { self.context.recent().await? } else { self.context.present().await? };
+            let header = self.context.header(revision::of(present.timestamp()));
+            let mut view = View::new(present, None);
+            let response = range::range(Some(&self.context), &mut view, &request, &mut Room::new(budget)).await?;
+            Ok(RangeResponse { header, ..response })
+        });
+        if is_local && request.range_end.is_empty() && self.context.is_ready() {
+            let host = self.context.host();
+            if let Some(result) = host.before(host.now() + QUORUM_PATIENCE, &mut current).await {
+                return result;
+            }
+            let key = records::stored_key(&request.key);
+            if let Some(pair) = self.context.client().last_known(self.config().store, key).await.map(records::decode) {
+                let header = self.context.header(pair.mod_revision);
+                return Ok(RangeResponse { header, ..range::of_key(&request, Some(pair), &mut Room::new(budget))? });
+            }
+        }
+        current.await
     }
 
     /// `KV.Put`.

@@ -86,7 +86,7 @@ impl Fuzzer {
     }
 
     fn command(&mut self, start_ts: u64) -> CommandRequest {
-        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5]);
+        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5, 5]);
         let argument = match procedure {
             1 => [self.number(), self.number() | 1024].map(i64::to_be_bytes).concat(),
             4 => self.txn().encode_to_vec(),
@@ -119,6 +119,10 @@ impl Fuzzer {
                     ..Default::default()
                 });
             }
+            8.. if procedure == 5 => {
+                command.keys = vec![[&LEASES[..], b"r/", &command.argument].concat().into()];
+                (command.is_renewal, command.has_credit) = (true, true);
+            }
             5..8 => {
                 let damage = |byte: &u8| if self.0.one_in(10) { self.0.next_u64() as u8 } else { *byte };
                 command.argument = command.argument.iter().map(damage).collect();
@@ -132,6 +136,7 @@ impl Fuzzer {
 #[test]
 fn no_command_stops_a_store_or_fails_its_group() {
     let mut writes = [0; 6];
+    let mut on_credit = 0;
     for seed in 0..20 {
         let mut fuzzer = Fuzzer(Rng::new(seed));
         let (mvcc, mut tasks) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
@@ -158,10 +163,11 @@ fn no_command_stops_a_store_or_fails_its_group() {
             let Some(Ok(Answer::Group(group))) = answer else { panic!("seed {seed}: {answer:?}") };
             assert_eq!(group.responses.len(), commands.len());
             for (command, response) in commands.iter().zip(group.responses) {
-                let has_written = matches!(response.outcome, Some(Outcome::Done(done)) if done.has_written);
-                writes[command.procedure as usize] += usize::from(has_written);
+                let Some(Outcome::Done(done)) = response.outcome else { continue };
+                writes[command.procedure as usize] += usize::from(done.has_written);
+                on_credit += usize::from(done.commit_ts < now.0);
             }
         }
     }
-    assert!(writes.iter().all(|count| *count > 5), "{writes:?}");
+    assert!(writes.iter().all(|count| *count > 5) && on_credit > 5, "{writes:?}, {on_credit}");
 }

@@ -55,9 +55,7 @@ async fn read(
 ) -> Result<RangeResponse, Stop> {
     if request.range_end.is_empty() {
         let pair = view.get(&request.key, room).await?;
-        let mut answer = Answer::new(request, room);
-        answer.add(pair.into_iter().collect())?;
-        return Ok(answer.finish());
+        return Ok(of_key(request, pair, room)?);
     }
     let mut answer = Answer::new(request, room);
     let keys = records::client_range(&request.key, &request.range_end);
@@ -86,6 +84,13 @@ async fn read(
         counts.truncate(MAX_COUNTS);
     }
     Ok(response)
+}
+
+/// The answer for a single key.
+pub fn of_key(request: &RangeRequest, pair: Option<KeyValue>, room: &mut Room<'_>) -> Result<RangeResponse, Error> {
+    let mut answer = Answer::new(request, room);
+    answer.add(pair.into_iter().collect())?;
+    Ok(answer.finish())
 }
 
 /// The remembered count of the smallest range that ends like `keys` and encloses them, with that range's start.

@@ -34,7 +34,6 @@ pub fn is_shared(revision: i64) -> bool {
 
 #[cfg(test)]
 mod tests {
-
     use types::seed::Rng;
 
     use super::*;

@@ -170,7 +170,6 @@ impl View {
     ) -> Result<Option<Vec<KeyValue>>, txn::Error> {
         let Some(range) = pages.rest.take() else { return Ok(None) };
         let is_backward = pages.is_backward;
-
         let (found, rest) =
             self.snapshot.scan_versioned(range.clone(), VersionScan { limit, is_backward, keys_only }).await?;
         let covered = match &rest {

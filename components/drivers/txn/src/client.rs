@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use layer::{BoxFuture, Host};
-use mvcc::Mvcc;
-use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, LockInfo};
+use mvcc::{Answer, Mvcc};
+use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, GetResponse, LockInfo};
 use proto::txn::WaitsRequest;
 use types::recovery_fence::RECOVERY_FENCE_STEP;
-use types::{KeyRange, SafePoints, Timestamp};
+use types::{KeyRange, SafePoints, StoreId, Timestamp};
 
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 use crate::lease_records::Records;
-use crate::oracle::Oracle;
+use crate::oracle::{Oracle, fits};
 use crate::resolve_locks::{OldLocks, resolve_locks};
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Snapshot, Versioned};
 use crate::transaction::{Isolation, Runs, Transaction, TxnOptions};
 
 /// Most keys that one transaction of a range's deletion removes: as many as fit one request (T22).
@@ -84,7 +84,7 @@ impl Client {
         self.cluster.lease_records().ok().map(|records| records.prefix())
     }
 
-    /// Whether a command, a range lock or a page has met a store of release 0.3 within the last ten seconds.
+    /// Whether a command or a range lock has met a store of release 0.3 within the last ten seconds.
     pub fn has_met_old_store(&self) -> bool {
         self.cluster.has_met_old_store()
     }
@@ -161,8 +161,30 @@ impl Client {
     /// When a new timestamp is needed, and the oracle gives none within the timeout.
     pub async fn stale_snapshot(&self, max_age: Duration) -> Result<Snapshot, Error> {
         let timestamp = self.cluster.oracle().stale(max_age, self.cluster.deadline()).await?;
-        self.cluster.newest.fetch_max(timestamp.0, Ordering::Relaxed);
         Ok(self.snapshot(timestamp).at_replica(true))
+    }
+
+    /// The same for a client with unique commits, at its [newest timestamp](Self::newest_timestamp) or later.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn recent_snapshot(&self, max_age: Duration) -> Result<Snapshot, Error> {
+        let shared = self.cluster.oracle().stale(max_age, self.cluster.deadline()).await?;
+        let recent = if fits(shared, 1) { shared } else { self.timestamp().await? };
+        self.cluster.newest.fetch_max(recent.0, Ordering::Relaxed);
+        Ok(self.snapshot(self.newest_timestamp()).at_replica(true))
+    }
+
+    /// The newest value of a key at one store, which needs no quorum for it. The value may have any age. `None` if the
+    /// store knows no value, or the key has a lock.
+    pub async fn last_known(&self, store: StoreId, key: Bytes) -> Option<Versioned> {
+        let request = mvcc::last_known_request(key.clone());
+        match self.host().call_store(store, request, self.cluster.deadline()).await {
+            Ok(Answer::Get(GetResponse { value, commit_ts, not_found: false, .. })) => {
+                Some(Versioned { key, value, commit: Timestamp(commit_ts) })
+            }
+            _ => None,
+        }
     }
 
     /// Begins a transaction, whose snapshot is the data at this moment.

@@ -77,6 +77,8 @@ pub struct ClusterSession {
     pub range_lock: u64,
     /// Until this moment the client sends no commands.
     pub old_store_until: Arc<AtomicU64>,
+    /// Until this moment the client begins with short pages, because a store has not bounded their bytes.
+    pub short_pages_until: Arc<AtomicU64>,
     /// With unique commits: the newest timestamp that the client has got, from the oracle or with a command's answer.
     pub newest: Arc<AtomicU64>,
     lease_records: Option<Arc<Records>>,
@@ -92,6 +94,7 @@ impl ClusterSession {
             has_unique_commits: false,
             range_lock: 0,
             old_store_until: Arc::default(),
+            short_pages_until: Arc::default(),
             newest: Arc::default(),
             lease_records: None,
         }

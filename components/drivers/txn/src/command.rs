@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::ranges::{from_messages, joined, message, only, span, within};
 
 /// After the refusal of a store that knows no commands, none is sent for so long.
-const OLD_STORE_PAUSE: Duration = Duration::from_secs(10);
+pub const OLD_STORE_PAUSE: Duration = Duration::from_secs(10);
 
 /// How a try has ended.
 pub enum Tried {

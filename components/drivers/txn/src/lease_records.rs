@@ -37,7 +37,6 @@ pub struct Records {
     prefix: Bytes,
     /// How many leases the reaper of this process counts.
     pub counted: AtomicUsize,
-
     /// The committed leases of `put_for`, the newest first.
     shared: Mutex<VecDeque<SharedLease>>,
 }

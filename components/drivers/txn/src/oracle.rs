@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::channel::oneshot;
 use layer::{Host, Pauses, Reply, Retry};
 use mvcc::Mvcc;
@@ -54,6 +55,11 @@ pub trait Oracle: Send + Sync + 'static {
     fn has_chosen_id(&self) -> bool {
         false
     }
+}
+
+/// Whether each of the `count` timestamps up to `last` has a revision of its own.
+pub fn fits(last: Timestamp, count: u32) -> bool {
+    (count - 1..LOGICAL_BOUND).contains(&last.logical())
 }
 
 /// An oracle with at most one question of each kind in flight.
@@ -168,14 +174,11 @@ impl SharedOracle {
         above: Timestamp,
         deadline: Instant,
     ) -> Result<Timestamp, RequestError> {
-        let mut retry = Retry::until(&**self.host.executor(), PAUSES, deadline);
-        loop {
-            let last: Timestamp = self.retry(deadline, &|| self.join(count)).await?;
-            if (count - 1..LOGICAL_BOUND).contains(&last.logical()) && last.0 - u64::from(count - 1) > above.0 {
-                return Ok(last);
-            }
-            retry.pause_or(RequestError::ServerIsBusy { reason: "this millisecond has no revision left" }).await?;
-        }
+        let check = move |answer: Result<Timestamp, _>| match answer? {
+            last if fits(last, count) && last.0 - u64::from(count - 1) > above.0 => Ok(last),
+            _ => Err(RequestError::ServerIsBusy { reason: "this millisecond has no revision left" }),
+        };
+        self.retry(deadline, &|| self.join(count).map(check).boxed()).await
     }
 
     /// A timestamp that no other caller gets, as a rule without a question. It lies above `fence`, if the oracle has

@@ -1,6 +1,7 @@
 //! Reads at one timestamp.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use layer::BoxFuture;
@@ -8,6 +9,7 @@ use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, Sca
 use types::{KeyRange, Timestamp, successor};
 
 use crate::cluster::{ClusterSession, Direction};
+use crate::command::OLD_STORE_PAUSE;
 use crate::error::Error;
 use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
 use crate::resolver::LockResolver;
@@ -216,8 +218,8 @@ impl Snapshot {
         range: KeyRange,
         VersionScan { limit, is_backward, keys_only }: VersionScan,
     ) -> Result<(Vec<Versioned>, Option<KeyRange>), Error> {
-        let first_page =
-            if !keys_only && self.cluster.has_met_old_store() { UNBOUNDED_PAGE_PAIRS } else { MAX_PAGE_LENGTH };
+        let is_unbounded = self.cluster.host().now().0 < self.cluster.short_pages_until.load(Ordering::Relaxed);
+        let first_page = if is_unbounded && !keys_only { UNBOUNDED_PAGE_PAIRS } else { MAX_PAGE_LENGTH };
         let limits = Limits { first_page, pairs: limit, bytes: PAGE_BYTES, keys_only };
         self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
     }
@@ -338,7 +340,8 @@ impl Snapshot {
                 Error::check(response.error)?;
                 check_page(&response.pairs, &range, direction, self.timestamp)?;
                 if P::NEEDS_COMMIT && response.is_full.is_none() {
-                    self.cluster.note_old_store();
+                    let until = self.cluster.host().now() + OLD_STORE_PAUSE;
+                    self.cluster.short_pages_until.store(until.0, Ordering::Relaxed);
                 }
                 let sizes: Vec<usize> = response.pairs.iter().map(pair_bytes).collect();
                 let (read, locks) = until_lock::<P>(response.pairs, wanted)?;

@@ -14,6 +14,8 @@ use crate::signal::{LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question
 
 /// After so many election timeouts without a write, the last writes say nothing about the disk.
 const WRITE_MEMORY_TIMEOUTS: u64 = 60;
+/// A store with a slow disk waits for as long as so many of its own writes take.
+const AWAITED_WRITES: u32 = 4;
 
 /// All times of the protocol follow from two settings.
 #[derive(Clone, Copy, Debug)]
@@ -144,11 +146,13 @@ impl Neighbours {
         *writes = ([writes.0[1], took.div_duration_f32(self.timing.tick) as u32], self.age());
     }
 
-    /// The ticks of a write of the log, if the last two have both stopped the heartbeats (P12). Otherwise zero.
-    pub fn slow_write_ticks(&self) -> u32 {
+    /// For how many ticks the store bears with slow answers: for some of its own writes of the log, if the last two
+    /// have both stopped the heartbeats (P12). Otherwise zero.
+    pub fn grace_ticks(&self) -> u32 {
         let ([before, last], at) = *self.log_writes.lock();
         let is_recent = self.age() - at < u64::from(self.timing.election_ticks) * WRITE_MEMORY_TIMEOUTS;
-        Some(before.min(last)).filter(|ticks| is_recent && *ticks >= self.timing.stuck_ticks()).unwrap_or(0)
+        let ticks = before.min(last);
+        if is_recent && ticks >= self.timing.stuck_ticks() { ticks.saturating_mul(AWAITED_WRITES) } else { 0 }
     }
 
     /// Whether a promise of the store's previous process may still last (P6).

@@ -10,9 +10,9 @@ fn only_two_recent_slow_writes_make_a_disk_slow() {
     let neighbours = Neighbours::new(Life(1), timing);
     let after = |ms| {
         neighbours.note_log_write(Duration::from_millis(ms));
-        neighbours.slow_write_ticks()
+        neighbours.grace_ticks()
     };
-    assert_eq!([60_000, 200, 1010, 610].map(after), [0, 0, 0, 12]);
+    assert_eq!([60_000, 200, 1010, 610].map(after), [0, 0, 0, 4 * 12]);
     (0..600).for_each(|_| _ = neighbours.tick());
-    assert_eq!(neighbours.slow_write_ticks(), 0);
+    assert_eq!(neighbours.grace_ticks(), 0);
 }

@@ -59,6 +59,7 @@ mod tenure;
 mod tests;
 mod versions;
 mod waiters;
+mod whole_store;
 
 pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
 pub use credits::CREDIT;
@@ -75,3 +76,4 @@ pub use range_locks::MAX_LOCKED_RANGES;
 pub use state::Mvcc;
 pub use tasks::{Goal, LayerTask, ORACLE_PATIENCE, Outcome, QueuedCommand, Resolve, StoreCall, TaskQueue};
 pub use tenure::Memory;
+pub use whole_store::last_known_request;

@@ -1,7 +1,7 @@
 //! Reads the versions and values of a snapshot.
 
 use bytes::Bytes;
-use engine::IterRange;
+use engine::{EngineError, IterRange};
 use layer::{Cursor, ReadError, Turn};
 use types::codec::DecodeError;
 use types::{ColumnFamily, KeyRange, Timestamp};
@@ -16,6 +16,12 @@ use crate::tasks::Outcome;
 pub(crate) const QUICK_DEAD: u64 = 4096;
 /// So many steps of a cursor cost about one seek.
 const STEPS_PER_SEEK: usize = 8;
+
+/// A cursor pays off from so many long values on. It reads each value that it passes, so it ends at a large one, and
+/// after so many bytes.
+const CURSOR_VALUES: usize = 8;
+const CURSOR_VALUE_BYTES: usize = 16 << 10;
+const CURSOR_BYTES: usize = 4 << 20;
 
 /// A committed version with its timestamp.
 #[derive(Clone, Debug)]
@@ -128,6 +134,35 @@ impl<'a> Versions<'a> {
         }
     }
 
+    /// Puts long values into their records, which come in the order of their rows. A step of a cursor costs much less
+    /// than a get. Where steps do not suffice, the values are left to [`value`](Self::value).
+    pub(crate) fn load_values(self, records: Vec<(&Bytes, &mut Record)>) -> Result<(), ReadError> {
+        let [(first, _), .., (last, _)] = &records[..] else { return Ok(()) };
+        if records.len() < CURSOR_VALUES {
+            return Ok(());
+        }
+        let mut cursor = self.cursor(ColumnFamily::Default, KeyRange::new(Bytes::clone(first), key::behind(last)))?;
+        let mut moved = cursor.seek_to_first();
+        let mut steps = STEPS_PER_SEEK;
+        let mut bytes = 0;
+        let mut records = records.into_iter().peekable();
+        while let (Some((stored, value)), Some((row, record))) = (cursor.entry(), records.peek_mut()) {
+            if stored.strip_prefix(&row[..]) == Some(&(!record.start_ts.0).to_be_bytes()) {
+                record.value = Some(Bytes::copy_from_slice(value));
+                records.next();
+                steps += STEPS_PER_SEEK / 2;
+            }
+            bytes += value.len();
+            if steps == 0 || value.len() > CURSOR_VALUE_BYTES || bytes > CURSOR_BYTES {
+                break;
+            }
+            steps -= 1;
+            moved = cursor.forward();
+        }
+        // A get passes no dead entries.
+        if matches!(moved, Err(ReadError::Engine(EngineError::Unfinished))) { Ok(()) } else { moved }
+    }
+
     /// A cursor over many rows.
     pub(crate) fn cursor(self, family: ColumnFamily, range: KeyRange) -> Result<Cursor<'a>, ReadError> {
         self.0.iter(family, self.options(range))
@@ -194,6 +229,20 @@ pub(crate) fn read_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Re
         pass(cursor, is_newer, || key::commit(row, at))?;
     }
     Ok(RowState { version: first_data(cursor, row)?, has_newer })
+}
+
+/// The same without a copy of the value, if the row's first record decides.
+#[inline]
+pub(crate) fn read_bare_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Result<RowState, ReadError> {
+    if let Some((stored, value)) = cursor.entry()
+        && let (_, commit_ts, false) = parts(stored)?
+        && let record = Record::decode_bare(value)?
+        && commit_ts <= at
+        && record.kind.is_data()
+    {
+        return Ok(RowState { version: Some(Version { commit_ts, record }), has_newer: false });
+    }
+    read_row(cursor, row, at)
 }
 
 /// The same from the row's last key, and the cursor ends before the row. `None` if the row has so many keys that a seek

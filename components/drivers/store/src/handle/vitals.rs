@@ -67,8 +67,7 @@ impl StoreHandle {
 
     /// Whether each write of the log is slow, and no thread hangs for much longer than such a write (P12).
     pub fn is_steadily_slow(&self) -> bool {
-        let write = self.parts.env.config.tick * self.parts.liveness.neighbours().slow_write_ticks();
-        self.hangs_for() < 4 * write
+        self.hangs_for() < self.parts.env.config.tick * self.parts.liveness.neighbours().grace_ticks()
     }
 
     /// The longest wait for the log or for apply since the last call, unfinished ones included (B7). For one caller,

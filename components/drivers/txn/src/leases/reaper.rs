@@ -1,18 +1,18 @@
 //! The task that ends expired leases (X10). Each store runs one, and they need not know of each other.
 
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::{Either, pending, select};
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::future::{Either, FutureExt, select};
+use futures::stream::{self, FuturesUnordered, StreamExt};
 use layer::{Target, unless};
 use mvcc::key;
 use observe::LeaseMetrics;
 use parking_lot::Mutex;
-
 use slog::{Logger, info, warn};
 use types::{Instant, planted};
 
@@ -23,9 +23,9 @@ use crate::lease_records::{Countdown, id_in};
 use crate::transaction::Transaction;
 use crate::watch::{Batch, Start, WatchError, WatchOptions};
 
-/// The most leases that a reaper works on at a time.
-const MAX_JOBS: usize = 32;
-/// The same while its leases turn out to live. Such a job is only a question, and many of them share a frame (X13).
+/// The most revokes and checkpoints of a reaper at a time.
+const MAX_WRITES: usize = 32;
+/// The most leases that it works on while they turn out to live. Each is only a question, and many share a frame (X13).
 const MAX_QUESTIONS: usize = 512;
 /// The reaper at the leader of the records acts at once. The other reapers wait for this time, so that they seldom
 /// conflict with it.
@@ -72,6 +72,15 @@ impl Leases {
         host.led(&region.range.start, 1).first().is_some_and(|led| led.region.id == region.id)
     }
 
+    /// Asks the leader for the renewals that a lease's record does not show.
+    async fn ask(self, due: Due) -> Result<Reaped, Error> {
+        let unwritten = self.unwritten(due.id, due.ttl).await?;
+        // The leader's clock runs on in an outage, in which the owner cannot renew (X13).
+        let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
+        let left = unwritten.left.max(in_doubt.min(due.left));
+        Ok(if left.is_zero() || planted!("reaper-ignores-arrival") { Reaped::MayEnd(due) } else { Reaped::Lives(left) })
+    }
+
     /// Revokes a lease or writes its checkpoint, unless it was renewed.
     async fn reap(self, due: Due) -> Result<Reaped, Error> {
         let was_in_time = AtomicBool::new(false);
@@ -83,13 +92,6 @@ impl Leases {
             found.is_some_and(is_same) && was_in_time.load(Ordering::Relaxed)
         };
         if due.may_end {
-            let unwritten = self.unwritten(due.id, due.ttl).await?;
-            // The leader's clock runs on in an outage, in which the owner cannot renew (X13).
-            let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
-            let left = unwritten.left.max(in_doubt.min(due.left));
-            if !left.is_zero() && !planted!("reaper-ignores-arrival") {
-                return Ok(Reaped::Lives(left));
-            }
             return Ok(self.revoke_if(due.id, &is_counted).await?.map_or(Reaped::Nothing, |_| Reaped::Revoked));
         }
         let leases = &self;
@@ -110,6 +112,8 @@ impl Leases {
 /// What the work on a lease has brought.
 enum Reaped {
     Nothing,
+    /// The leader allows the revoke.
+    MayEnd(Due),
     Revoked,
     /// For so long, although its record is older.
     Lives(Duration),
@@ -144,18 +148,32 @@ impl Task {
         let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
         self.counts = Counts::new(host.now());
         let mut delay = FOLLOWER_DELAY;
-        let mut jobs = FuturesUnordered::new();
-        let mut most_jobs = MAX_JOBS;
+        let mut questions = FuturesUnordered::new();
+        let mut waiting = VecDeque::new();
+        let mut writes = FuturesUnordered::new();
+        let mut most_jobs = MAX_WRITES;
         loop {
             self.publish();
-            while jobs.len() < most_jobs {
-                let Some(due) = self.counts.take_due(host.now(), delay) else { break };
-                let job = leases.clone().reap(due);
-                jobs.push(async move { (due.id, job.await) });
+            let mut room = most_jobs.saturating_sub(questions.len() + waiting.len() + writes.len());
+            while room > 0
+                && let Some(due) = self.counts.take_due(host.now(), delay)
+            {
+                room -= 1;
+                if due.may_end {
+                    questions.push(leases.clone().ask(due).map(move |result| (due.id, result)));
+                } else {
+                    waiting.push_back(due);
+                }
             }
-            let next = self.counts.next_in(host.now(), delay).filter(|_| jobs.len() < most_jobs);
+            while writes.len() < MAX_WRITES
+                && let Some(due) = waiting.pop_front()
+            {
+                writes.push(leases.clone().reap(due).map(move |result| (due.id, result)));
+            }
+            let next = self.counts.next_in(host.now(), delay).filter(|_| room > 0);
             let event = {
-                let job = pin!(async { if jobs.is_empty() { pending().await } else { jobs.next().await } });
+                let mut jobs = stream::select(&mut writes, &mut questions).chain(stream::pending());
+                let job = jobs.next();
                 // The jobs come first: a stream of renewals must not keep them from running.
                 match host.before(host.now() + next.unwrap_or(TICK).min(TICK), select(job, pin!(watch.next()))).await {
                     Some(Either::Left((done, _))) => Either::Left(done),
@@ -169,11 +187,15 @@ impl Task {
                     match result {
                         Ok(Reaped::Revoked) => self.report.expired(self.counts.overdue(id, host.now())),
                         Ok(Reaped::Lives(left)) => self.counts.extend(id, left, host.now()),
+                        Ok(Reaped::MayEnd(due)) => {
+                            waiting.push_back(due);
+                            continue;
+                        }
                         Ok(Reaped::Nothing) | Err(_) => {}
                     }
                     let lives = matches!(result, Ok(Reaped::Lives(_)));
                     most_jobs =
-                        if lives { most_jobs + 1 } else { most_jobs - most_jobs / 16 }.clamp(MAX_JOBS, MAX_QUESTIONS);
+                        if lives { most_jobs + 1 } else { most_jobs - most_jobs / 16 }.clamp(MAX_WRITES, MAX_QUESTIONS);
                     self.last_error = result.err();
                     self.counts.repeat(id, host.now());
                 }

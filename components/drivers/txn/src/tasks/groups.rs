@@ -1,4 +1,4 @@
-//! The store's queues of commands, and the waves in which their groups leave (N2). Also their timestamps (N3).
+//! The store's queues of commands, and the waves in which their groups leave (N2).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::join_all;
 use layer::Call;
-use mvcc::{Answer, MAX_GROUP_COMMANDS, ORACLE_PATIENCE, QueuedCommand};
+use mvcc::{Answer, MAX_GROUP_COMMANDS, QueuedCommand};
 use parking_lot::Mutex;
 use proto::txn::{CommandResponse, GroupRequest};
-use types::{Instant, RegionId, RequestError, RequestHeader, StoreId, Timestamp};
+use types::{Instant, RegionId, RequestError, RequestHeader, StoreId};
 
 use crate::cluster::ClusterSession;
 
@@ -156,11 +156,6 @@ impl Groups {
             responder.respond(response.map(Answer::Command));
         }
     }
-}
-
-/// The last of a group's commit timestamps.
-pub(super) async fn timestamps(cluster: ClusterSession, count: u32, above: Timestamp) -> Option<Timestamp> {
-    cluster.oracle().fitting(count, above, cluster.host().now() + ORACLE_PATIENCE).await.ok()
 }
 
 #[cfg(test)]

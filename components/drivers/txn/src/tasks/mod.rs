@@ -24,7 +24,6 @@ use types::{KeyRange, StoreId, Timestamp};
 
 pub use self::config::GcConfig;
 use self::groups::Groups;
-
 use self::journal::JournalTasks;
 pub use self::status::GcStatus;
 use self::status::{Reports, Task};

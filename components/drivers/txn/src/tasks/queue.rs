@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::channel::oneshot;
 use futures::future::try_join;
-use futures::{FutureExt, StreamExt};
-use mvcc::{Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
+use mvcc::{Goal, LayerTask, ORACLE_PATIENCE, Outcome, Resolve, StoreCall, TaskQueue};
 use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
 use proto::txn::{DetectRequest, PollRequest};
 use types::{RequestError, Responder, SafePoints, Timestamp};
 
 use super::close::close;
-use super::groups::{Groups, timestamps};
+use super::groups::Groups;
 use super::journal::JournalTasks;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::resolver::TxnResolver;
@@ -67,7 +67,9 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
             LayerTask::Command(queued) => groups.add(queued),
             // The store's bound of requests bounds these tasks: each ends with the wait of its group.
             LayerTask::Timestamps { count, above, responder } => {
-                host.spawn(timestamps(cluster.clone(), count, above).map(|last| responder.respond(last)));
+                let oracle = Arc::clone(cluster.oracle());
+                let deadline = host.now() + ORACLE_PATIENCE;
+                host.spawn(async move { responder.respond(oracle.fitting(count, above, deadline).await.ok()) });
             }
             LayerTask::Resolve(wish, responder) => {
                 let is_first = enqueue(&resolving, &wish, responder);

@@ -471,3 +471,29 @@ fn renewals_on_credit_seldom_write_and_the_lease_ends_in_time() {
         assert_eq!(data(&mut world), "");
     }
 }
+
+#[test]
+fn a_reaper_asks_for_many_leases_at_a_time_and_revokes_few() {
+    let (mut world, leases) = world();
+    let leases = leases.with_credit();
+    let _reaper = reaper(&world);
+    let all: Vec<_> = world.run(join_all((0..900).map(|_| leases.grant(4 * SECOND).map(Result::unwrap))));
+    // The questions and the reads of revokes that arrive at each moment.
+    let moments = Arc::new(parking_lot::Mutex::new(std::collections::BTreeMap::<_, [usize; 2]>::new()));
+    let (clock, seen) = (Arc::clone(&world.shared), Arc::clone(&moments));
+    world.rule(move |request| {
+        let mut seen = seen.lock();
+        let [questions, reads] = seen.entry(clock.now()).or_default();
+        *questions += usize::from(matches!(request, Request::Renewal(_)));
+        *reads += usize::from(matches!(request, Request::Get(_)));
+        Fate::Serve
+    });
+    for _ in 0..4 {
+        world.run(join_all(all.iter().map(|lease| lease.keep_alive().map(Result::unwrap))));
+        world.pass(2 * SECOND);
+    }
+    world.pass(5 * SECOND);
+    let [questions, reads] = [0, 1].map(|kind| moments.lock().values().map(|counts| counts[kind]).max().unwrap());
+    assert!((200..=512).contains(&questions) && (1..=32).contains(&reads), "{questions} and {reads}");
+    assert_eq!(world.data(), "");
+}

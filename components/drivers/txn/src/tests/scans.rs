@@ -133,3 +133,40 @@ fn a_page_is_one_request_and_ends_at_its_bytes() {
     assert_eq!((first.len(), second.len(), rest), (504, 2, None));
     assert_eq!(world.shared.sent.lock().iter().filter(|sent| matches!(sent, Request::Scan(_))).count(), 2);
 }
+
+#[test]
+fn an_old_store_gets_short_pages_and_stops_no_commands() {
+    let mut world = World::new(&[]);
+    world.write(|txn| (0..200).for_each(|number| txn.put(key(number), ""))).unwrap();
+    world.shared.is_released.store(true, std::sync::atomic::Ordering::SeqCst);
+    let snapshot = world.client.snapshot(types::Timestamp::MAX);
+    let scan = crate::VersionScan { limit: usize::MAX, is_backward: false, keys_only: false };
+    for short_pages in [0, 1] {
+        assert_eq!(world.run(snapshot.scan_versioned(KeyRange::all(), scan)).unwrap().0.len(), 200);
+        assert_eq!(world.count(|sent| matches!(sent, Request::Scan(scan) if scan.limit == 16)), short_pages);
+    }
+    assert_eq!(world.run(snapshot.count(KeyRange::all())).unwrap(), 200);
+    assert!(!world.client.has_met_old_store());
+}
+
+#[test]
+fn a_scan_gives_each_key_its_own_long_value() {
+    let mut world = World::new(&[]);
+    let mut rng = types::seed::Rng::new(1);
+    let mut model = std::collections::BTreeMap::new();
+    let mut snapshots = Vec::new();
+    for round in 0..12 {
+        let txn = world.begin(crate::Protocol::OnePhase);
+        for number in (0..60).filter(|number| (number + round) % (1 + round / 2) == 0) {
+            let length = if rng.one_in(80) { 20_000 } else { [1, 1100, 1100, 2000][rng.below(4) as usize] };
+            let value = bytes::Bytes::from(vec![rng.next_u64() as u8; length]);
+            txn.put(key(number), &value);
+            model.insert(key(number), value);
+        }
+        snapshots.push((world.run(txn.commit()).unwrap(), Vec::from_iter(model.clone())));
+        for (at, pairs) in &snapshots {
+            let snapshot = world.client.snapshot(*at);
+            assert!(world.run(snapshot.scan(KeyRange::all(), 99)).unwrap() == *pairs, "round {round}");
+        }
+    }
+}

@@ -256,3 +256,17 @@ fn a_commit_that_the_oracle_does_not_reach_in_time_has_an_unknown_outcome() {
     let answer = enter(&world, one_phase("a", start_ts), Duration::ZERO);
     assert!(matches!(world.run(answer), Err(RequestError::Undetermined { .. })));
 }
+
+/// E2
+#[test]
+fn timestamps_that_would_share_a_revision_are_refused() {
+    let fits = |logical, count| crate::oracle::fits(Timestamp::from_parts(1, logical), count);
+    assert!(fits(0, 1) && fits(4094, 1024));
+    assert!(!fits(4095, 1) && !fits(70_000, 1) && !fits(0, 2));
+
+    let mut world = World::new(&[]);
+    let client = world.client.clone();
+    world.run(join_all((0..5000).map(|_| client.timestamp())));
+    assert!(world.run(client.stale_snapshot(SECOND)).unwrap().timestamp().logical() > 4095);
+    assert!(world.run(client.with_unique_commits().recent_snapshot(SECOND)).unwrap().timestamp().logical() < 4095);
+}

@@ -268,8 +268,11 @@ impl WorldState {
         regions.iter().for_each(|region| region.pass(now.since(before)));
     }
 
-    fn deliver(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
+    fn deliver(&self, to: StoreId, mut call: Call<Request>) -> Reply<Answer> {
         self.sent.lock().push(call.request.clone());
+        if let (Request::Scan(scan), true) = (&mut call.request, self.is_released.load(Ordering::SeqCst)) {
+            (scan.skip, scan.max_bytes) = (0, 0);
+        }
         if self.is_released.load(Ordering::SeqCst)
             && layer::Wire::encode(&call.request).last() > Some(&LAST_RELEASED_KIND)
         {

@@ -192,7 +192,6 @@ impl Commit {
         if planted!("doubt-as-failure") {
             return Err(failure);
         }
-
         let resolver = self.owner.resolver();
         let decided = match self.protocol {
             Protocol::TwoPhase => None,

@@ -9,7 +9,6 @@ use futures::channel::mpsc;
 use futures::{FutureExt, StreamExt};
 use layer::BoxFuture;
 use mvcc::Command;
-
 use proto::txn::{NewsRequest, NewsResponse, PollRequest, PollResponse};
 use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 

@@ -5,7 +5,6 @@ use std::os::fd::AsRawFd;
 use client::PdClient;
 use engine::StoreIdent;
 use etcd::Front;
-
 use net::{Bounds, Port, Security};
 use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;

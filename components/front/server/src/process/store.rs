@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use client::PdConfig;
 use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
-
 use coordinator::discovery::Hosted;
 use net::{Bounds, Port};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};

@@ -36,7 +36,7 @@ use crate::message::{Answer, Request};
 use crate::state::Mvcc;
 use crate::tasks::{LayerTask, StoreCall};
 use crate::tenure::Memory;
-use crate::{errors, key, limits};
+use crate::{errors, key, limits, whole_store};
 
 impl Layer for Mvcc {
     const NAME: &'static str = "txn";
@@ -130,6 +130,13 @@ impl Layer for Mvcc {
         match call.request {
             request @ (Request::News(_) | Request::Poll(_)) => {
                 self.queue(LayerTask::Serve(Box::new(StoreCall { request, room, responder })));
+            }
+            Request::Get(get) if whole_store::wants_last_known(&get) => {
+                drop(self.journal().run(false, move |_, store| {
+                    responder.respond(
+                        whole_store::last_known(&**store, &get.key, room).map(Answer::Get).map_err(Into::into),
+                    );
+                }))
             }
             _ => responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id })),
         }

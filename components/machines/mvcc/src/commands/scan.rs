@@ -70,8 +70,13 @@ pub(super) fn scan(
         }
         let skips = if pairs.is_empty() { request.skip as usize - progress.done } else { 0 };
         let values = Some(skips + limit - pairs.len());
-        let query = Query { direction, at: reader.horizon(), changed_after: reader.at, values };
-        let chunk = progress.gaps.walk().next(context, rest, query)?;
+        let query =
+            Query { direction, at: reader.horizon(), changed_after: reader.at, values, is_bare: request.key_only };
+        let mut chunk = progress.gaps.walk().next(context, rest, query)?;
+        if !request.key_only && !request.reverse {
+            let records = chunk.rows.iter_mut().filter_map(|row| Some((&row.row, &mut row.version.as_mut()?.record)));
+            context.versions().load_values(records.filter(|(_, record)| record.has_long_value()).collect())?;
+        }
         pairs.reserve(chunk.rows.len().min(limit - pairs.len()));
         for row in chunk.rows {
             if pairs.len() == limit || progress.bytes >= max_bytes {
@@ -123,7 +128,8 @@ pub(super) fn validate(
     let reader = Reader::new(request.commit_ts, None, false);
     // A delete between both timestamps may be collected as soon as the safe point has passed the start.
     context.check_read(start_ts)?;
-    let query = Query { direction: Direction::Forward, at: reader.at, changed_after: start_ts, values: None };
+    let query =
+        Query { direction: Direction::Forward, at: reader.at, changed_after: start_ts, values: None, is_bare: true };
     while let Some(range) = request.ranges.get(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::gaps::{Gap, Watch};
 use crate::key;
 use crate::record::Lock;
-use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_row, read_row_back};
+use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_bare_row, read_row, read_row_back};
 
 /// Most locks in one chunk, and most bytes of them.
 const CHUNK_LOCKS: usize = 4096;
@@ -67,6 +67,8 @@ pub(super) struct Query {
     pub(super) changed_after: Timestamp,
     /// A chunk ends with so many values. `None` if values are not wanted.
     pub(super) values: Option<usize>,
+    /// Whether the versions may come with empty values.
+    pub(super) is_bare: bool,
 }
 
 /// A row with a wanted version, or a lock, or both.
@@ -151,6 +153,7 @@ fn read_versions(
         buffer.clear();
         buffer.extend_from_slice(parts(stored)?.0);
         let state = match query.direction {
+            Direction::Forward if query.is_bare => Some(read_bare_row(&mut cursor, &buffer, query.at)?),
             Direction::Forward => Some(read_row(&mut cursor, &buffer, query.at)?),
             // This may be the last row of a short walk, and the step out of it may pass any number of tombstones.
             Direction::Reverse if missing == 1 && !runs.is_long() => None,
@@ -175,13 +178,17 @@ fn read_versions(
             Some(row) => runs.end_at(row),
             None => runs.add(&buffer, commit_ts),
         }
-        if let Some(row) = kept.as_ref().filter(|_| is_wanted) {
-            missing -= usize::from(has_value);
-            rows.push(Row { row: row.clone(), version, lock: None });
-        }
-        let row = kept.as_deref().unwrap_or(&buffer);
+        let row: &[u8] = match kept {
+            Some(row) if is_wanted => {
+                missing -= usize::from(has_value);
+                rows.push(Row { row, version, lock: None });
+                &rows[rows.len() - 1].row
+            }
+            _ => kept.as_deref().unwrap_or(&buffer),
+        };
         if missing == 0 || context.turn.is_slice_over() {
-            return Ok((rows, query.direction.through(range, row)));
+            let covered = query.direction.through(range, row);
+            return Ok((rows, covered));
         }
         match query.direction {
             Direction::Forward => pass(&mut cursor, |stored| stored.starts_with(row), || key::behind(row))?,

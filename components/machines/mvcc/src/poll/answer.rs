@@ -1,54 +1,22 @@
 //! Reads the values and the locks of an answer from the snapshot of its resolve.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use layer::{Alarm, Caller, ReadError, Room, Turn, Waker};
+use layer::{ReadError, Room, Turn};
 use parking_lot::Mutex;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::{Change, PollResponse};
-use types::{ColumnFamily, Instant, RegionDescriptor, RequestError};
+use types::{ColumnFamily, RequestError};
 
 use super::resolve::{Resolved, Round, position};
 use crate::errors::{lock_bytes, lock_info};
 use crate::feed_reads::change_bytes;
 use crate::journal::{Listed, Recent};
-use crate::key;
 use crate::record::Lock;
 use crate::state::Mvcc;
 use crate::versions::Versions;
-
-/// The store's side of a turn that reads all regions in one slice, and never waits.
-struct WholeStore(RefCell<Room>);
-
-struct NoWait;
-
-impl Alarm for NoWait {
-    fn set(self: Arc<Self>, _: Instant) {}
-}
-
-impl Caller for WholeStore {
-    fn now(&self) -> Instant {
-        Instant::ORIGIN
-    }
-
-    fn is_background(&self) -> bool {
-        false
-    }
-
-    fn is_long(&self) -> bool {
-        true
-    }
-
-    fn waker(&self) -> Waker {
-        Waker::new(Arc::new(NoWait))
-    }
-
-    fn take_room(&self, bytes: usize) -> Result<(), RequestError> {
-        self.0.borrow_mut()(bytes)
-    }
-}
+use crate::{key, whole_store};
 
 pub(super) fn read(
     mvcc: &Mvcc,
@@ -63,10 +31,8 @@ pub(super) fn read(
         return Ok(Box::new(PollResponse { oldest_ts: oldest.0, ..PollResponse::default() }));
     }
     mvcc.note_used(round.needed());
-    let all_keys = RegionDescriptor::default();
-    let caller = WholeStore(RefCell::new(room));
     let data = Arc::clone(&resolved.data);
-    let response = fill(&Turn::new(&all_keys, &*data, &caller), round, resolved)?;
+    let response = whole_store::read(&*data, room, |turn| fill(turn, round, resolved))?;
     Ok(Box::new(PollResponse { keeps_range_deletes: mvcc.keeps_range_deletes(), has_true_cover: true, ..response }))
 }
 

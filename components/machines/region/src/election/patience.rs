@@ -10,8 +10,6 @@ use crate::core::Core;
 const MAX_EXTENSIONS: u8 = 7;
 /// After so many election timeouts without a late answer, the next wait is short again.
 const MEMORY_TIMEOUTS: u32 = 60;
-/// A store with a slow disk waits for as long as so many of its own writes take.
-const AWAITED_WRITES: u32 = 4;
 
 /// Each answer waits for its sender's disk, which may take longer than a timeout. So after a wait in vain the next
 /// waits take four timeouts, and then eight.
@@ -73,10 +71,9 @@ impl Patience {
 
 /// The other disks may be as slow as the own one, and a leader on this store would then be no better (P12).
 fn grace_ticks(core: &Core) -> u32 {
-    let write_ticks = core.neighbours().map_or(0, |neighbours| neighbours.slow_write_ticks());
-    planted!("slow-store-campaigns", write_ticks = 0);
-
-    write_ticks.saturating_mul(AWAITED_WRITES).min(core.election_timeouts(MAX_EXTENSIONS.into()))
+    let ticks = core.neighbours().map_or(0, |neighbours| neighbours.grace_ticks());
+    planted!("slow-store-campaigns", ticks = 0);
+    ticks.min(core.election_timeouts(MAX_EXTENSIONS.into()))
 }
 
 fn has_active_quorum(core: &Core) -> bool {

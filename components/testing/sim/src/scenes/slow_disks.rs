@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::requests::one_phase;
 use super::stage::{Played, StagedCluster, require};
+use crate::faults::directives::Directive;
 use crate::faults::{self, Fault};
 
 /// Each sync is longer than a promise, so each write makes the leader's store silent for a while.
@@ -29,6 +30,8 @@ pub(super) fn all_disks_are_slow(stage: &mut StagedCluster<'_>) -> Played {
 /// Each write of the coordinator takes longer than it would wait for a quick store (C6).
 pub(super) fn all_disks_are_slow_under_the_coordinator(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
+    // This scheduler may move leaders off the store that reports its slow disk first.
+    stage.simulation.directives.order(Directive::Pause(placement::Scheduler::Slow, None));
     let slow = Fault::SlowSyncs { node: None, by: Duration::from_millis(1200), lasts: Duration::from_secs(600) };
     faults::carry_out(&mut stage.simulation.world, slow)?;
     let mut hosts = Vec::new();

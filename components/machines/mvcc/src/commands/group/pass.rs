@@ -275,7 +275,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         let reader = Reader::new(self.first.0 + self.request.commands.len() as u64 - 1, None, true);
         let changed_after = Timestamp(self.first.0 - 1);
         let at = if planted!("group-reads-newest") { LOOK_AT } else { reader.at };
-        let query = Query { direction: Direction::Forward, at, changed_after, values: Some(MAX_COMMAND_ROWS + 1) };
+        let values = Some(MAX_COMMAND_ROWS + 1);
+        let query = Query { direction: Direction::Forward, at, changed_after, values, is_bare: false };
         let mut count = 0;
         while !rest.is_empty() {
             let turn = self.context.turn;
