@@ -106,23 +106,30 @@ impl Endpoint {
         macro_rules! calls {
             ($($path:literal $method:literal $request:ident $answer:ident)*) => {
                 match path {
-                    $($path => grpc::<pb::$request, pb::$answer>(channel, concat!("/etcdserverpb.", $method), requests).await,)*
+                    $($path => grpc::<pb::$request, pb::$answer>(channel, $method, requests).await,)*
                     _ => panic!("{path} is unknown"),
                 }
             };
         }
         calls! {
-            "kv/range" "KV/Range" RangeRequest RangeResponse
-            "kv/put" "KV/Put" PutRequest PutResponse
-            "kv/deleterange" "KV/DeleteRange" DeleteRangeRequest DeleteRangeResponse
-            "kv/txn" "KV/Txn" TxnRequest TxnResponse
-            "kv/compaction" "KV/Compact" CompactionRequest CompactionResponse
-            "watch" "Watch/Watch" WatchRequest WatchResponse
-            "lease/grant" "Lease/LeaseGrant" LeaseGrantRequest LeaseGrantResponse
-            "lease/revoke" "Lease/LeaseRevoke" LeaseRevokeRequest LeaseRevokeResponse
-            "lease/keepalive" "Lease/LeaseKeepAlive" LeaseKeepAliveRequest LeaseKeepAliveResponse
-            "lease/timetolive" "Lease/LeaseTimeToLive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse
-            "lease/leases" "Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
+            "kv/range" "/etcdserverpb.KV/Range" RangeRequest RangeResponse
+            "kv/put" "/etcdserverpb.KV/Put" PutRequest PutResponse
+            "kv/deleterange" "/etcdserverpb.KV/DeleteRange" DeleteRangeRequest DeleteRangeResponse
+            "kv/txn" "/etcdserverpb.KV/Txn" TxnRequest TxnResponse
+            "kv/compaction" "/etcdserverpb.KV/Compact" CompactionRequest CompactionResponse
+            "watch" "/etcdserverpb.Watch/Watch" WatchRequest WatchResponse
+            "lease/grant" "/etcdserverpb.Lease/LeaseGrant" LeaseGrantRequest LeaseGrantResponse
+            "lease/revoke" "/etcdserverpb.Lease/LeaseRevoke" LeaseRevokeRequest LeaseRevokeResponse
+            "lease/keepalive" "/etcdserverpb.Lease/LeaseKeepAlive" LeaseKeepAliveRequest LeaseKeepAliveResponse
+            "lease/timetolive" "/etcdserverpb.Lease/LeaseTimeToLive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse
+            "lease/leases" "/etcdserverpb.Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
+            "lock/lock" "/v3lockpb.Lock/Lock" LockRequest LockResponse
+            "lock/unlock" "/v3lockpb.Lock/Unlock" UnlockRequest HeaderResponse
+            "election/campaign" "/v3electionpb.Election/Campaign" CampaignRequest CampaignResponse
+            "election/proclaim" "/v3electionpb.Election/Proclaim" ProclaimRequest HeaderResponse
+            "election/leader" "/v3electionpb.Election/Leader" LeaderRequest LeaderResponse
+            "election/observe" "/v3electionpb.Election/Observe" LeaderRequest LeaderResponse
+            "election/resign" "/v3electionpb.Election/Resign" ResignRequest HeaderResponse
         }
     }
 

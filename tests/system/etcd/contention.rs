@@ -13,17 +13,17 @@ use super::calls::{Endpoint, base64, number, revision, with_prefix};
 use crate::support::disks::{SlowDisks, enter_namespace, free_bytes, mount_small};
 use crate::support::process::{Process, start_spawner};
 use crate::support::wait::until;
-use crate::support::{ClusterShape, run};
+use crate::support::{ClusterShape, http, run};
 
 const PAUSE: Duration = Duration::from_millis(20);
 
-async fn served(endpoint: &Endpoint, path: &str, request: Value) -> Value {
+pub async fn served(endpoint: &Endpoint, path: &str, request: Value) -> Value {
     let answer = endpoint.call(path, request).await;
     assert!(answer["error"].is_null(), "{path}: {answer}");
     answer
 }
 
-async fn grant(endpoint: &Endpoint, ttl: u64) -> Value {
+pub async fn grant(endpoint: &Endpoint, ttl: u64) -> Value {
     served(endpoint, "lease/grant", json!({ "TTL": ttl })).await["ID"].take()
 }
 
@@ -153,6 +153,11 @@ fn a_full_disk_takes_renewals_and_deletes_beside_refused_puts() {
         let (puts, (renewed, deleted)) = join(join_all((0..8).map(|_| put())), join(renew, delete)).await;
         assert!(puts.iter().all(|answer| answer["code"] == 8), "{puts:?}");
         assert_eq!([&renewed["TTL"], &deleted["deleted"]].map(number), [600, 1]);
+
+        served(&port, "kv/compaction", json!({ "revision": revision(&deleted) })).await;
+        assert_eq!(served(&port, "maintenance/alarm", json!({})).await["alarms"][0]["alarm"], "NOSPACE");
+        assert!(port.health().await.is_err());
+        assert_eq!(http::json(&fronts.addresses[0], "/health?exclude=NOSPACE").await.unwrap()["health"], "true");
     });
 }
 
@@ -179,25 +184,5 @@ fn local_reads_show_own_writes_at_once_and_pages_at_three_servers_have_true_coun
             );
             assert_eq!(number(&served(&fronts.at(key % 3), "kv/range", page).await["count"]), 9 - key as i64);
         }
-    });
-}
-
-/// E4
-#[test]
-fn without_a_quorum_only_a_local_read_of_one_key_is_answered() {
-    run(async {
-        let mut fronts = Fronts::start(ClusterShape::default().setting("ETCD__LOCAL_READS", true), &[]).await;
-        fronts.cluster.healthy().await;
-        let written = fronts.at(0).put("key", "value").await;
-        let strict = json!({ "key": base64("key") });
-        let [local, range] = [strict.clone(), with_prefix("key")].map(|request| with(request, "serializable", true));
-        let port = fronts.at(0);
-        served(&port, "kv/range", local.clone()).await;
-        fronts.cluster.stores[1..].iter_mut().for_each(|store| store.kill());
-        // The leases of the leaders end.
-        sleep(Duration::from_secs(2)).await;
-        let answers = join_all([local, strict, range].map(|request| port.call("kv/range", request))).await;
-        assert_eq!((&answers[0]["kvs"][0]["value"], revision(&answers[0])), (&json!(base64("value")), written));
-        assert!(answers[1..].iter().all(|answer| answer["code"] == 14), "{answers:?}");
     });
 }

@@ -4,9 +4,11 @@
 mod bounds;
 pub mod calls;
 mod contention;
+mod elections;
 mod kubernetes;
 mod memory;
 mod model;
+mod outages;
 mod patroni;
 mod requests;
 mod tools;

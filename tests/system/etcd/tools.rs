@@ -98,8 +98,8 @@ fn etcdctl_reads_writes_watches_locks_and_elects() {
         }
         assert_eq!(one.says("member list").lines().filter(|line| line.contains("started, store-")).count(), 3);
         assert_eq!(one.says("endpoint health --cluster").matches("is healthy").count(), 3);
-        assert!(one.says("endpoint status").contains("3.5.13"));
-        assert!(one.says("defrag").contains("does not serve /etcdserverpb.Maintenance/Defragment"));
+        assert!(one.says("endpoint status").contains("3.5.24"));
+        assert!(one.says("defrag").contains("Finished defragmenting"));
         let at_tikvs_port = Etcdctl(&fronts.cluster.stores[0].address);
         assert!(at_tikvs_port.says("endpoint health").contains("is unhealthy"));
         for words in ["get fruit/apple", "watch fruit/apple", "lease grant 5", "compaction 1", "endpoint status"] {
@@ -193,9 +193,9 @@ fn curl_reads_and_watches_a_playground() {
             .ends_with(r#""version":"1","value":"YmFy"}],"count":"1"}"#)
     );
     watch.wait_for(r#""value":"YmFy""#);
-    assert_eq!(says("/version", &[]), r#"{"etcdcluster":"3.5.0","etcdserver":"3.5.13"}"#);
-    assert!(says("/v3/kv/put", &["-d", r#"{"key": "foo"}"#]).contains("key: illegal base64 data"));
-    assert!(says("/v3/lock/lock", &["-d", "{}"]).contains("does not serve /v3/lock/lock"));
+    assert_eq!(says("/version", &[]), r#"{"etcdcluster":"3.5.0","etcdserver":"3.5.24"}"#);
+    assert!(says("/v3/kv/put", &["-d", r#"{"key": "foo!"}"#]).contains("key: illegal base64 data"));
+    assert!(says("/v3/auth/enable", &["-d", "{}"]).contains("does not serve /v3/auth/enable"));
     let from_a_page = says("/v3/kv/put", &["-H", "Origin: http://other.invalid", "-d", r#"{"key": "Zm9v"}"#]);
     assert!(from_a_page.contains("may not send commands here"), "{from_a_page}");
     playground.terminate();

@@ -1,6 +1,7 @@
 //! What all requests of a front share: its client, its settings, and the bounds of its history.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,7 +28,7 @@ const LOCK_TTL: Duration = Duration::from_secs(1);
 /// A local read shows each write that has returned so long before.
 const LOCAL_READ_AGE: Duration = Duration::from_millis(100);
 /// Some clients take a server with a lower term for a stale one. No front is stale, so all name one term for ever.
-pub const TERM: u64 = 1;
+const TERM: u64 = 1;
 
 /// The identity and the bounds of a front.
 #[derive(Clone, Debug)]
@@ -65,6 +66,8 @@ pub struct Context {
     pub writers: Turns<Bytes>,
     /// How many keys follow the last pages that were given out, the newest first (E4).
     pub counts: Mutex<VecDeque<(Timestamp, KeyRange, i64)>>,
+    /// Each caller of a lock holds a clone, until it has won or its key has gone (E12).
+    pub candidates: Arc<()>,
     /// The revision at which the first front began. It comes when this front may serve (E9).
     origin: Shared<oneshot::Receiver<i64>>,
 }
@@ -73,7 +76,15 @@ impl Context {
     pub fn new(client: &Client, config: Config, metrics: EtcdMetrics, origin: oneshot::Receiver<i64>) -> Self {
         let client = client.with_timeout(TIMEOUT).with_unique_commits();
         let leases = Leases::new(&client, config.cluster, LEASES).with_credit();
-        Self { config, metrics, leases, writers: Turns::new(), counts: Mutex::default(), origin: origin.shared() }
+        Self {
+            config,
+            metrics,
+            leases,
+            writers: Turns::new(),
+            counts: Mutex::default(),
+            candidates: Arc::default(),
+            origin: origin.shared(),
+        }
     }
 
     pub fn client(&self) -> &Client {

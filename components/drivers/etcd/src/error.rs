@@ -43,6 +43,16 @@ pub enum Error {
     NoLeader,
     #[error("etcdserver: request timed out")]
     Timeout,
+    #[error("etcdserver: server stopped")]
+    Stopped,
+    #[error("mutex: session is expired")]
+    SessionExpired,
+    #[error("election: not leader")]
+    NotElected,
+    #[error("election: no leader")]
+    NoneElected,
+    #[error("\"leader\" field must be provided")]
+    LeaderMissing,
     /// The request is wrong in a way for which etcd has no text.
     #[error("raftyard: {0}")]
     Invalid(String),
@@ -55,6 +65,7 @@ impl Error {
     /// The status code of gRPC.
     pub const fn grpc_code(&self) -> i32 {
         match self {
+            Self::SessionExpired | Self::NotElected | Self::NoneElected | Self::LeaderMissing => 2,
             Self::EmptyKey | Self::KeyNotFound | Self::ValueProvided | Self::LeaseProvided => 3,
             Self::TooManyOperations | Self::DuplicateKey | Self::InvalidSort | Self::TooLarge | Self::Invalid(_) => 3,
             Self::LeaseNotFound => 5,
@@ -63,7 +74,7 @@ impl Error {
             Self::LeaseExists => 9,
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
             Self::Unserved(_) => 12,
-            Self::NoLeader | Self::Timeout => 14,
+            Self::NoLeader | Self::Timeout | Self::Stopped => 14,
         }
     }
 
@@ -72,7 +83,7 @@ impl Error {
         match self {
             Self::Compacted => EtcdFailure::Compacted,
             Self::NoSpace | Self::TooManyRequests => EtcdFailure::Bound,
-            Self::NoLeader | Self::Timeout => EtcdFailure::Unavailable,
+            Self::NoLeader | Self::Timeout | Self::Stopped => EtcdFailure::Unavailable,
             _ => EtcdFailure::Refused,
         }
     }

@@ -16,20 +16,18 @@ use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
     LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeRequest,
     LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, MemberListResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, StatusResponse, TxnRequest, TxnResponse,
-    WatchRequest,
+    PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchRequest,
 };
 use slog::{Logger, info};
 use txn::{Client, Reaper};
+use types::StoreId;
 
-use crate::context::{Config, Context, TERM};
+use crate::context::{Config, Context};
 use crate::error::Error;
 use crate::view::{Budget, Room, View};
 use crate::watch::{Hub, WatchStream};
-use crate::{adoption, check, leases, range, records, revision, write};
+use crate::{adoption, check, compact, leases, range, records, revision, write};
 
-/// The version of etcd that a front names. kube-apiserver asks for the progress of watches only from this one on (E7).
-pub const VERSION: &str = "3.5.13";
 /// The pause after a failed step of the adoption.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed write to the list of members.
@@ -45,7 +43,7 @@ const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
 /// and with the errors that etcd has for the call. A [`Budget`] bounds the memory of an answer.
 #[derive(Clone)]
 pub struct Front {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     hub: Arc<Hub>,
     start: Arc<Startup>,
     _running: Arc<Running>,
@@ -200,7 +198,7 @@ impl Front {
 
     /// `KV.Compact`.
     pub async fn compact(&self, request: CompactionRequest) -> Result<CompactionResponse, Error> {
-        write::compact(&self.context, request.revision).await?;
+        compact::compact(&self.context, request.revision).await?;
         Ok(CompactionResponse { header: self.context.newest_header() })
     }
 
@@ -242,30 +240,29 @@ impl Front {
     /// `Cluster.MemberList`: each store that has run a front. The caller removes the stores that have left the cluster.
     pub async fn members(&self) -> Result<MemberListResponse, Error> {
         let stores = adoption::members(&self.context.present().await?).await?;
-        let members = stores.into_iter().map(|(store, url)| Member {
-            id: store.0,
-            name: format!("store-{}", store.0),
-            peer_ur_ls: vec![url.clone()],
-            client_ur_ls: vec![url],
-            is_learner: false,
-        });
-        Ok(MemberListResponse { header: self.context.newest_header(), members: members.collect() })
+        let members = stores.into_iter().map(|(store, url)| member(store, url)).collect();
+        Ok(MemberListResponse { header: self.header(), members })
     }
 
-    /// `Maintenance.Status`, without sizes. Each front names itself as the leader, because none passes requests on to
-    /// another.
-    pub async fn status(&self) -> Result<StatusResponse, Error> {
-        let revision = revision::of(self.context.present().await?.timestamp());
-        Ok(StatusResponse {
-            header: self.context.header(revision),
-            version: VERSION.to_owned(),
-            leader: self.context.config.store.0,
-            raft_index: revision as u64,
-            raft_applied_index: revision as u64,
-            raft_term: TERM,
-            ..StatusResponse::default()
-        })
+    /// The front's own entry in that list.
+    pub fn member(&self) -> Member {
+        member(self.config().store, self.config().url.clone())
     }
+
+    /// A header with the newest revision that the front knows.
+    pub fn header(&self) -> Option<ResponseHeader> {
+        self.context.newest_header()
+    }
+
+    /// Asks the cluster for its present revision.
+    pub async fn sync(&self) -> Result<(), Error> {
+        self.context.present().await.map(drop)
+    }
+}
+
+fn member(store: StoreId, url: String) -> Member {
+    let name = format!("store-{}", store.0);
+    Member { id: store.0, name, peer_ur_ls: vec![url.clone()], client_ur_ls: vec![url], is_learner: false }
 }
 
 async fn adopt(context: &Context, start: &Startup) -> i64 {

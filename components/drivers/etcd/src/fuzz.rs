@@ -16,7 +16,7 @@ use proto::txn::{CommandRequest, GroupRequest};
 use types::seed::Rng;
 use types::{KeyRange, RegionDescriptor, RegionEpoch, RegionId, Responder, SafePoints, StoreId, Timestamp};
 
-use crate::{LEASES, TXN};
+use crate::{COMPACT, LEASES, TXN};
 
 struct Fuzzer(Rng);
 
@@ -86,7 +86,7 @@ impl Fuzzer {
     }
 
     fn command(&mut self, start_ts: u64) -> CommandRequest {
-        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5, 5]);
+        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6]);
         let argument = match procedure {
             1 => [self.number(), self.number() | 1024].map(i64::to_be_bytes).concat(),
             4 => self.txn().encode_to_vec(),
@@ -135,12 +135,12 @@ impl Fuzzer {
 
 #[test]
 fn no_command_stops_a_store_or_fails_its_group() {
-    let mut writes = [0; 6];
+    let mut writes = [0; 7];
     let mut on_credit = 0;
     for seed in 0..20 {
         let mut fuzzer = Fuzzer(Rng::new(seed));
         let (mvcc, mut tasks) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
-        mvcc.set_procedures(txn::procedures(&[TXN]));
+        mvcc.set_procedures(txn::procedures(&[TXN, COMPACT]));
         let range: KeyRange = key::encode_range(b"b", b"f");
         let region = RegionDescriptor { id: RegionId(1), range, epoch: RegionEpoch::default(), peers: Vec::new() };
         let mut sandbox = Sandbox::new(mvcc, region);

@@ -1,7 +1,7 @@
 //! etcd's keys, watches and leases, as futures over transactions.
 //!
 //! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
-//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E10.
+//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E14.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
@@ -11,11 +11,13 @@
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
 //! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `evaluate`, `write`;
-//! `leases`, `adoption`, `watch`, `front`.
+//! `compact`, `leases`, `adoption`, `watch`, `front`, `election`.
 
 mod adoption;
 mod check;
+mod compact;
 mod context;
+mod election;
 mod error;
 mod evaluate;
 mod front;
@@ -32,10 +34,12 @@ mod watch;
 mod write;
 
 pub use adoption::{delete_leased_keys, is_adopted, reset};
+pub use compact::COMPACT;
 pub use context::Config;
+pub use election::Candidate;
 pub use error::Error;
 pub use evaluate::TXN;
-pub use front::{Front, VERSION};
+pub use front::Front;
 pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased};
 pub use view::Budget;
 pub use watch::{Memory, WatchStream};

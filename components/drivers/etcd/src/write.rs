@@ -1,4 +1,4 @@
-//! Txn, and with it Put and DeleteRange: a command, or else a serializable transaction (E5). Also Compact (E8).
+//! Txn, and with it Put and DeleteRange: a command, or else a serializable transaction (E5).
 
 use bytes::Bytes;
 use observe::metrics::txn::CommitMode;
@@ -11,7 +11,7 @@ use types::Timestamp;
 use crate::context::{Context, TIMEOUT};
 use crate::error::{Error, Stop};
 use crate::evaluate::{TXN, evaluate, fill_in};
-use crate::records::{self, COMPACTED, KEYS};
+use crate::records::{self, KEYS};
 use crate::view::Room;
 use crate::{check, revision};
 
@@ -120,21 +120,4 @@ fn finish(context: &Context, mut response: TxnResponse, at: Timestamp, mode: Opt
     mode.into_iter().for_each(|mode| context.metrics.commits[mode].inc());
     fill_in(&mut response, own - i64::from(mode.is_some()), own);
     TxnResponse { header: context.header(own), ..response }
-}
-
-/// Notes the revision, and frees nothing: the stores collect old versions by their age.
-pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
-    context.ready().await?;
-    let body = |txn: Transaction| async move {
-        let record = txn.get(COMPACTED).await?;
-        if revision <= records::compacted(record) {
-            return Err(Error::Compacted);
-        }
-        if revision > txn.start_ts().map_or(0, revision::of) {
-            return Err(Error::FutureRevision);
-        }
-        txn.put(COMPACTED, records::encode_numbers([revision]));
-        Ok(())
-    };
-    context.client().transact_with(Context::options(), body).await
 }

@@ -418,7 +418,7 @@ pub struct CommandRequest {
     /// All ranges that it may read.
     #[prost(message, repeated, tag = "6")]
     pub ranges: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
-    /// The command renews the lease whose record is the first key (X12).
+    /// The command rewrites the small record at its first key, such as that of a lease. A full disk takes it (X12).
     #[prost(bool, tag = "7")]
     pub is_renewal: bool,
     /// With these the command is a commit, and runs no procedure (N6). It writes them if none of its keys has changed

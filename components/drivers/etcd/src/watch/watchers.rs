@@ -160,7 +160,7 @@ impl Watchers {
         };
         let Selection { events, mark, is_crowded } = select(&self.all, piece, memory, joined);
         self.position = self.position.max(mark);
-        self.send(events, mark);
+        self.send(events);
         if is_crowded {
             self.jump(mark + 1);
         }
@@ -170,7 +170,7 @@ impl Watchers {
     /// them.
     pub fn catch_up(&mut self, id: i64, piece: &Piece, memory: Memory<'_>) {
         let Selection { events, mark, .. } = select(&self.all, piece, memory, |_| [id].into_iter());
-        self.send(events, mark);
+        self.send(events);
         let Some(watcher) = self.all.get_mut(&id) else { return };
         watcher.done = watcher.done.max(mark);
         let is_behind = watcher.done < self.position;
@@ -188,14 +188,15 @@ impl Watchers {
         }
     }
 
-    /// One answer for each watcher, or fragments if it has asked for them.
-    fn send(&mut self, selected: BTreeMap<i64, Vec<Event>>, mark: i64) {
-        for (watch_id, events) in selected {
+    /// One answer for each revision and watcher, or fragments if the watcher has asked for them. Some programs read
+    /// only the first event of an answer.
+    fn send(&mut self, selected: BTreeMap<(i64, i64), Vec<Event>>) {
+        for ((revision, watch_id), events) in selected {
             let Some(watcher) = self.all.get_mut(&watch_id) else { continue };
             watcher.is_quiet = false;
             self.context.metrics.events.inc_by(events.len() as u64);
             let max_bytes = if watcher.request.fragment { self.context.config.max_request_bytes } else { usize::MAX };
-            let empty = WatchResponse { header: self.context.header(mark), watch_id, ..Default::default() };
+            let empty = WatchResponse { header: self.context.header(revision), watch_id, ..Default::default() };
             let mut response = empty.clone();
             let mut bytes = 0;
             for event in events {
@@ -215,8 +216,8 @@ impl Watchers {
 
 /// The first revisions of a piece.
 struct Selection {
-    /// By watcher.
-    events: BTreeMap<i64, Vec<Event>>,
+    /// By revision and watcher.
+    events: BTreeMap<(i64, i64), Vec<Event>>,
     /// The revision up to which the events are complete.
     mark: i64,
     /// Whether the revision behind the mark is too large for its watchers together. That never happens to a single
@@ -230,7 +231,7 @@ fn select<I: Iterator<Item = i64>>(
     memory: Memory<'_>,
     candidates: impl Fn(&Event) -> I,
 ) -> Selection {
-    let mut events = BTreeMap::<i64, Vec<Event>>::new();
+    let mut events = BTreeMap::<_, Vec<Event>>::new();
     let mut all_bytes = 0;
     let mut of_commit = Vec::new();
     for commit in &piece.commits {
@@ -253,7 +254,7 @@ fn select<I: Iterator<Item = i64>>(
             return Selection { events, mark: commit.revision - 1, is_crowded: false };
         }
         for (id, event) in of_commit.drain(..) {
-            events.entry(id).or_default().push(event);
+            events.entry((commit.revision, id)).or_default().push(event);
         }
         all_bytes += bytes;
         if all_bytes >= READY_BYTES {

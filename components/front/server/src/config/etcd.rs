@@ -24,6 +24,8 @@ section! {
         max_watchers: usize = 100_000;
         /// Whether `serializable` reads use this server's replica, and may be 100 ms old.
         local_reads: bool = false;
+        /// The version of etcd that the port names.
+        version: String = "3.5.24".to_owned();
     }
 }
 
@@ -44,7 +46,15 @@ impl EtcdConfig {
             between("etcd.max-request-bytes", self.max_request_bytes, 1024, MAX_REQUEST_BYTES),
             between("etcd.max-txn-ops", self.max_txn_ops, 1, MAX_TXN_OPS),
             at_least("etcd.max-watchers", self.max_watchers, 1),
+            self.validate_version(),
         ])
+    }
+
+    fn validate_version(&self) -> Result<(), ConfigError> {
+        if self.version.split('.').map(|part| part.parse::<u16>().is_ok()).eq([true; 3]) {
+            return Ok(());
+        }
+        Err(ConfigError::value("etcd.version", format!("is {:?}: give three numbers, such as 3.5.24", self.version)))
     }
 
     fn validate_port(&self, server: &ServerConfig, storage: &StorageConfig) -> Result<(), ConfigError> {

@@ -180,7 +180,11 @@ async fn start(
     let routes = read_only::guard(routes.into(), &security);
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
-    runtime.serve("grpc", services::port::serve(routes, Box::pin(port.into_stream()), None), &logger);
+    runtime.serve(
+        "grpc",
+        services::port::serve(net::grpc::server(), routes, Box::pin(port.into_stream()), None),
+        &logger,
+    );
     ports.status.show(source, page);
     info!(logger, "coordinator serves";
         "cluster_id" => ident.cluster.0, "address" => &ports.address, "status_address" => &ports.status_address);

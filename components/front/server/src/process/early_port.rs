@@ -55,7 +55,12 @@ pub(super) fn serve(
         _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let serving = services::port::serve(read_only::guard(routes.into(), &security), Box::pin(incoming), None);
+    let serving = services::port::serve(
+        net::grpc::server(),
+        read_only::guard(routes.into(), &security),
+        Box::pin(incoming),
+        None,
+    );
     runtime.spawn(async {
         let _ends_with_the_last_connection = serving.await;
     });

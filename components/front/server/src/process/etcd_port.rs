@@ -1,18 +1,23 @@
 //! Starts a store's etcd front, and serves its port.
 
 use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::time::Duration;
 
 use client::PdClient;
-use engine::StoreIdent;
 use etcd::Front;
+use futures::{FutureExt, StreamExt};
 use net::{Bounds, Port, Security};
 use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;
 use observe::{ConnectionMetrics, LeaseMetrics, Registry};
-use services::etcd::routes;
+use services::etcd::{Member, routes};
 use services::kv::SharedBounds;
 use slog::{Logger, warn};
+use store::StoreHandle;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::listen::listen;
 use super::runtime::NodeRuntime;
@@ -22,6 +27,27 @@ use crate::http::Guard;
 
 /// The system probes a connection that has been silent for so long.
 const PROBE_AFTER_S: libc::c_int = 60;
+/// As in etcd. A client may pause for long, and the system's probes find dead machines.
+const PING_INTERVAL: Duration = Duration::from_secs(2 * 3600);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// A stop waits so long for the calls in flight, and for clients that read nothing.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A port that serves.
+pub(super) struct ServingEtcd {
+    pub(super) front: Front,
+    member: Arc<Member>,
+    /// Its receiver ends with the last connection.
+    ended: watch::Sender<()>,
+}
+
+impl ServingEtcd {
+    /// Takes no further call, ends the streams, and answers the calls in flight (E13).
+    pub(super) async fn stop(&self) {
+        self.member.stop();
+        let _ = timeout(STOP_TIMEOUT, self.ended.closed().then(|()| self.front.settle())).await;
+    }
+}
 
 /// A port that listens, and does not serve yet.
 pub(super) struct EtcdPort {
@@ -35,7 +61,7 @@ pub(super) struct EtcdParts<'a> {
     pub(super) config: &'a Config,
     pub(super) runtime: &'a NodeRuntime,
     pub(super) registry: &'a Registry,
-    pub(super) ident: StoreIdent,
+    pub(super) store: &'a StoreHandle,
     pub(super) client: &'a txn::Client,
     pub(super) pd: &'a PdClient,
     pub(super) bounds: SharedBounds,
@@ -55,12 +81,12 @@ impl EtcdPort {
         Ok(Some(Self { listener, address }))
     }
 
-    pub(super) fn serve(self, parts: EtcdParts<'_>) -> Front {
+    pub(super) fn serve(self, parts: EtcdParts<'_>) -> ServingEtcd {
         let EtcdParts {
             config,
             runtime,
             registry,
-            ident,
+            store,
             client,
             pd,
             bounds,
@@ -69,6 +95,7 @@ impl EtcdPort {
             used_bytes,
             logger,
         } = parts;
+        let ident = store.ident();
         let scheme = if security.is_encrypted() { "https" } else { "http" };
         let settings = etcd::Config {
             cluster: ident.cluster,
@@ -83,7 +110,8 @@ impl EtcdPort {
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
-        let routes = routes(front.clone(), bounds, pd.clone(), used_bytes, guard);
+        let member = Member::start(front.clone(), config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
+        let routes = routes(Arc::clone(&member), bounds, guard);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {
@@ -99,10 +127,17 @@ impl EtcdPort {
             connections,
             logger.clone(),
         );
-        let serving =
-            services::port::serve(routes, Box::pin(port.into_stream()), Some(config.connection_window_bytes()));
-        runtime.serve("etcd", serving, logger);
-        front
+        let server = net::grpc::server()
+            .http2_keepalive_interval(Some(PING_INTERVAL))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT));
+        let connections = port.into_stream().take_until(member.dismissal(false)).boxed();
+        let serving = services::port::serve(server, routes, connections, Some(config.connection_window_bytes()));
+        let (ended, running) = watch::channel(());
+        runtime.spawn(async {
+            let _ends_only_after_a_stop = serving.await;
+            drop(running);
+        });
+        ServingEtcd { front, member, ended }
     }
 }
 

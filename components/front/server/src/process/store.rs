@@ -27,7 +27,7 @@ use transport::{
 use types::{ClusterKind, StoreId};
 
 use super::early_port;
-use super::etcd_port::{EtcdParts, EtcdPort};
+use super::etcd_port::{EtcdParts, EtcdPort, ServingEtcd};
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
 use super::serving::{Opening, ServingNode, Started, claim_engines};
@@ -65,6 +65,7 @@ pub struct StoreRole {
     services: PdServices,
     readiness: Readiness,
     etcd_address: Option<String>,
+    etcd: Option<ServingEtcd>,
 }
 
 impl StoreNode {
@@ -151,8 +152,12 @@ impl StoreNode {
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
     pub fn stop(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
-        // First: clients find the next leaders of the other regions through the coordinator (C6).
         self.runtime.block_on(async {
+            // First: the calls in flight need the store.
+            if let Some(etcd) = &self.started.role.etcd {
+                etcd.stop().await;
+            }
+            // Before the other regions: clients find their next leaders through the coordinator (C6).
             self.hosted().hand_over().await;
             // Before the port closes, because it forwards the requests of the clients that have just chosen this
             // server.
@@ -309,12 +314,12 @@ async fn start(
     let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
-    let front = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {
+    let etcd = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {
         port.serve(EtcdParts {
             config,
             runtime,
             registry,
-            ident,
+            store: &handle,
             client: transactions.client(),
             pd: &pd,
             bounds: kv.bounds(),
@@ -324,6 +329,7 @@ async fn start(
             logger: &logger,
         })
     });
+    let front = etcd.as_ref().map(|etcd| etcd.front.clone());
     let collection =
         transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions).with(front));
     let forwarder = Forwarder::new(security.clone(), {
@@ -343,7 +349,12 @@ async fn start(
     let routes = read_only::guard(routes, &security);
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port);
-    let serving = services::port::serve(routes, Box::pin(port.into_stream()), Some(config.connection_window_bytes()));
+    let serving = services::port::serve(
+        net::grpc::server(),
+        routes,
+        Box::pin(port.into_stream()),
+        Some(config.connection_window_bytes()),
+    );
     runtime.serve("grpc", serving, &logger);
     process::register(registry);
     let operations = StoreOperations::new(handle.clone(), splits, transactions, logger.clone()).routes();
@@ -373,7 +384,7 @@ async fn start(
         running,
         failed,
         logger,
-        role: StoreRole { store: handle, hosted, services, readiness, etcd_address },
+        role: StoreRole { store: handle, hosted, services, readiness, etcd_address, etcd },
     })
 }
 

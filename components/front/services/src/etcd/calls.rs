@@ -7,16 +7,13 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
-use client::PdClient;
-use etcd::{Budget, Error, Front};
-use futures::future::{BoxFuture, FutureExt};
+use etcd::{Budget, Candidate, Error, Front};
+use futures::future::{BoxFuture, FutureExt, ok};
 use futures::stream::{self, BoxStream, StreamExt};
 use net::ReadOnly;
 use observe::metrics::etcd::{EtcdCall, EtcdFailure};
-use observe::prometheus::IntGauge;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb};
 use store::MemoryBudget;
 use tokio::sync::Semaphore;
@@ -24,6 +21,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::json::{FromJson, ToJson};
+use super::member::Member;
 use super::outbox::Outbox;
 use super::wire::{Messages, Wire, status};
 use crate::kv::{Outgoing, Reservations, SharedBounds};
@@ -44,12 +42,11 @@ pub(crate) struct Service {
     pub(crate) front: Front,
     pub(crate) bounds: SharedBounds,
     pub(crate) outbox: Arc<Outbox>,
-    pub(crate) pd: PdClient,
+    pub(crate) member: Arc<Member>,
     pub(crate) renewals: Semaphore,
-    /// The bytes of the store on its disk.
-    pub(crate) used_bytes: IntGauge,
 }
 
+type Answers = BoxStream<'static, Result<Bytes, Status>>;
 pub(super) type Handler = fn(Arc<Service>, Wire, Request) -> BoxFuture<'static, Response>;
 
 /// Each call with its path in gRPC, and its paths in the gateway behind `/v3`.
@@ -70,11 +67,35 @@ pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/etcdserverpb.Maintenance/Status", &["/maintenance/status"], unary::<pb::StatusRequest>),
     ("/etcdserverpb.Maintenance/Alarm", &["/maintenance/alarm"], unary::<pb::AlarmRequest>),
     ("/etcdserverpb.Auth/Authenticate", &["/auth/authenticate"], authenticate),
+    ("/etcdserverpb.Maintenance/Defragment", &["/maintenance/defragment"], unary::<pb::DefragmentRequest>),
+    ("/v3lockpb.Lock/Lock", &["/lock/lock"], lock),
+    ("/v3lockpb.Lock/Unlock", &["/lock/unlock"], unary::<pb::UnlockRequest>),
+    ("/v3electionpb.Election/Campaign", &["/election/campaign"], campaign),
+    ("/v3electionpb.Election/Proclaim", &["/election/proclaim"], unary::<pb::ProclaimRequest>),
+    ("/v3electionpb.Election/Leader", &["/election/leader"], unary::<pb::LeaderRequest>),
+    ("/v3electionpb.Election/Observe", &["/election/observe"], observe),
+    ("/v3electionpb.Election/Resign", &["/election/resign"], unary::<pb::ResignRequest>),
 ];
+
+/// What a request's connection and headers say.
+#[derive(Clone, Copy)]
+struct Caller {
+    wire: Wire,
+    is_reader: bool,
+    requires_leader: bool,
+}
+
+impl Caller {
+    fn of(wire: Wire, request: &Request) -> Self {
+        let name = if wire == Wire::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
+        let requires_leader = request.headers().get(name).is_some_and(|value| value == "true");
+        Self { wire, is_reader: ReadOnly::of(request.extensions()).is_some(), requires_leader }
+    }
+}
 
 /// A request with one answer.
 trait Call: Message + Default + FromJson + 'static {
-    type Answer: Message + ToJson;
+    type Answer;
     const LABEL: EtcdCall;
 
     /// Whether a read-only certificate is refused.
@@ -84,10 +105,10 @@ trait Call: Message + Default + FromJson + 'static {
 }
 
 macro_rules! calls {
-    (|$request:ident, $service:ident, $budget:ident| $($call:ident -> $answer:ident, $label:ident, $writes:expr, $serve:expr;)*) => {$(
+    (|$request:ident, $service:ident, $budget:ident| $($call:ident -> $answer:ty, $label:ident, $writes:expr, $serve:expr;)*) => {$(
         #[allow(unused_variables, reason = "each call takes the parts that it needs")]
         impl Call for pb::$call {
-            type Answer = pb::$answer;
+            type Answer = $answer;
             const LABEL: EtcdCall = EtcdCall::$label;
 
             fn may_write(&self) -> bool {
@@ -104,39 +125,64 @@ macro_rules! calls {
 }
 
 calls! { |request, service, budget|
-    RangeRequest -> RangeResponse, Range, false, service.front.range(request, budget);
-    TxnRequest -> TxnResponse, Txn, Front::may_write(request), service.front.txn(request, budget);
-    PutRequest -> PutResponse, Put, true, service.front.put(request, budget);
-    DeleteRangeRequest -> DeleteRangeResponse, DeleteRange, true, service.front.delete_range(request, budget);
-    CompactionRequest -> CompactionResponse, Compact, true, service.front.compact(request);
-    LeaseGrantRequest -> LeaseGrantResponse, Lease, true, service.front.grant(request);
-    LeaseRevokeRequest -> LeaseRevokeResponse, Lease, true, service.front.revoke(request);
-    LeaseKeepAliveRequest -> LeaseKeepAliveResponse, KeepAlive, true, service.front.keep_alive(request);
-    LeaseTimeToLiveRequest -> LeaseTimeToLiveResponse, Lease, false, service.front.time_to_live(request, budget);
-    LeaseLeasesRequest -> LeaseLeasesResponse, Lease, false, service.front.leases(budget);
-    MemberListRequest -> MemberListResponse, Other, false, service.members();
-    StatusRequest -> StatusResponse, Other, false, service.status();
-    AlarmRequest -> AlarmResponse, Other, false, service.alarms(request);
+    RangeRequest -> pb::RangeResponse, Range, false, service.front.range(request, budget);
+    TxnRequest -> pb::TxnResponse, Txn, Front::may_write(request), service.front.txn(request, budget);
+    PutRequest -> pb::PutResponse, Put, true, service.front.put(request, budget);
+    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, true, service.front.delete_range(request, budget);
+    CompactionRequest -> pb::CompactionResponse, Compact, true, service.front.compact(request);
+    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, true, service.front.grant(request);
+    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, true, service.front.revoke(request);
+    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, true, service.front.keep_alive(request);
+    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, false, service.front.time_to_live(request, budget);
+    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease, false, service.front.leases(budget);
+    MemberListRequest -> pb::MemberListResponse, Other, false, service.member.members(request);
+    StatusRequest -> pb::StatusResponse, Other, false, service.member.status().map(Ok);
+    AlarmRequest -> pb::AlarmResponse, Other, false, service.member.alarms(request);
+    // The stores give their space back by themselves.
+    DefragmentRequest -> pb::HeaderResponse, Other, true, ok(pb::HeaderResponse { header: service.front.header() });
+    LockRequest -> Candidate, Txn, true,
+        service.front.enlist(pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() });
+    UnlockRequest -> pb::HeaderResponse, DeleteRange, true, service.front.unlock(request.key);
+    CampaignRequest -> Candidate, Txn, true, service.front.enlist(request);
+    ProclaimRequest -> pb::HeaderResponse, Txn, true, service.front.proclaim(request);
+    LeaderRequest -> pb::LeaderResponse, Range, false, service.front.leader(request.name, budget);
+    ResignRequest -> pb::HeaderResponse, Txn, true, service.front.resign(request.leader);
 }
 
 impl Service {
-    async fn members(&self) -> Result<pb::MemberListResponse, Error> {
-        let mut response = self.front.members().await?;
-        let stores = self.pd.list_stores(true).await.map_err(|_| Error::Timeout)?;
-        response.members.retain(|member| stores.iter().any(|store| store.id == member.id));
-        Ok(response)
+    /// The message of a call that has only one.
+    async fn message(&self, wire: Wire, request: Request) -> Result<Bytes, Status> {
+        let mut messages =
+            self.messages(wire, request.into_body(), self.front.config().max_request_bytes + SPARE_BYTES);
+        let silent = |_| Status::deadline_exceeded("raftyard: the request's message has not come");
+        let message = timeout(MESSAGE_TIMEOUT, messages.next()).await.map_err(silent)??;
+        // The gateway takes an empty body for an empty request.
+        Ok(message.unwrap_or(Bytes::from_static(if wire == Wire::Json { b"{}" } else { b"" })))
     }
 
-    async fn status(&self) -> Result<pb::StatusResponse, Error> {
-        let bytes = self.used_bytes.get();
-        Ok(pb::StatusResponse { db_size: bytes, db_size_in_use: bytes, ..self.front.status().await? })
+    /// Waits for a lock or an election. The wait takes no part of the bound of requests.
+    async fn compete<C: Call<Answer = Candidate>>(
+        &self,
+        wire: Wire,
+        request: Request,
+    ) -> Result<pb::CampaignResponse, Status> {
+        let caller = Caller::of(wire, &request);
+        let candidate = self.serve::<C>(caller, self.message(wire, request).await?, &|_| Ok(())).await?;
+        let result = tokio::select! {
+            biased;
+            result = candidate.win() => result,
+            error = self.member.dismissal(caller.requires_leader) => Err(error),
+        };
+        result.map_err(|error| status(&error))
     }
 
-    async fn alarms(&self, request: pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
-        if request.action() == AlarmAction::Activate {
-            return Err(Error::Unserved("there are no alarms: `raftyard ctl health` shows the problems".to_owned()));
-        }
-        Ok(pb::AlarmResponse { header: self.front.status().await?.header })
+    /// Ends the answers of a stream when its client must go to another server.
+    fn until_dismissal(&self, caller: Caller, answers: Answers) -> Answers {
+        let mut answers = answers.take_until(self.member.dismissal(caller.requires_leader).boxed());
+        stream::poll_fn(move |task| {
+            answers.poll_next_unpin(task).map(|next| next.or_else(|| Some(Err(status(&answers.take_result()?)))))
+        })
+        .boxed()
     }
 
     fn messages(&self, wire: Wire, body: Body, max_bytes: usize) -> Messages {
@@ -146,9 +192,8 @@ impl Service {
     /// Serves one message of a call within the server's bounds.
     async fn serve<C: Call>(
         &self,
-        wire: Wire,
+        Caller { wire, is_reader, requires_leader }: Caller,
         message: Bytes,
-        is_reader: bool,
         budget: Budget<'_>,
     ) -> Result<C::Answer, Status> {
         let metrics = self.front.metrics();
@@ -157,25 +202,25 @@ impl Service {
         let request = wire.decode::<C>(message).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc())?;
         let answer = match self.bounds.admission.admit(bytes) {
             _ if is_reader && request.may_write() => Err(Error::PermissionDenied),
+            _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
             Ok(_ticket) => request.serve(self, budget).await,
             Err(busy) => Err(Error::of_bound(busy)),
         };
         metrics.request_duration[C::LABEL].observe(began.elapsed().as_secs_f64());
-        answer.inspect_err(|error| metrics.failures[error.label()].inc()).map_err(|error| status(&error))
+        answer.inspect_err(|error| self.member.note(error)).map_err(|error| status(&error))
     }
 }
 
-fn unary<C: Call>(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
-    let is_reader = ReadOnly::of(request.extensions()).is_some();
-    let mut messages =
-        service.messages(wire, request.into_body(), service.front.config().max_request_bytes + SPARE_BYTES);
-    let response = async move {
-        let silent = |_| Status::deadline_exceeded("raftyard: the request's message has not come");
-        let message = timeout(MESSAGE_TIMEOUT, messages.next()).await.map_err(silent)??;
-        // The gateway takes an empty body for an empty request.
-        let message = message.unwrap_or(Bytes::from_static(if wire == Wire::Json { b"{}" } else { b"" }));
+fn unary<C: Call<Answer: Message + ToJson>>(
+    service: Arc<Service>,
+    wire: Wire,
+    request: Request,
+) -> BoxFuture<'static, Response> {
+    answer(wire, async move {
+        let caller = Caller::of(wire, &request);
+        let message = service.message(wire, request).await?;
         let reservation = service.bounds.answers.reserve();
-        let answer = service.serve::<C>(wire, message, is_reader, &|bytes| reservation.take(bytes)).await?;
+        let answer = service.serve::<C>(caller, message, &|bytes| reservation.take(bytes)).await?;
         let mut response = wire.answer(wire.encode(&answer, false));
         if !reservation.is_taken() {
             return Ok(response);
@@ -184,7 +229,36 @@ fn unary<C: Call>(service: Arc<Service>, wire: Wire, request: Request) -> BoxFut
         reservations.add(Some(reservation));
         response.extensions_mut().insert(reservations);
         Ok(Outgoing::wrap(response.map(tonic::body::Body::new), &service.bounds.answers).map(Body::new))
-    };
+    })
+}
+
+fn lock(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
+    answer(wire, async move {
+        let pb::CampaignResponse { header, leader } = service.compete::<pb::LockRequest>(wire, request).await?;
+        Ok(wire.answer(wire.encode(&pb::LockResponse { header, key: leader.unwrap_or_default().key }, false)))
+    })
+}
+
+fn campaign(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
+    answer(wire, async move {
+        Ok(wire.answer(wire.encode(&service.compete::<pb::CampaignRequest>(wire, request).await?, false)))
+    })
+}
+
+fn observe(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
+    answer(wire, async move {
+        let caller = Caller::of(wire, &request);
+        let pb::LeaderRequest { name } = wire.decode(service.message(wire, request).await?)?;
+        let leaders = service.front.observe(&name);
+        let answers = leaders.map(move |leader| Ok(wire.encode(&leader.map_err(|error| status(&error))?, true)));
+        Ok(respond(wire, service.until_dismissal(caller, answers.boxed())).await)
+    })
+}
+
+fn answer(
+    wire: Wire,
+    response: impl Future<Output = Result<Response, Status>> + Send + 'static,
+) -> BoxFuture<'static, Response> {
     response.map(move |response| response.unwrap_or_else(|status| wire.refusal(status))).boxed()
 }
 
@@ -196,25 +270,25 @@ fn streamed(service: &Service, wire: Wire, request: Request) -> BoxStream<'stati
 }
 
 fn keep_alive(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
-    let is_reader = ReadOnly::of(request.extensions()).is_some();
+    let caller = Caller::of(wire, &request);
+    let shared = Arc::clone(&service);
     let messages = streamed(&service, wire, request);
     let renew = move |message: Result<Bytes, Status>| {
-        let service = Arc::clone(&service);
+        let service = Arc::clone(&shared);
         // A task, because a renewal must end and give its ticket back also when its client reads no answers.
         let renewal = tokio::spawn(async move {
             let _place = service.renewals.acquire().await;
-            let answer = service.serve::<pb::LeaseKeepAliveRequest>(wire, message?, is_reader, &|_| Ok(())).await?;
+            let answer = service.serve::<pb::LeaseKeepAliveRequest>(caller, message?, &|_| Ok(())).await?;
             Ok::<_, Status>(wire.encode(&answer, true))
         });
         renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
     };
     // The answers keep the order of the requests, and so does the error for a request without sense.
-    respond(wire, messages.map(renew).buffered(MAX_RENEWALS).boxed())
+    respond(wire, service.until_dismissal(caller, messages.map(renew).buffered(MAX_RENEWALS).boxed()))
 }
 
 fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
-    let name = if wire == Wire::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
-    let requires_leader = request.headers().get(name).is_some_and(|value| value == "true");
+    let Caller { requires_leader, .. } = Caller::of(wire, &request);
     let version = request.version();
     // A request without sense ends the stream, and the client gets the reason.
     let (failure, failed) = futures::channel::oneshot::channel();
@@ -224,10 +298,12 @@ fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'stat
         std::future::ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
     });
     let stream = service.front.watch(requests.boxed(), requires_leader);
+    // A watch has a longer patience of its own, because "no leader" ends it for good (E6).
+    let stopped = service.member.dismissal(false);
     let failed = async move {
-        match failed.await {
-            Ok(status) => status,
-            Err(_) => std::future::pending::<Status>().await,
+        tokio::select! {
+            Ok(status) = failed => status,
+            error = stopped => status(&error),
         }
     };
     respond(wire, service.outbox.serve(stream, failed.boxed(), wire, version))
@@ -235,7 +311,7 @@ fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'stat
 
 /// The gateway waits for the first answer, so that an early error has its own status of HTTP. A client of gRPC may wait
 /// for the headers before it sends a request.
-fn respond(wire: Wire, mut answers: BoxStream<'static, Result<Bytes, Status>>) -> BoxFuture<'static, Response> {
+fn respond(wire: Wire, mut answers: Answers) -> BoxFuture<'static, Response> {
     async move {
         if wire == Wire::Grpc {
             return wire.stream(answers);

@@ -7,7 +7,7 @@
 use std::fmt::Write;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -39,14 +39,18 @@ impl FromJson for Bytes {
     fn from_json(value: &Value) -> Result<Self, String> {
         let text = value.as_str().ok_or("give the bytes as a string in base64")?;
         // The program `base64` breaks long lines.
-        let decoded = STANDARD.decode(text.replace(['\r', '\n'], ""));
+        let text = text.replace(['\r', '\n'], "");
+        let text = text.trim_end_matches('=');
+        let decoded = STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text));
         decoded.map(Self::from).map_err(|_| "illegal base64 data".to_owned())
     }
 }
 
 impl FromJson for i64 {
     fn from_json(value: &Value) -> Result<Self, String> {
-        let number = value.as_i64().or_else(|| value.as_str()?.parse().ok());
+        // Lua writes 14 digits, so a larger number in this form may be a rounded revision.
+        let whole = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 1e14);
+        let number = value.as_i64().or_else(|| value.as_str()?.parse().ok()).or_else(|| Some(whole()? as Self));
         number.ok_or_else(|| "give a whole number of 64 bits, bare or as a string".to_owned())
     }
 }
@@ -54,6 +58,12 @@ impl FromJson for i64 {
 impl FromJson for bool {
     fn from_json(value: &Value) -> Result<Self, String> {
         value.as_bool().ok_or_else(|| "give true or false".to_owned())
+    }
+}
+
+impl<T: FromJson> FromJson for Option<T> {
+    fn from_json(value: &Value) -> Result<Self, String> {
+        T::from_json(value).map(Some)
     }
 }
 
@@ -160,6 +170,14 @@ requests! {
     MemberListRequest { linearizable }
     AlarmRequest { action by |value| variant(value, AlarmAction::from_str_name) }
     StatusRequest {}
+    DefragmentRequest {}
+    LockRequest { name, lease }
+    UnlockRequest { key }
+    CampaignRequest { name, lease, value }
+    ProclaimRequest { leader, value }
+    LeaderRequest { name }
+    ResignRequest { leader }
+    LeaderKey { name, key, rev, lease }
 }
 
 macro_rules! scalars {
@@ -247,10 +265,15 @@ answers! {
     LeaseStatus { id = "ID" }
     MemberListResponse { header, members }
     Member { id = "ID", name, peer_ur_ls = "peerURLs", client_ur_ls = "clientURLs", is_learner = "isLearner" }
-    AlarmResponse { header }
+    AlarmResponse { header, alarms }
+    HeaderResponse { header }
+    LockResponse { header, key }
+    CampaignResponse { header, leader }
+    LeaderResponse { header, kv }
+    LeaderKey { name, key, rev, lease }
     StatusResponse {
         header, version, db_size = "dbSize", leader, raft_index = "raftIndex", raft_term = "raftTerm",
-        raft_applied_index = "raftAppliedIndex", db_size_in_use = "dbSizeInUse"
+        raft_applied_index = "raftAppliedIndex", errors, db_size_in_use = "dbSizeInUse"
     }
 }
 
@@ -265,6 +288,12 @@ impl ToJson for pb::ResponseOp {
             Some(response_op::Response::ResponseTxn(answer)) => object(out, &[("response_txn", answer)]),
             None => object(out, &[]),
         }
+    }
+}
+
+impl ToJson for pb::AlarmMember {
+    fn write_json(&self, out: &mut String) {
+        object(out, &[("memberID", &self.member_id), ("alarm", &self.alarm().as_str_name().to_owned())]);
     }
 }
 
@@ -320,5 +349,14 @@ mod tests {
         let mut rng = Rng::new(5);
         let accepted = (0..5000).filter(|_| pb::TxnRequest::from_json(&any_value(&mut rng, 5)).is_ok()).count();
         assert!((500..4500).contains(&accepted), "{accepted}");
+    }
+
+    #[test]
+    fn loose_forms_pass_but_no_rounded_revision() {
+        for text in ["+/8=", "+/8", "-_8=", "-_8"] {
+            assert_eq!(Bytes::from_json(&json!(text)).unwrap(), [0xfb, 0xff][..]);
+        }
+        let numbers = [30.0, 30.5, 9.041_848_786_657_3e14].map(|number| i64::from_json(&json!(number)).ok());
+        assert_eq!(numbers, [Some(30), None, None]);
     }
 }

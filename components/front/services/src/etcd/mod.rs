@@ -8,12 +8,14 @@
 //!   own.
 //! - A read-only certificate changes no key and no lease.
 //!
-//! Reading order: [`json`], `wire`, `outbox`, `calls`, `routes`.
+//! Reading order: [`json`], `wire`, `outbox`, `member`, `calls`, `routes`.
 
 mod calls;
 pub mod json;
+mod member;
 mod outbox;
 mod routes;
 mod wire;
 
+pub use self::member::Member;
 pub use self::routes::routes;

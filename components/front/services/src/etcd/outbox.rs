@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use observe::metrics::etcd::{EtcdFailure, EtcdMetrics};
 use observe::prometheus::IntCounter;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -39,6 +39,8 @@ type Pieces = mpsc::Sender<Result<Bytes, Status>>;
 pub(crate) struct Outbox {
     /// One permit is one byte. Streams get their shares in the order in which they ask.
     memory: Semaphore,
+    /// As much again for the large answers that connections of HTTP/1 hold as one chunk.
+    chunks: Arc<Semaphore>,
     max_bytes: usize,
     waiting: AtomicUsize,
     given_up: IntCounter,
@@ -47,7 +49,8 @@ pub(crate) struct Outbox {
 impl Outbox {
     pub(crate) fn new(max_bytes: usize, metrics: &EtcdMetrics) -> Arc<Self> {
         let given_up = metrics.failures[EtcdFailure::Bound].clone();
-        Arc::new(Self { memory: Semaphore::new(max_bytes), max_bytes, waiting: AtomicUsize::new(0), given_up })
+        let chunks = Arc::new(Semaphore::new(max_bytes));
+        Arc::new(Self { memory: Semaphore::new(max_bytes), chunks, max_bytes, waiting: AtomicUsize::new(0), given_up })
     }
 
     /// The bytes of a stream's answers. They end with the stream's error, or with that of `failed`.
@@ -58,14 +61,12 @@ impl Outbox {
         wire: Wire,
         version: Version,
     ) -> BoxStream<'static, Result<Bytes, Status>> {
-        // Some clients of the gateway take each chunk for a message. A connection of HTTP/1 has only one stream, and
-        // larger buffers.
-        let piece_bytes = if version < Version::HTTP_2 { STRIDE_BYTES } else { FREE_BYTES };
+        let has_chunks = version < Version::HTTP_2;
         let (pieces, body) = mpsc::channel(1);
         let outbox = Arc::clone(self);
         tokio::spawn(async move {
             let end = tokio::select! {
-                end = outbox.pump(stream, wire, piece_bytes, &pieces) => end,
+                end = outbox.pump(stream, wire, has_chunks, &pieces) => end,
                 end = failed => end,
                 () = pieces.closed() => return,
             };
@@ -74,7 +75,7 @@ impl Outbox {
         ReceiverStream::new(body).boxed()
     }
 
-    async fn pump(&self, mut stream: WatchStream, wire: Wire, piece_bytes: usize, pieces: &Pieces) -> Status {
+    async fn pump(&self, mut stream: WatchStream, wire: Wire, has_chunks: bool, pieces: &Pieces) -> Status {
         let mut share = Share { outbox: self, permit: None, used: 0, lacking: 0 };
         let mut grant_end = Instant::now();
         loop {
@@ -89,7 +90,7 @@ impl Outbox {
             if wire == Wire::Grpc && encoded.len() > 1 {
                 encoded = vec![encoded.concat().into()];
             }
-            let is_sent = self.send(encoded, piece_bytes, share.permit.is_some(), pieces).await;
+            let is_sent = self.send(encoded, has_chunks, share.permit.is_some(), pieces).await;
             if !is_sent {
                 self.given_up.inc();
                 return Status::unavailable(
@@ -111,10 +112,11 @@ impl Outbox {
     }
 
     /// False if the client has a share and is too slow, while others wait.
-    async fn send(&self, messages: Vec<Bytes>, piece_bytes: usize, has_share: bool, pieces: &Pieces) -> bool {
+    async fn send(&self, messages: Vec<Bytes>, has_chunks: bool, has_share: bool, pieces: &Pieces) -> bool {
         let mut since = Instant::now();
         let mut stride = 0;
         for message in messages {
+            let (piece_bytes, message) = if has_chunks { self.as_chunk(message).await } else { (FREE_BYTES, message) };
             for piece in message.chunks(piece_bytes) {
                 let mut has_room = !has_share;
                 while !has_room {
@@ -136,6 +138,18 @@ impl Outbox {
         true
     }
 
+    /// Some clients of the gateway take each chunk for a message. So a message is cut only while clients that do not
+    /// read hold all the memory for chunks. Gives the size of the pieces too.
+    async fn as_chunk(&self, message: Bytes) -> (usize, Bytes) {
+        let permit = Arc::clone(&self.chunks).acquire_many_owned(self.permits(message.len()));
+        if message.len() > STRIDE_BYTES
+            && let Ok(Ok(permit)) = timeout(LOOK_INTERVAL, permit).await
+        {
+            return (message.len(), Bytes::from_owner(Chunk { message, _permit: permit }));
+        }
+        (STRIDE_BYTES, message)
+    }
+
     fn is_overdue(&self, since: Instant) -> bool {
         let patience = STALL_TIMEOUT.checked_div(self.waiting.load(Ordering::Relaxed) as u32);
         patience.is_some_and(|patience| since.elapsed() >= patience.max(LOOK_INTERVAL))
@@ -153,6 +167,18 @@ impl Outbox {
     async fn wait_for_share(&self, bytes: usize) -> SemaphorePermit<'_> {
         let _waiter = Waiter::new(&self.waiting);
         self.memory.acquire_many(self.permits(bytes)).await.expect("the semaphore is never closed")
+    }
+}
+
+/// A message that keeps its memory until the connection has written it.
+struct Chunk {
+    message: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.message
     }
 }
 

@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
-use client::PdClient;
-use etcd::{Error, Front, VERSION};
+use etcd::Error;
 use futures::FutureExt;
-use observe::prometheus::IntGauge;
 use proto::etcdserverpb::RangeRequest;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -20,6 +18,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use super::calls::{CALLS, Service};
+use super::member::Member;
 use super::outbox::Outbox;
 use super::wire::{Wire, status};
 use crate::health::HealthService;
@@ -29,23 +28,24 @@ use crate::kv::SharedBounds;
 /// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
 const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];
 /// The parts of etcd's gateway that have calls which are not served.
-const UNSERVED: [&str; 5] = ["auth", "cluster", "maintenance", "lock", "election"];
+const UNSERVED: [&str; 3] = ["auth", "cluster", "maintenance"];
 /// How long a health check waits for its read.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// All routes of the port. `used_bytes` is the size that `Status` tells.
-pub fn routes(front: Front, bounds: SharedBounds, pd: PdClient, used_bytes: IntGauge, guard: Guard) -> Routes {
+/// All routes of the port.
+pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard) -> Routes {
+    let front = member.front.clone();
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
     let service = Arc::new(Service {
         renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
         front,
         bounds,
         outbox,
-        pd,
-        used_bytes,
+        member,
     });
     let mut http = Router::new()
         .route("/version", get(version))
+        .route("/metrics", get(async |State(service): State<Arc<Service>>| service.member.metrics()))
         .route("/health", get(health))
         .route("/readyz", get(readiness))
         .route("/livez", get(async || "ok\n"));
@@ -64,9 +64,10 @@ pub fn routes(front: Front, bounds: SharedBounds, pd: PdClient, used_bytes: IntG
     Routes::from(router.with_state(service)).add_service(health)
 }
 
-async fn version() -> Json<Value> {
-    let (minor, _) = VERSION.rsplit_once('.').unwrap_or_default();
-    Json(json!({ "etcdserver": VERSION, "etcdcluster": format!("{minor}.0") }))
+async fn version(State(service): State<Arc<Service>>) -> Json<Value> {
+    let version = &service.member.version;
+    let (minor, _) = version.rsplit_once('.').unwrap_or_default();
+    Json(json!({ "etcdserver": version, "etcdcluster": format!("{minor}.0") }))
 }
 
 /// Reads a key, as etcd does for its health.
@@ -75,12 +76,19 @@ async fn check(service: Arc<Service>) -> Result<(), Error> {
     timeout(HEALTH_TIMEOUT, service.front.range(request, &|_| Ok(()))).await.unwrap_or(Err(Error::Timeout)).map(drop)
 }
 
-async fn health(State(service): State<Arc<Service>>) -> Response {
-    match check(service).await {
+async fn health(State(service): State<Arc<Service>>, uri: Uri) -> Response {
+    let has = |wanted| uri.query().unwrap_or_default().split('&').any(|part| part == wanted);
+    let checked = if service.member.lacks_space() && !has("exclude=NOSPACE") {
+        Err("ALARM NOSPACE".to_owned())
+    } else if has("serializable=true") {
+        Ok(())
+    } else {
+        check(service).await.map_err(|error| error.to_string())
+    };
+    match checked {
         Ok(()) => Json(json!({ "health": "true", "reason": "" })).into_response(),
         Err(error) => {
-            (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "health": "false", "reason": error.to_string() })))
-                .into_response()
+            (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "health": "false", "reason": error }))).into_response()
         }
     }
 }
@@ -98,8 +106,8 @@ async fn unserved(request: Request) -> Response {
     let wire =
         if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) { Wire::Grpc } else { Wire::Json };
     let reason = format!(
-        "the etcd port does not serve {path}: it has KV, Watch, Lease, Status and MemberList of etcd's API 3; \
-         `raftyard ctl` manages members and backups, and metrics are at the status port"
+        "the etcd port does not serve {path}: it has KV, Watch, Lease, Lock, Election, Status and MemberList of etcd's API 3; \
+         `raftyard ctl` manages members and backups"
     );
     let is_of_etcd =
         path.split('/').nth(2).is_some_and(|part| UNSERVED.contains(&part)) && request.method() == Method::POST;

@@ -1,6 +1,7 @@
 //! The two protocols of the etcd port: how each one frames messages and tells errors.
 
 use std::convert::Infallible;
+use std::io::Read;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
@@ -8,6 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flate2::bufread::GzDecoder;
 use futures::stream::{self, BoxStream, StreamExt};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -141,9 +143,6 @@ impl Wire {
         }
         let Some(&[is_packed, length @ ..]) = buffer.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
         let length = u32::from_be_bytes(length) as usize;
-        if is_packed != 0 {
-            return Err(Status::unimplemented("raftyard: the etcd port takes no compressed messages"));
-        }
         if length > max_bytes {
             return Err(too_large(length));
         }
@@ -151,7 +150,14 @@ impl Wire {
             return Ok(None);
         }
         buffer.advance(HEAD_BYTES);
-        Ok(Some(buffer.split_to(length).freeze()))
+        let message = buffer.split_to(length).freeze();
+        if is_packed == 0 {
+            return Ok(Some(message));
+        }
+        let mut plain = Vec::new();
+        let unpacked = GzDecoder::new(&message[..]).take(max_bytes as u64 + 1).read_to_end(&mut plain);
+        unpacked.map_err(|_| Status::unimplemented("raftyard: compress messages with gzip, or not at all"))?;
+        if plain.len() > max_bytes { Err(too_large(plain.len())) } else { Ok(Some(plain.into())) }
     }
 }
 
@@ -281,5 +287,19 @@ mod tests {
         for (wire, bytes) in [(Wire::Grpc, &[0, 0, 0, 0, 2, 1][..]), (Wire::Json, b"{\"key\":"), (Wire::Json, b"{x")] {
             assert_eq!(read(wire, bytes, 3).await, (Vec::new(), Some(Code::InvalidArgument)));
         }
+    }
+
+    #[tokio::test]
+    async fn gzip_is_unpacked_within_the_bound() {
+        let packed = |length| {
+            let mut bytes = vec![1, 0, 0, 0, 0];
+            let mut encoder =
+                flate2::read::GzEncoder::new(std::io::repeat(7).take(length), flate2::Compression::best());
+            bytes[4] = encoder.read_to_end(&mut bytes).unwrap().try_into().unwrap();
+            bytes
+        };
+        assert_eq!(read(Wire::Grpc, &packed(4096), 9).await, (vec![vec![7; 4096].into()], None));
+        assert_eq!(read(Wire::Grpc, &packed(4097), 9).await.1, Some(Code::ResourceExhausted));
+        assert_eq!(read(Wire::Grpc, &[1, 0, 0, 0, 1, 0], 9).await.1, Some(Code::Unimplemented));
     }
 }

@@ -27,6 +27,8 @@ pub type Answering<'a> = BoxFuture<'a, Result<Bytes, Error>>;
 pub struct Procedure {
     /// Names the procedure between stores. A procedure that changes gets a new number.
     pub number: u32,
+    /// Whether it only rewrites one small record, so that a full disk takes it (X12).
+    pub is_renewal: bool,
     /// Takes the argument.
     pub run: for<'a> fn(&'a Leases, &'a Transaction, Bytes) -> Answering<'a>,
 }

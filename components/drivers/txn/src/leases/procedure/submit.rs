@@ -5,7 +5,7 @@ use proto::txn::CommandRequest;
 use proto::txn::command_response::Outcome;
 use types::{RequestError, Timestamp};
 
-use super::{Done, Footprint, Procedure, RENEW, RENEW_ON_CREDIT};
+use super::{Done, Footprint, Procedure, RENEW_ON_CREDIT};
 use crate::cluster::pause_after;
 use crate::command::Tried;
 use crate::error::Error;
@@ -38,11 +38,10 @@ impl Leases {
             lease_prefix: self.records().prefix().clone(),
             keys: footprint.keys.clone(),
             ranges: footprint.ranges.iter().cloned().map(message).collect(),
-            is_renewal: [RENEW.number, RENEW_ON_CREDIT.number].contains(&procedure.number),
+            is_renewal: procedure.is_renewal,
             has_credit: procedure.number == RENEW_ON_CREDIT.number,
             ..Default::default()
         };
-
         let cluster = self.client().cluster();
         let mut retry = cluster.retry();
         let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);

@@ -80,7 +80,9 @@ impl Transactions {
     pub fn start(&self, config: GcConfig, logger: &Logger) {
         let Parts { store, client, unstarted, tasks, .. } = &*self.0;
         let Some((mvcc, queue)) = unstarted.lock().take() else { return };
-        tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, queue, config, &[etcd::TXN], logger)));
+        tasks.get_or_init(|| {
+            (config.clone(), txn::start(client, *store, mvcc, queue, config, &[etcd::TXN, etcd::COMPACT], logger))
+        });
     }
 
     /// Whether range deletes leave versions here (W16). The layer learns that from a call before

@@ -123,8 +123,9 @@ impl Server {
             let client = txn::Client::new(Host::new(Arc::clone(&port.executor), port.clone()), port.clone());
             let config = port.shared.mix.gc.clone();
             let logger = observe::discard_logger();
-            tasks
-                .get_or_init(|| txn::start(&client, life.cell.store, mvcc, queue, config, &[etcd::TXN, LIST], &logger));
+            tasks.get_or_init(|| {
+                txn::start(&client, life.cell.store, mvcc, queue, config, &[etcd::TXN, etcd::COMPACT, LIST], &logger)
+            });
             let has_reapers = port.shared.state.lock().has_reapers;
             let metrics = || LeaseMetrics::new(&Registry::new(), life.cell.store);
             self.reaper = has_reapers.then(|| key_leases(&client).start_reaper(metrics(), &logger));

@@ -1,0 +1,40 @@
+//! Compact notes its revision, and frees nothing: the stores collect old versions by their age (E8).
+
+use bytes::Bytes;
+use txn::{Answering, Footprint, Leases, Procedure, Transaction};
+
+use crate::context::Context;
+use crate::error::Error;
+use crate::records::{self, COMPACTED};
+use crate::revision;
+
+/// Takes the revision in eight bytes. A full disk takes it, because Compact is the first step of etcd's cure.
+pub const COMPACT: Procedure = Procedure { number: 6, is_renewal: true, run: procedure };
+
+pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
+    context.ready().await?;
+    let footprint = Footprint { keys: vec![COMPACTED], ranges: Vec::new() };
+    match context.leases.submit(COMPACT, revision.to_be_bytes().to_vec().into(), &footprint).await? {
+        Some(_) => Ok(()),
+        None => context.client().transact_with(Context::options(), |txn| note(txn, revision)).await,
+    }
+}
+
+fn procedure<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+    Box::pin(async move {
+        let revision = argument[..].try_into().map_or(i64::MIN, i64::from_be_bytes);
+        note(txn.clone(), revision).await.map_err(|error| txn::Error::Aborted { reason: error.to_string() })?;
+        Ok(Bytes::new())
+    })
+}
+
+async fn note(txn: Transaction, revision: i64) -> Result<(), Error> {
+    if revision <= records::compacted(txn.get(COMPACTED).await?) {
+        return Err(Error::Compacted);
+    }
+    if revision > revision::of(txn.start().await?) {
+        return Err(Error::FutureRevision);
+    }
+    txn.put(COMPACTED, records::encode_numbers([revision]));
+    Ok(())
+}

@@ -1,0 +1,182 @@
+//! What a server says of itself, also without a quorum, and when it sends its clients away (E13).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::PdClient;
+use etcd::{Error, Front};
+use futures::future::join;
+use observe::metrics::etcd::EtcdFailure;
+use observe::prometheus::IntGauge;
+use parking_lot::Mutex;
+use proto::etcdserverpb as pb;
+use proto::etcdserverpb::alarm_member::AlarmType;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use store::StoreHandle;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The pause between two questions to the cluster, and the wait after which the server is cut off. Go's client renews a
+/// lease of 10 s each 3.3 s, and must have the time to try another server.
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The pause between two reads of the members doubles up to this time.
+const LIST_PAUSE: Duration = Duration::from_secs(60);
+/// The alarm stays so long after the disks of other servers have refused a write.
+const ALARM_TIME: Duration = Duration::from_secs(10);
+
+/// One server, as a member of etcd.
+pub struct Member {
+    pub(super) front: Front,
+    /// The version of etcd that the server names.
+    pub(super) version: String,
+    store: StoreHandle,
+    pd: PdClient,
+    /// The bytes of the store on its disk.
+    used_bytes: IntGauge,
+    state: watch::Sender<State>,
+    /// The last list that the cluster has given.
+    members: Mutex<Vec<pb::Member>>,
+    refused_at: Mutex<Option<Instant>>,
+}
+
+#[derive(Default)]
+struct State {
+    is_cut_off: bool,
+    is_stopping: bool,
+}
+
+impl Member {
+    /// Starts a task that probes the cluster until the runtime ends.
+    pub fn start(front: Front, version: String, store: StoreHandle, pd: PdClient, used_bytes: IntGauge) -> Arc<Self> {
+        let members = Mutex::new(vec![front.member()]);
+        let (state, refused_at) = Default::default();
+        let member = Arc::new(Self { front, version, store, pd, used_bytes, state, members, refused_at });
+        let own = Arc::clone(&member);
+        tokio::spawn(async move { join(own.probe(), own.follow_members()).await });
+        member
+    }
+
+    async fn probe(&self) {
+        loop {
+            let is_cut_off = timeout(PROBE_TIMEOUT, self.front.sync()).await != Ok(Ok(()));
+            self.state.send_if_modified(|state| std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off);
+            sleep(PROBE_PAUSE).await;
+        }
+    }
+
+    async fn follow_members(&self) {
+        let mut pause = PROBE_PAUSE;
+        loop {
+            if self.read_members().await.is_ok() {
+                pause = (2 * pause).min(LIST_PAUSE);
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// Ends all streams, and all waits for locks.
+    pub fn stop(&self) {
+        self.state.send_modify(|state| state.is_stopping = true);
+    }
+
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.state.borrow().is_cut_off
+    }
+
+    /// Completes when a lasting call must go to another server, with the error for it.
+    pub fn dismissal(&self, requires_leader: bool) -> impl Future<Output = Error> + use<> {
+        let mut state = self.state.subscribe();
+        async move {
+            match state.wait_for(|state| state.is_stopping || state.is_cut_off && requires_leader).await {
+                Ok(state) if !state.is_stopping => Error::NoLeader,
+                _ => Error::Stopped,
+            }
+        }
+    }
+
+    /// Whether the cluster answers a question before the server counts as cut off.
+    async fn reaches(&self, question: impl Future<Output = Result<(), Error>>) -> bool {
+        tokio::select! {
+            answer = question => answer.is_ok(),
+            _ = self.dismissal(true) => false,
+        }
+    }
+
+    async fn read_members(&self) -> Result<(), Error> {
+        let mut members = self.front.members().await?.members;
+        let stores = self.pd.list_stores(true).await.map_err(|_| Error::Timeout)?;
+        members.retain(|member| stores.iter().any(|store| store.id == member.id));
+        *self.members.lock() = members;
+        Ok(())
+    }
+
+    pub(super) async fn members(&self, request: pb::MemberListRequest) -> Result<pb::MemberListResponse, Error> {
+        if request.linearizable {
+            self.read_members().await?;
+        } else {
+            self.reaches(self.read_members()).await;
+        }
+        Ok(pb::MemberListResponse { header: self.front.header(), members: self.members.lock().clone() })
+    }
+
+    /// Each server that reaches the cluster names itself as the leader, because none passes requests on to another.
+    pub(super) async fn status(&self) -> pb::StatusResponse {
+        let has_leader = self.reaches(self.front.sync()).await;
+        let header = self.front.header().unwrap_or_default();
+        let alarm = self.lacks_space().then(|| format!("memberID:{} alarm:NOSPACE ", header.member_id));
+        pb::StatusResponse {
+            header: Some(header),
+            version: self.version.clone(),
+            leader: if has_leader { header.member_id } else { 0 },
+            raft_index: header.revision as u64,
+            raft_applied_index: header.revision as u64,
+            raft_term: header.raft_term,
+            db_size: self.used_bytes.get(),
+            db_size_in_use: self.used_bytes.get(),
+            errors: (!has_leader).then(|| Error::NoLeader.to_string()).into_iter().chain(alarm).collect(),
+        }
+    }
+
+    /// Counts the failure of a call.
+    pub(super) fn note(&self, error: &Error) {
+        self.front.metrics().failures[error.label()].inc();
+        if *error == Error::NoSpace {
+            *self.refused_at.lock() = Some(Instant::now());
+        }
+    }
+
+    pub(super) fn lacks_space(&self) -> bool {
+        self.store.disk().is_full || self.refused_at.lock().is_some_and(|at| at.elapsed() < ALARM_TIME)
+    }
+
+    /// The alarm ends by itself, so there is none to disarm.
+    pub(super) async fn alarms(&self, request: pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
+        if request.action() == AlarmAction::Activate {
+            return Err(Error::Unserved("only a full disk raises an alarm".to_owned()));
+        }
+        let alarm = pb::AlarmMember { member_id: self.front.config().store.0, alarm: AlarmType::Nospace.into() };
+        let alarms = Vec::from_iter((request.action() == AlarmAction::Get && self.lacks_space()).then_some(alarm));
+        Ok(pb::AlarmResponse { header: self.status().await.header, alarms })
+    }
+
+    /// The metrics of etcd that probes and common alerts read, as text for Prometheus.
+    pub(super) fn metrics(&self) -> String {
+        let own = self.front.metrics();
+        let used = self.used_bytes.get();
+        let version = format!("{{server_version=\"{}\"}}", self.version);
+        let metrics = [
+            ("server_version", "gauge", &version[..], 1),
+            ("server_has_leader", "gauge", "", (!self.is_cut_off()).into()),
+            ("server_proposals_failed_total", "counter", "", own.failures[EtcdFailure::Unavailable].get() as i64),
+            ("server_quota_backend_bytes", "gauge", "", used.saturating_add_unsigned(self.store.disk().available)),
+            ("mvcc_db_total_size_in_bytes", "gauge", "", used),
+            ("mvcc_db_total_size_in_use_in_bytes", "gauge", "", used),
+            ("debugging_mvcc_watcher_total", "gauge", "", own.watchers.get()),
+            ("debugging_mvcc_slow_watcher_total", "gauge", "", own.slow_watchers.get()),
+        ];
+        metrics
+            .map(|(name, kind, labels, value)| format!("# TYPE etcd_{name} {kind}\netcd_{name}{labels} {value}\n"))
+            .concat()
+    }
+}
