@@ -28,7 +28,7 @@ CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 35304b86
 
-.PHONY: help run dashboards build test test-all s3 clients page picture chaos balance kubernetes patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
+.PHONY: help run dashboards build test test-all s3 clients page picture chaos balance kubernetes etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
 
 # Builds what the flags in $(2) select, and prints the path of the executable $(1).
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
@@ -120,6 +120,9 @@ balance: setup ## watch clusters of real processes balance themselves with defau
 kubernetes: setup ## run kube-apiserver on the etcd port under faults, and its storage tests; ARGS=kubernetes::apiservers or ARGS=kubernetes::storage for one part
 	@command -v go >/dev/null || { echo 'make kubernetes builds the tests of Kubernetes: install Go 1.26 or newer'; exit 1; }
 	@apiserver=$$(scripts/kube-apiserver); $(call long_tests,system::etcd::kubernetes::,KUBE_APISERVER="$$apiserver")
+
+etcd-model: setup ## compare random requests with etcd 3.6, also while servers restart and are cut off; builds that etcd with Go
+	@etcd=$$(scripts/etcd); $(call long_tests,system::etcd::model::,PATH="$$etcd:$$PATH")
 
 patroni: export WANTED := patroni $(if $(shell command -v dpkg-query),python3-etcd) $(if $(wildcard /usr/lib/postgresql/*/bin/initdb)$(shell command -v initdb),,postgresql)
 patroni: setup ## let Patroni fail a PostgreSQL over on the etcd port, while servers are killed

@@ -358,6 +358,34 @@ tests:
       - {eval_time: 33m, expr: *firing, exp_samples: []}
       - {eval_time: 40m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardKeyLeasesStay"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardEtcdStuck
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="etcd-stuck"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardEtcdStuck"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardEtcdRequestsFail
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_etcd_request_duration_seconds_count', values: 0+100x240}
+      - {series: 'raftyard_etcd_failures_total{reason="refused"}', values: 0+50x240}
+      - {series: 'raftyard_etcd_failures_total{reason="unavailable"}', values: 0x29 0+5x29 145x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardEtcdRequestsFail"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardEtcdRequestsSlow
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_etcd_request_duration_seconds_bucket{le="1"}', values: 0+100x29 2900x29 2900+100x180}
+      - {series: 'raftyard_etcd_request_duration_seconds_bucket{le="4"}', values: 0+100x240}
+      - {series: 'raftyard_etcd_request_duration_seconds_bucket{le="+Inf"}', values: 0+100x240}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardEtcdRequestsSlow"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardExpiryBehind
     interval: 1m
     input_series:

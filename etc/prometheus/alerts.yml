@@ -355,6 +355,33 @@ groups:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: leased keys do not expire."
           runbook: docs/alerts.md#key-leases-stay
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#key-leases-stay"
+      - alert: RaftyardEtcdStuck
+        expr: sum by (cluster) (raftyard_health_problems{kind="etcd-stuck"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Run `raftyard ctl health`, and remove the cause that it names: an etcd port or its watches stand still."
+          runbook: docs/alerts.md#the-etcd-port-fails
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#the-etcd-port-fails"
+      - alert: RaftyardEtcdRequestsFail
+        expr: >-
+          sum by (cluster) (rate(raftyard_etcd_failures_total{reason=~"bound|unavailable"}[5m]))
+          / sum by (cluster) (rate(raftyard_etcd_request_duration_seconds_count[5m])) > 0.01
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Run `raftyard ctl health`, and read the errors that etcd's clients got."
+          runbook: docs/alerts.md#the-etcd-port-fails
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#the-etcd-port-fails"
+      - alert: RaftyardEtcdRequestsSlow
+        expr: >-
+          (histogram_quantile(0.99, sum by (cluster, type, le) (rate(raftyard_etcd_request_duration_seconds_bucket[5m]))) >= 0) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Look on the dashboard of stores for the slow store: one {{ $labels.type }} in a hundred at the etcd port takes over a second."
+          runbook: docs/alerts.md#requests-are-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardExpiryBehind
         expr: sum by (cluster) (raftyard_health_problems{kind="expiry-behind"}) > 0
         for: 5m

@@ -1,5 +1,7 @@
 //! Reads and writes keys in a cluster of either kind, for `ctl` and the playground.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use client::{ClientConfig, PdClient, RawClient, ScanOptions};
 use txn::{Snapshot, Transaction};
@@ -14,6 +16,8 @@ pub enum KeyClient {
     Raw(RawClient),
     /// Each call is a transaction.
     Txn(txn::Client),
+    /// Keys and values are those of etcd's clients.
+    Etcd(txn::Client, etcd::Writer),
 }
 
 impl KeyClient {
@@ -27,11 +31,19 @@ impl KeyClient {
         }
     }
 
+    /// For the keys of the etcd port.
+    pub fn of_etcd(pd: PdClient, timeout: Duration) -> Self {
+        let cluster = pd.cluster_id();
+        let client = client::layer::transactions(pd).with_timeout(timeout);
+        let writer = etcd::Writer::new(&client, cluster);
+        Self::Etcd(client, writer)
+    }
+
     /// The raw client, for keys that expire.
     pub fn for_ttl(&self) -> Result<&RawClient, CtlError> {
         match self {
             Self::Raw(client) => Ok(client),
-            Self::Txn(_) => {
+            Self::Txn(_) | Self::Etcd(..) => {
                 Err(CtlError::Usage("only raw keys have a TTL, and this cluster serves transactions".to_owned()))
             }
         }
@@ -42,6 +54,11 @@ impl KeyClient {
         Ok(match self {
             Self::Raw(client) => client.get(key).await?,
             Self::Txn(client) => client.snapshot(client.timestamp().await?).get(key).await?,
+            Self::Etcd(client, _) => {
+                let key = etcd::stored_key(&key);
+                let value = client.snapshot(client.timestamp().await?).get(key.clone()).await?;
+                value.map(|value| etcd::client_pair((key, value)).1)
+            }
         })
     }
 
@@ -53,10 +70,10 @@ impl KeyClient {
     /// The values of keys, in their order. A transactional cluster reads them at one moment.
     pub async fn get_all(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, CtlError> {
         match self {
-            Self::Raw(client) => {
+            Self::Raw(_) | Self::Etcd(..) => {
                 let mut values = Vec::with_capacity(keys.len());
                 for key in keys {
-                    values.push(client.get(key).await?);
+                    values.push(self.get(key).await?);
                 }
                 Ok(values)
             }
@@ -73,6 +90,11 @@ impl KeyClient {
                         Some(value) => client.put(key, value).await?,
                         None => client.delete(key).await?,
                     }
+                }
+            }
+            Self::Etcd(_, writer) => {
+                for (key, value) in writes {
+                    writer.write(key, value).await.map_err(of_etcd)?;
                 }
             }
             Self::Txn(client) => {
@@ -101,6 +123,7 @@ impl KeyClient {
                 client.delete_range(range).await?;
             }
             Self::Txn(client) => client.delete_range(range).await?,
+            Self::Etcd(_, writer) => writer.delete_range(range).await.map_err(of_etcd)?,
         }
         Ok(())
     }
@@ -110,8 +133,18 @@ impl KeyClient {
         Ok(match self {
             Self::Raw(client) => Scanner::Raw(client.clone()),
             Self::Txn(client) => Scanner::Txn(client.snapshot(client.timestamp().await?)),
+            Self::Etcd(client, _) => Scanner::Etcd(client.snapshot(client.timestamp().await?)),
         })
     }
+}
+
+fn of_etcd(error: etcd::Error) -> CtlError {
+    let reason = error.to_string();
+    CtlError::Txn(if error == etcd::Error::Timeout {
+        txn::Error::Undetermined { reason }
+    } else {
+        txn::Error::Aborted { reason }
+    })
 }
 
 /// Reads the pages of a scan.
@@ -120,6 +153,8 @@ pub enum Scanner {
     Raw(RawClient),
     /// All pages show one moment.
     Txn(Snapshot),
+    /// The same for the keys of the etcd port.
+    Etcd(Snapshot),
 }
 
 impl Scanner {
@@ -129,6 +164,11 @@ impl Scanner {
             Self::Raw(client) => client.scan(range, limit, ScanOptions { reverse, key_only: false }).await?,
             Self::Txn(snapshot) if reverse => snapshot.scan_back(range, limit).await?,
             Self::Txn(snapshot) => snapshot.scan(range, limit).await?,
+            Self::Etcd(snapshot) => {
+                let stored =
+                    Box::pin(Self::Txn(snapshot.clone()).page(etcd::stored_range(&range), limit, reverse)).await?;
+                stored.into_iter().map(etcd::client_pair).collect()
+            }
         })
     }
 }

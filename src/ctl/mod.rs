@@ -34,6 +34,7 @@ pub mod scheduler;
 mod store;
 pub mod store_name;
 mod top;
+mod upgrade;
 mod watch;
 
 use std::time::Duration;
@@ -157,6 +158,9 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
     {
         return Err(error.into());
     }
+    if args.etcd {
+        data::etcd_keys::check_flag(&args.command, cluster).await?;
+    }
     // Before the kind is read: the answer may change it.
     kind::ask_first(args, cluster).await?;
     let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
@@ -164,7 +168,15 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
     let is_kv = matches!(args.command, CtlCommand::Kv(_));
     let text = if is_kv { Notation::Literal } else { Notation::Escaped };
     let keys = if args.hex { Notation::Hex } else { text };
-    let output = Output { json: args.json, keys, borders: Borders::of(kind), cluster: id, at_prompt: false, is_kv };
+    let output = Output {
+        json: args.json,
+        keys,
+        borders: Borders::of(kind),
+        cluster: id,
+        at_prompt: false,
+        is_kv,
+        is_etcd: args.etcd,
+    };
     match &args.command {
         CtlCommand::Init { replicas, api } => {
             coordinator::init(args, cluster, output, *replicas, api.map(Into::into)).await
@@ -183,6 +195,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         }
         CtlCommand::Hold { command } => hold::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Etcd { command } => etcd::run(args, cluster, kind, output, command).await,
+        CtlCommand::Upgrade { command } => upgrade::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Store(wanted) => store::run(args, cluster, output, wanted).await,
         CtlCommand::Region(wanted) => region::run(cluster, output, wanted).await,
         CtlCommand::Operator { command } => operator::run(args, cluster, output, command.as_ref()).await,
@@ -215,7 +228,7 @@ pub async fn transfer(cluster: &AdminClient, output: Output, region: RegionId, s
 /// Cuts the regions of a cluster of this kind at plain keys, and shows the parts.
 pub async fn split(cluster: &AdminClient, kind: ClusterKind, output: Output, keys: Vec<Bytes>) -> Result<(), CtlError> {
     let borders = Borders::of(kind);
-    let keys: Vec<Bytes> = keys.into_iter().map(|key| borders.stored(key)).collect();
+    let keys: Vec<Bytes> = keys.into_iter().map(|key| borders.stored(output.stored_key(key))).collect();
     let answer = borders.plain_json(Value::Array(cluster.split(&keys).await?));
     output.show_as(&answer, |regions: Vec<Region>| parts(&regions, output.keys))?;
     tell_decision(kind);

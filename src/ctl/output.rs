@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::admin::{Borders, Whom, read};
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::BinaryBytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use types::ClusterKind;
 use types::range::{HexKey, is_unprintable};
+use types::{ClusterKind, KeyRange};
 
 use super::error::CtlError;
 use super::keys::Notation;
@@ -31,9 +32,21 @@ pub struct Output {
     pub at_prompt: bool,
     /// Whether the command is one of `kv`. Its JSON has text beside the hex, and only its JSON names the cluster.
     pub is_kv: bool,
+    /// Whether the keys in arguments are those of etcd's clients.
+    pub is_etcd: bool,
 }
 
 impl Output {
+    /// The key in the cluster for a key in an argument.
+    pub fn stored_key(self, key: Bytes) -> Bytes {
+        if self.is_etcd { etcd::stored_key(&key) } else { key }
+    }
+
+    /// The same for a range.
+    pub fn stored_range(self, range: KeyRange) -> KeyRange {
+        if self.is_etcd { etcd::stored_range(&range) } else { range }
+    }
+
     /// The same for the answer to a command that this cluster carried out.
     #[must_use]
     pub fn of(self, cluster: u64) -> Self {

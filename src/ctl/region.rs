@@ -20,7 +20,7 @@ use super::output::{Output, bytes, card, duration, left, list, right, table};
 pub async fn run(cluster: &AdminClient, output: Output, args: &RegionArgs) -> Result<(), CtlError> {
     match (&args.by, args.region) {
         (Some(RegionBy::Key { key }), _) => {
-            let key = output.keys.parse(key)?;
+            let key = output.stored_key(output.keys.parse(key)?);
             let answer = marked(cluster, cluster.region_at_json(&output.borders.stored(key.clone())).await?).await;
             show_one(output, answer, || AskError::NoRegion(output.keys.show(&key)))
         }
@@ -37,7 +37,7 @@ pub async fn run(cluster: &AdminClient, output: Output, args: &RegionArgs) -> Re
             show_one(output, answer, || AskError::UnknownRegion(region))
         }
         (None, None) => {
-            let from = output.keys.parse(args.from.as_deref().unwrap_or_default())?;
+            let from = output.stored_key(output.keys.parse(args.from.as_deref().unwrap_or_default())?);
             if let Some(condition) = args.only {
                 return unhealthy(cluster, output, from, condition, args.limit).await;
             }

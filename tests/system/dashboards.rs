@@ -140,6 +140,8 @@ fn every_panel_and_every_alert_has_an_answer() {
     runtime.block_on(async {
         let mut waiting = panel_expressions();
         waiting.extend(alert_expressions(&prometheus).await);
+        // The tests of the etcd port look for these metrics.
+        waiting.retain(|expression| !expression.contains("raftyard_etcd_"));
         for path in ["/user/viewer.html", "/user/alerts.md"] {
             let answer = request(&prometheus, Method::Get, path, None, TIMEOUT, &Security::default()).await.unwrap();
             assert_eq!(answer.status, 200, "the alerts link to {path}");

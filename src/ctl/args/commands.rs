@@ -59,6 +59,11 @@ pub enum CtlCommand {
         #[command(subcommand)]
         command: EtcdCommand,
     },
+    /// Show how far an upgrade has come, or finish it.
+    Upgrade {
+        #[command(subcommand)]
+        command: Option<UpgradeCommand>,
+    },
     /// Show stores, remove a store, or take its leaders away.
     Store(StoreArgs),
     /// Show regions: the ranges of keys, with their leaders and replicas.
@@ -154,6 +159,7 @@ impl CtlCommand {
             Self::Scheduler { command } => !matches!(command, None | Some(SchedulerCommand::Show)),
             Self::Rule { command } => !matches!(command, None | Some(RuleCommand::Show)),
             Self::Hold { command } => matches!(command, Some(HoldCommand::Remove { .. })),
+            Self::Upgrade { command } => matches!(command, Some(UpgradeCommand::Finish)),
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
@@ -236,4 +242,13 @@ pub enum HoldCommand {
         /// The hold's name.
         name: String,
     },
+}
+
+/// The commands of `upgrade`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum UpgradeCommand {
+    /// Show the level of the cluster, and the levels of each store's program and data.
+    Status,
+    /// Turn on the features that need all stores upgraded. No store can go back afterwards.
+    Finish,
 }

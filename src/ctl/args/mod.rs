@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use net::{CertificateFiles, Security};
 
-pub use self::commands::{CoordinatorCommand, CtlCommand, EtcdCommand, HoldCommand, LocksArgs};
+pub use self::commands::{CoordinatorCommand, CtlCommand, EtcdCommand, HoldCommand, LocksArgs, UpgradeCommand};
 pub use self::operators::{NewOperator, OperatorCommand, SplitBy};
 pub use self::placement::{ConfigCommand, RuleCommand, SchedulerCommand};
 pub use self::regions::{Measure, RegionArgs, RegionBy};
@@ -45,6 +45,10 @@ pub struct CtlArgs {
     /// Take and print keys and values as hex, two digits for each byte.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
+    /// The keys are those of the etcd port, as its clients write them. For `kv`, `region`, `split`, `export`, `import`,
+    /// `backup` and `restore`.
+    #[arg(long, global = true, help_heading = EVERYWHERE)]
+    pub etcd: bool,
     /// Do not ask before a command that lowers the number of replicas or cannot be undone. Only a terminal gets such
     /// questions.
     #[arg(long, short, global = true, help_heading = EVERYWHERE)]
@@ -70,6 +74,7 @@ impl CtlArgs {
             pd: vec![pd],
             json: false,
             hex: false,
+            etcd: false,
             yes: false,
             timeout: TIMEOUT.as_secs(),
             has_timeout: false,

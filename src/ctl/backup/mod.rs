@@ -125,15 +125,22 @@ async fn tell_if_empty(cluster: &ClusterAccess, range: &KeyRange, contents: Cont
 }
 
 async fn tell_of_etcd_keys(cluster: &ClusterAccess, range: &KeyRange) {
-    if let Some(client) = cluster.client().ok().filter(|_| !range.encloses(&KeyRange::prefix(etcd::PREFIX))) {
+    if let Some(client) = cluster.client().ok().filter(|_| !etcd_port::has_keys_in(range)) {
         data::etcd_keys::tell(KeyClient::Txn(client.clone())).await;
     }
 }
 
 impl Bulk<'_> {
+    /// All keys of the etcd port go with the port's own records.
+    fn saved_range(&self, range: &RangeArgs) -> Result<KeyRange, CtlError> {
+        let range = range.parse(self.output.keys)?;
+        let is_whole_port = self.args.etcd && range == KeyRange::all();
+        Ok(if is_whole_port { KeyRange::prefix(etcd::PREFIX) } else { self.output.stored_range(range) })
+    }
+
     fn backup_options(&self, args: &CopyArgs) -> Result<BackupOptions, CtlError> {
         Ok(BackupOptions {
-            range: args.range.parse(self.output.keys)?,
+            range: self.saved_range(&args.range)?,
             rate: limit(args.rate),
             allow_range_deletes: args.deletes.allow_range_deletes,
             progress: None,
@@ -196,13 +203,16 @@ impl Bulk<'_> {
             range.refuse_empty_keys()?;
         }
         let folder = open(folder)?;
-        let wanted = range.parse(self.output.keys)?;
+        let mut wanted = self.saved_range(range)?;
         let backup = Backup::open_at(&*folder, at).await.inspect_err(tell_times)?;
         let at = backup.restored_time(at).inspect_err(tell_times)?;
         if at > backup.header().timestamp {
             backup::list(backup.folder()).await?.iter().for_each(generations::tell_of_gaps);
         }
         let moment = at.map(|at| format!(", as of {}", time::show(at))).unwrap_or_default();
+        if self.args.etcd && range.given().next().is_none() && wanted.overlaps(&backup.header().range) {
+            wanted = wanted.intersect(&backup.header().range);
+        }
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
         let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
@@ -258,7 +268,8 @@ impl Bulk<'_> {
     }
 
     async fn import(&self, args: &ImportArgs) -> Result<(), CtlError> {
-        let wanted = args.api.as_deref().and_then(ClusterKind::from_name);
+        let wanted =
+            if self.args.etcd { Some(ClusterKind::TXN) } else { args.api.as_deref().and_then(ClusterKind::from_name) };
         let Connected { cluster, output, was_open } = self.connect(wanted.unwrap_or_default()).await?;
         if wanted.is_some_and(|wanted| wanted != cluster.kind()) {
             return Err(CtlError::Usage(format!("the cluster is of the kind {}: leave --api out", cluster.kind())));
@@ -266,6 +277,9 @@ impl Bulk<'_> {
         let options = args.text_options(self.notation());
         let input = Input::open(args, &options, self.admin, cluster.kind()).await;
         let mut input = input.inspect_err(|_| progress::tell("nothing was written"))?;
+        if self.args.etcd {
+            input.has_etcd_keys = Some(true);
+        }
         let total = input.total;
         let id = ClusterId(output.cluster.unwrap_or_default());
         let client = cluster.client().ok().filter(|_| input.has_etcd_keys != Some(false));
@@ -288,7 +302,11 @@ impl Bulk<'_> {
             !is_left_out
         });
         let mut rows = kept.map(|row| {
-            let row = row?;
+            let mut row = row?;
+            if self.args.etcd {
+                (row.record.key, row.record.value) = etcd::stored_pair((row.record.key, row.record.value))
+                    .map_err(|error| BackupError::Usage(error.to_string()))?;
+            }
             expired += u64::from((1..=now_ms).contains(&row.end_ms));
             has_etcd_keys |= row.record.key.starts_with(etcd::PREFIX);
             refusal.as_ref().filter(|_| has_etcd_keys).map_or(Ok(row), |refusal| Err(refusal.clone()))
@@ -317,13 +335,14 @@ impl Bulk<'_> {
 
     async fn export(&self, file: Option<&Path>, range: &RangeArgs, deletes: RangeDeleteArgs) -> Result<(), CtlError> {
         let file = sink::named_file(file);
-        let range = range.parse(self.output.keys)?;
+        let range = self.output.stored_range(range.parse(self.output.keys)?);
         let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
         // A bar would stand between the lines on a terminal.
         let progress =
             if file.is_none() && io::stdout().is_terminal() { progress::waits() } else { progress::listener() };
         let options = ExportOptions {
             range: range.clone(),
+            shown: self.args.etcd.then_some(etcd::client_pair),
             notation: self.notation(),
             allow_range_deletes: deletes.allow_range_deletes,
             progress: Some(progress),
@@ -334,8 +353,11 @@ impl Bulk<'_> {
         };
         drop(options);
         tell_if_empty(&cluster, &range, contents).await;
-        let hint =
-            if cluster.kind() == ClusterKind::Raw { "" } else { "; for a transactional copy, import with --api txn" };
+        let hint = match cluster.kind() {
+            ClusterKind::Raw => "",
+            _ if self.args.etcd => "; import them with --etcd",
+            _ => "; for a transactional copy, import with --api txn",
+        };
         let summary = format!("exported {}{hint}", self.summary(contents));
         if file.is_none() {
             progress::tell(&summary);

@@ -1,10 +1,12 @@
-//! The etcd port keeps its keys below a prefix, in a form of its own. `ctl` tells its users so, and `kv` writes nothing
-//! there.
+//! The etcd port keeps its keys below a prefix, in a form of its own. `ctl` tells its users so, and `kv` writes there
+//! only with `--etcd`.
 
-use client::admin::STATUS_TIMEOUT;
+use client::admin::{AdminClient, STATUS_TIMEOUT};
 use tokio::time::timeout;
-use types::KeyRange;
+use types::{ClusterKind, KeyRange};
 
+use super::KvCommand;
+use crate::ctl::args::CtlCommand;
 use crate::ctl::error::CtlError;
 use crate::ctl::key_client::KeyClient;
 
@@ -18,8 +20,7 @@ pub async fn tell(client: KeyClient) {
     let found = timeout(STATUS_TIMEOUT, has_port(&client)).await;
     if matches!(found, Ok(Ok(true))) {
         eprintln!(
-            "note: the etcd port has keys of its own, which are stored below 'etcd/': read and write those with \
-             etcdctl; for a backup or a restore, its prefix '/app/' is 'etcd/k//app/'"
+            "note: the etcd port has keys of its own, which are stored below 'etcd/': use etcdctl for those, or the flag --etcd"
         );
     }
 }
@@ -29,7 +30,21 @@ pub async fn protect(client: &KeyClient, written: &KeyRange) -> Result<(), CtlEr
     if written.intersect(&KeyRange::prefix(etcd::PREFIX)).is_empty() || !has_port(client).await? {
         return Ok(());
     }
-    let advice =
-        "the keys below 'etcd/' belong to the etcd port: change them with etcdctl, or leave them out of the range";
+    let advice = "the keys below 'etcd/' belong to the etcd port: change them with etcdctl or --etcd, or leave them out of the range";
     Err(CtlError::Usage(advice.to_owned()))
+}
+
+/// Refuses `--etcd` where it would have no effect.
+pub async fn check_flag(command: &CtlCommand, cluster: &AdminClient) -> Result<(), CtlError> {
+    use CtlCommand::{Bulk, Escaped, Kv, Region, Split};
+    if !matches!(command, Kv(KvCommand::Keys(_)) | Escaped(_) | Region(_) | Split { .. } | Bulk(_)) {
+        let advice = "this command does not take --etcd: leave the flag out, and write 'etcd/k/' before each key; or use etcdctl";
+        return Err(CtlError::Usage(advice.to_owned()));
+    }
+    match cluster.kind().await? {
+        ClusterKind::TXN => Ok(()),
+        // A restore or an import decides the kind.
+        ClusterKind::Open if matches!(command, Bulk(_)) => Ok(()),
+        other => Err(CtlError::NoTransactions(other)),
+    }
 }

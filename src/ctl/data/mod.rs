@@ -48,11 +48,11 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
     let timeout = args.timeout().saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
     // Of two writes that people give one after the other, the first must not take effect behind the second.
     let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
-    let client = KeyClient::new(kind, pd, config);
+    let client = if args.etcd { KeyClient::of_etcd(pd, timeout) } else { KeyClient::new(kind, pd, config) };
     let key = request.first_key();
     let leader = format!("the store that leads the region of key {}", output.keys.quote(key));
     let waiting = Waiting::begin(&Handle::current(), leader);
-    let border = Borders::of(kind).stored(key.clone());
+    let border = Borders::of(kind).stored(output.stored_key(key.clone()));
     let is_scan = matches!(request, KeyRequest::Scan { .. });
     let work = async {
         if let Some(written) = written.filter(|_| output.is_kv) {

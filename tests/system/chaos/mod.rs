@@ -26,10 +26,10 @@ mod everything;
 mod leaders;
 mod mover;
 mod namespaces;
-mod network;
-mod plan;
+pub mod network;
+pub mod plan;
 mod probes;
-mod proxies;
+pub mod proxies;
 mod sockets;
 mod transactions;
 

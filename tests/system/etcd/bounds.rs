@@ -90,7 +90,10 @@ fn requests_and_watches_have_bounds() {
         assert!(progress > deleted && events == 18, "{events} events before {progress}");
 
         let dashboard = include_str!("../../../etc/grafana/etcd.json");
-        for rest in dashboard.split("raftyard_").skip(1) {
+        let alerts = include_str!("../../../etc/prometheus/alerts.yml")
+            .split("raftyard_")
+            .filter(|rest| rest.starts_with("etcd_"));
+        for rest in dashboard.split("raftyard_").skip(1).chain(alerts) {
             let name = format!(
                 "raftyard_{}",
                 rest.split(|letter: char| !letter.is_ascii_lowercase() && letter != '_').next().unwrap()
@@ -258,5 +261,15 @@ fn a_copy_has_no_leases_and_no_history() {
             let members = endpoint.call("cluster/member/list", json!({})).await["members"].take();
             assert_eq!((&members[0]["clientURLs"], &members[1]), (&json!([format!("http://{address}")]), &Value::Null));
         }
+    });
+}
+
+#[test]
+fn the_port_names_its_version_and_what_it_does_not_serve() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default().setting("ETCD__VERSION", "3.6.1")).await;
+        assert_eq!(fronts.at(0).call("maintenance/status", json!({})).await["version"], "3.6.1");
+        let refused = Endpoint::new(&fronts.addresses[0], Wire::Grpc).call("maintenance/snapshot", json!({})).await;
+        assert_error(&refused, "does not serve /etcdserverpb.Maintenance/Snapshot");
     });
 }

@@ -123,6 +123,7 @@ impl Endpoint {
             "lease/keepalive" "/etcdserverpb.Lease/LeaseKeepAlive" LeaseKeepAliveRequest LeaseKeepAliveResponse
             "lease/timetolive" "/etcdserverpb.Lease/LeaseTimeToLive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse
             "lease/leases" "/etcdserverpb.Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
+            "maintenance/snapshot" "/etcdserverpb.Maintenance/Snapshot" StatusRequest HeaderResponse
             "lock/lock" "/v3lockpb.Lock/Lock" LockRequest LockResponse
             "lock/unlock" "/v3lockpb.Lock/Unlock" UnlockRequest HeaderResponse
             "election/campaign" "/v3electionpb.Election/Campaign" CampaignRequest CampaignResponse

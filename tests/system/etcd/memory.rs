@@ -1,4 +1,4 @@
-//! The memory of watches: streams that are not read, and revisions that are too large.
+//! The memory of answers: streams that are not read, revisions that are too large, and lists that must wait.
 
 use futures::StreamExt;
 use futures::future::join_all;
@@ -18,7 +18,7 @@ async fn small_front() -> Fronts {
 }
 
 /// A stream whose watches are created.
-async fn watch(endpoint: &Endpoint, watches: &[Value]) -> Answers {
+pub async fn watch(endpoint: &Endpoint, watches: &[Value]) -> Answers {
     let requests: Vec<Value> = watches.iter().map(|watch| json!({ "create_request": watch })).collect();
     let mut stream = endpoint.stream("watch", &requests).await;
     for _ in watches {
@@ -27,11 +27,11 @@ async fn watch(endpoint: &Endpoint, watches: &[Value]) -> Answers {
     stream
 }
 
-fn key(key: &str) -> Value {
+pub fn key(key: &str) -> Value {
     json!({ "key": base64(key) })
 }
 
-fn revisions(answer: &Value) -> Vec<i64> {
+pub fn revisions(answer: &Value) -> Vec<i64> {
     let events = answer["events"].as_array().unwrap_or_else(|| panic!("{answer}"));
     events.iter().map(|event| number(&event["kv"]["mod_revision"])).collect()
 }
@@ -105,5 +105,24 @@ fn a_revision_that_is_too_large_cancels_only_the_watches_that_need_all_of_it() {
         assert_eq!(revisions(&without_values.next().await.unwrap()), [revoked; KEYS]);
         assert!(of_one_key.next().await.unwrap()["events"][0]["prev_kv"]["value"] == value);
         assert_eq!(revisions(&twins.next().await.unwrap()), [revoked]);
+    });
+}
+
+#[test]
+fn large_lists_wait_for_memory_and_single_keys_pass() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default().setting("SERVER__MAX_ANSWER_BYTES", "4MiB")).await;
+        let grpc = Endpoint::new(&fronts.addresses[0], Wire::Grpc);
+        let value = "v".repeat(VALUE_BYTES);
+        for number in 0..6 {
+            grpc.put(&number.to_string(), &value).await;
+        }
+        let update = json!({ "key": base64("0"), "value": base64(&value), "prev_kv": true });
+        let calls = [("kv/range", everything()), ("kv/range", key("1")), ("kv/put", update)];
+        for answer in
+            join_all(calls.iter().cycle().take(36).map(|(path, request)| grpc.call(path, request.clone()))).await
+        {
+            assert_eq!(answer["error"], Value::Null);
+        }
     });
 }

@@ -5,6 +5,8 @@ mod bounds;
 pub mod calls;
 mod contention;
 mod elections;
+mod history;
+mod keys;
 mod kubernetes;
 mod memory;
 mod model;
@@ -48,7 +50,11 @@ impl Fronts {
     }
 
     /// The same with a change to the process of each store.
-    pub async fn start_placed(shape: ClusterShape, borders: &[&str], fit: impl Fn(Process, usize) -> Process) -> Self {
+    pub async fn start_placed(
+        shape: ClusterShape,
+        borders: &[&str],
+        mut fit: impl FnMut(Process, usize) -> Process,
+    ) -> Self {
         let addresses: Vec<String> = (0..shape.stores).map(|_| free_address()).collect();
         let place =
             |process: Process, at: Option<usize>| fit(process, at.unwrap()).setting(PORT, &addresses[at.unwrap()]);

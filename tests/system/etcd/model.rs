@@ -4,17 +4,22 @@
 //! `RAFTYARD_ETCD_SEED` and `RAFTYARD_ETCD_CALLS` choose another run.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::StreamExt;
 use serde_json::{Value, json};
 
 use super::calls::{Answers, Endpoint, Wire, base64, number, revision};
 use super::requests::Requests;
-use super::{Fronts, RealEtcd, is_missing};
-use crate::support::{ClusterShape, run};
+use super::{Fronts, RealEtcd, await_health, is_missing};
+use crate::chaos::network::Network;
+use crate::chaos::plan::Party;
+use crate::chaos::proxies::Proxies;
+use crate::support::{ClusterShape, run, run_within};
 
 /// So many calls lie between two watches.
 const WATCH_PERIOD: u64 = 40;
+const BORDERS: &[&str] = &["ab", "c/2"];
 
 fn variable(name: &str, usual: u64) -> u64 {
     std::env::var(name).map_or(usual, |text| text.parse().unwrap())
@@ -39,6 +44,14 @@ fn translate(value: &mut Value, change: &impl Fn(&str, i64) -> i64) {
 /// Removes what may differ: the ids of members, the time that a lease has left, and the order of lists that etcd takes
 /// from a map.
 fn normalise(mut answer: Value) -> Value {
+    // The gateway of etcd 3.6 has only this field, and earlier ones repeat it.
+    if let Some(message) = answer.get("message") {
+        answer["error"] = message.clone();
+    }
+    // It also has another status for a failed precondition. We keep that of our releases.
+    if answer["status"] == "412" {
+        answer["status"] = "400".into();
+    }
     if let Some(header) = answer.get_mut("header") {
         *header = header["revision"].take();
     }
@@ -67,6 +80,39 @@ struct Comparison {
 }
 
 impl Comparison {
+    async fn new(real: &RealEtcd, fronts: &Fronts, wire: Wire, seed: u64) -> Self {
+        let ours: Vec<_> = fronts.addresses.iter().map(|address| Endpoint::new(address, wire)).collect();
+        let first = revision(&ours[0].call("kv/range", json!({ "key": base64("a") })).await);
+        Self {
+            model: Endpoint::new(&real.address, wire),
+            ours,
+            requests: Requests::new(seed),
+            revisions: vec![first],
+            calls: 0,
+            errors: BTreeSet::new(),
+            events: 0,
+        }
+    }
+
+    async fn run(&mut self, calls: u64) {
+        for step in 1..=calls {
+            let (path, request) = self.requests.call();
+            self.call(path, request).await;
+            if step % WATCH_PERIOD == 0 {
+                self.watch().await;
+            }
+        }
+    }
+
+    fn end(self, wire: Wire, seed: u64) {
+        let Self { calls, revisions, errors, events, .. } = self;
+        let (writes, kinds) = (revisions.len() - 1, errors.len());
+        println!(
+            "{wire:?}, seed {seed}: {calls} calls agree, with {writes} writes, {events} events and {kinds} kinds of errors"
+        );
+        assert!(writes > 50 && events > 20 && kinds > 5, "the run was too dull: {errors:?}");
+    }
+
     fn to_ours(&self, mut request: Value) -> Value {
         let future = self.revisions[0] + (1 << 40);
         let ours = |_: &str, model: i64| {
@@ -95,16 +141,17 @@ impl Comparison {
     async fn call(&mut self, path: &str, request: Value) {
         let server = self.next_server();
         let expected = self.model.call(path, request.clone()).await;
+        let error = expected["error"].as_str().or(expected["message"].as_str());
         let found = self.ours[server].call(path, self.to_ours(request.clone())).await;
         if revision(&expected) > self.requests.present {
             self.requests.present += 1;
             assert!(revision(&found) > *self.revisions.last().unwrap(), "{path} {request} has not written: {found}");
             self.revisions.push(revision(&found));
         }
-        if path == "kv/compaction" && expected["error"].is_null() {
+        if path == "kv/compaction" && error.is_none() {
             self.requests.compacted = request["revision"].as_i64().unwrap();
         }
-        self.errors.extend(expected["error"].as_str().map(str::to_owned));
+        self.errors.extend(error.map(str::to_owned));
         assert_eq!(normalise(self.to_model(found)), normalise(expected), "call {}: {path} {request}", self.calls);
     }
 
@@ -149,31 +196,10 @@ async fn history(mut answers: Answers, last: i64) -> Vec<Value> {
 }
 
 async fn compare(wire: Wire, seed: u64) {
-    let (real, fronts) = tokio::join!(RealEtcd::start(), Fronts::start(ClusterShape::default(), &["ab", "c/2"]));
-    let ours: Vec<_> = fronts.addresses.iter().map(|address| Endpoint::new(address, wire)).collect();
-    let first = revision(&ours[0].call("kv/range", json!({ "key": base64("a") })).await);
-    let mut comparison = Comparison {
-        model: Endpoint::new(&real.address, wire),
-        ours,
-        requests: Requests::new(seed),
-        revisions: vec![first],
-        calls: 0,
-        errors: BTreeSet::new(),
-        events: 0,
-    };
-    for step in 1..=variable("RAFTYARD_ETCD_CALLS", 400) {
-        let (path, request) = comparison.requests.call();
-        comparison.call(path, request).await;
-        if step % WATCH_PERIOD == 0 {
-            comparison.watch().await;
-        }
-    }
-    let Comparison { calls, revisions, errors, events, .. } = comparison;
-    let (writes, kinds) = (revisions.len() - 1, errors.len());
-    println!(
-        "{wire:?}, seed {seed}: {calls} calls agree, with {writes} writes, {events} events and {kinds} kinds of errors"
-    );
-    assert!(writes > 50 && events > 20 && kinds > 5, "the run was too dull: {errors:?}");
+    let (real, fronts) = tokio::join!(RealEtcd::start(), Fronts::start(ClusterShape::default(), BORDERS));
+    let mut comparison = Comparison::new(&real, &fronts, wire, seed).await;
+    comparison.run(variable("RAFTYARD_ETCD_CALLS", 400)).await;
+    comparison.end(wire, seed);
 }
 
 #[test]
@@ -188,4 +214,36 @@ fn random_requests_get_the_answers_of_etcd_through_the_gateway() {
     if !is_missing("etcd") {
         run(compare(Wire::Json, variable("RAFTYARD_ETCD_SEED", 2)));
     }
+}
+
+/// The calls go on at the other two servers. Old revisions must outlast many life times of old versions (E15).
+#[test]
+#[ignore = "make etcd-model runs it"]
+fn the_answers_agree_while_each_server_restarts_and_is_cut_off() {
+    run_within(Duration::from_secs(600), async {
+        let (wire, seed) = (Wire::Grpc, variable("RAFTYARD_ETCD_SEED", 3));
+        let calls = variable("RAFTYARD_ETCD_CALLS", 200);
+        let mut network = Proxies::default();
+        let shape = ClusterShape::default().setting("GC__LIFE_TIME", "10s");
+        let mut fronts =
+            Fronts::start_placed(shape, BORDERS, |process, at| network.place(Party::Store(at), process)).await;
+        let real = RealEtcd::start().await;
+        let mut comparison = Comparison::new(&real, &fronts, wire, seed).await;
+        for (store, is_cut) in [false, true].into_iter().flat_map(|is_cut| (0..3).map(move |store| (store, is_cut))) {
+            fronts.cluster.healthy().await;
+            comparison.ours.remove(store);
+            if is_cut {
+                network.set_isolated(Party::Store(store), true);
+                comparison.run(calls).await;
+                network.set_isolated(Party::Store(store), false);
+            } else {
+                tokio::join!(fronts.cluster.stores[store].stop(), comparison.run(calls));
+                fronts.cluster.stores[store].start();
+            }
+            await_health(&fronts.addresses[store]).await;
+            comparison.ours.insert(store, Endpoint::new(&fronts.addresses[store], wire));
+            comparison.run(calls).await;
+        }
+        comparison.end(wire, seed);
+    });
 }

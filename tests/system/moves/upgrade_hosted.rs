@@ -129,6 +129,7 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
         let placement = Placement::of(&cluster).await;
         let mut rng = Rng::new(seed);
         for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new)] {
+            cluster.ctl(&["upgrade", "finish"]).expect_err("a store runs the release");
             replace(&mut cluster.stores[store], program).await;
             // Together longer than a front avoids commands after an old leader's refusal.
             for _ in 0..4 {
@@ -137,9 +138,17 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
                 tokio::time::sleep(Duration::from_secs(3)).await;
             }
         }
+        let reminds = || cluster.ctl(&["health"]).unwrap_or_else(|said| said).contains("ctl upgrade finish");
+        assert!(reminds());
+        println!("{}", cluster.ctl(&["upgrade", "finish"]).unwrap());
+        assert!(!reminds());
     })
     .await;
     check_logs(&cluster);
+    let mut last = cluster.stores.pop().unwrap().of_version(released);
+    last.kill();
+    last.start();
+    assert!(last.end().await.log.contains("use a newer build"));
 }
 
 async fn start(shape: ClusterShape, released: &Path) -> Cluster {

@@ -22,6 +22,7 @@ pub mod hex;
 pub mod id;
 pub mod key_set;
 pub mod kind;
+pub mod level;
 pub mod limits;
 pub mod membership;
 pub mod merge;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use types::{ColumnFamily, KeyRange};
 
-use crate::cluster::{ClusterAccess, with_ends};
+use crate::cluster::{ClusterAccess, Pair, with_ends};
 use crate::error::{BackupError, Result};
 use crate::loader::Loader;
 use crate::manifest::{Contents, families};
@@ -82,6 +82,8 @@ pub struct ExportOptions {
     pub range: KeyRange,
     /// How keys and values are written.
     pub notation: Notation,
+    /// Makes the written pair of a stored one.
+    pub shown: Option<fn(Pair) -> Pair>,
     /// Whether a transactional export goes on after a client's range delete.
     pub allow_range_deletes: bool,
     /// Gets the progress.
@@ -125,7 +127,8 @@ async fn write_lines(
                 }
             };
             let before = contents.bytes;
-            for ((key, value), end_ms) in with_ends(found.pairs, &found.ends_ms) {
+            for (pair, end_ms) in with_ends(found.pairs, &found.ends_ms) {
+                let (key, value) = options.shown.unwrap_or(std::convert::identity)(pair);
                 let record = Record { family, key, value };
                 out.write_all(&text::json_line(&record, end_ms, options.notation)).map_err(failed)?;
                 contents = Contents { pairs: contents.pairs + 1, bytes: contents.bytes + record.size() as u64 };

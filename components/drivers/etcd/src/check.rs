@@ -19,7 +19,7 @@ pub fn bounds(key: &[u8], end: &[u8]) -> Result<(), Error> {
     length(key.len().max(end.len()) - 1)
 }
 
-fn length(bytes: usize) -> Result<(), Error> {
+pub fn length(bytes: usize) -> Result<(), Error> {
     if bytes > MAX_KEY_BYTES {
         return Err(Error::Invalid(format!("a key has more than {MAX_KEY_BYTES} bytes: use shorter keys")));
     }
@@ -67,6 +67,16 @@ pub fn may_write(request: &TxnRequest) -> bool {
         Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => true,
         Some(Request::RequestTxn(nested)) => may_write(nested),
         Some(Request::RequestRange(_)) | None => false,
+    })
+}
+
+/// Whether an operation in any branch is for more than one key.
+pub fn has_range(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
+        Some(Request::RequestRange(range)) => !range.range_end.is_empty(),
+        Some(Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
+        Some(Request::RequestTxn(nested)) => has_range(nested),
+        Some(Request::RequestPut(_)) | None => false,
     })
 }
 

@@ -1,4 +1,4 @@
-//! Compact notes its revision, and frees nothing: the stores collect old versions by their age (E8).
+//! Compact notes its revision (E8), and the history point follows that record (E15).
 
 use bytes::Bytes;
 use txn::{Answering, Footprint, Leases, Procedure, Transaction};
@@ -9,7 +9,7 @@ use crate::records::{self, COMPACTED};
 use crate::revision;
 
 /// Takes the revision in eight bytes. A full disk takes it, because Compact is the first step of etcd's cure.
-pub const COMPACT: Procedure = Procedure { number: 6, is_renewal: true, run: procedure };
+pub const COMPACT: Procedure = Procedure { number: 6, passes_full_disk: true, run: procedure };
 
 pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
     context.ready().await?;
@@ -18,6 +18,20 @@ pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
         Some(_) => Ok(()),
         None => context.client().transact_with(Context::options(), |txn| note(txn, revision)).await,
     }
+}
+
+/// Runs for ever. A failed step is repeated after the period, and so is one before the end of an upgrade.
+pub async fn keep_history(context: &Context) {
+    loop {
+        let _ = advance_history(context).await;
+        context.host().sleep(context.config.history_period).await;
+    }
+}
+
+async fn advance_history(context: &Context) -> Result<(), Error> {
+    let compacted = records::compacted(context.present().await?.get(COMPACTED).await?);
+    // A watch from the compacted revision needs the deletes of that revision.
+    Ok(context.client().advance_history(revision::timestamp(compacted.saturating_sub(1))).await?)
 }
 
 fn procedure<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {

@@ -31,7 +31,7 @@ const LOCAL_READ_AGE: Duration = Duration::from_millis(100);
 const TERM: u64 = 1;
 
 /// The identity and the bounds of a front.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Config {
     /// The cluster.
     pub cluster: ClusterId,
@@ -49,6 +49,8 @@ pub struct Config {
     pub ring_bytes: usize,
     /// Whether a `serializable` Range may be stale, and reads at the nearest replica (E4).
     pub has_local_reads: bool,
+    /// How often the front moves the history point (E15). It must be well below the life time of old versions.
+    pub history_period: Duration,
 }
 
 impl Config {
@@ -100,13 +102,17 @@ impl Context {
     }
 
     pub fn is_ready(&self) -> bool {
-        matches!(self.origin.clone().now_or_never(), Some(Ok(_)))
+        self.origin().is_some()
+    }
+
+    fn origin(&self) -> Option<i64> {
+        self.origin.peek().copied().or_else(|| self.origin.clone().now_or_never())?.ok()
     }
 
     /// Waits until the front may serve. Gives the revision at which the first front began.
     pub async fn ready(&self) -> Result<i64, Error> {
-        if let Some(Ok(origin)) = self.origin.peek() {
-            return Ok(*origin);
+        if let Some(origin) = self.origin() {
+            return Ok(origin);
         }
         let origin = self.host().before(self.host().now() + TIMEOUT, self.origin.clone()).await;
         origin.and_then(Result::ok).ok_or(Error::NoLeader)
@@ -127,7 +133,7 @@ impl Context {
     /// A request for a revision below the result is refused as compacted. A small number still means the whole history,
     /// but a real revision from before the first front is one of another cluster (E9).
     pub async fn compacted(&self, present: &Snapshot, wanted: i64) -> Result<i64, txn::Error> {
-        let origin = self.origin.clone().now_or_never().and_then(Result::ok).filter(|_| wanted >= revision::LEAST_REAL);
+        let origin = self.origin().filter(|_| wanted >= revision::LEAST_REAL);
         Ok(records::compacted(present.get(COMPACTED).await?).max(origin.unwrap_or(i64::MIN)))
     }
 

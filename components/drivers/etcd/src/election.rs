@@ -16,8 +16,8 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CampaignRequest, CampaignResponse, Compare, DeleteRangeRequest, Event, HeaderResponse, KeyValue, LeaderKey,
-    LeaderResponse, LeaseGrantRequest, ProclaimRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader,
-    TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest,
+    LeaderResponse, LeaseGrantRequest, ProclaimRequest, PutRequest, RangeRequest, ResponseHeader, TxnResponse,
+    WatchCreateRequest, WatchRequest,
 };
 use types::range::copied;
 
@@ -25,6 +25,7 @@ use crate::error::Error;
 use crate::front::Front;
 use crate::view::Budget;
 use crate::watch::WatchStream;
+use crate::write;
 
 /// A caller without a lease gets one of so many seconds.
 const DEFAULT_TTL_S: i64 = 60;
@@ -102,8 +103,7 @@ impl Front {
     }
 
     async fn run<const N: usize>(&self, compare: Option<Compare>, success: [Request; N]) -> Result<TxnResponse, Error> {
-        let success = success.map(|request| RequestOp { request: Some(request) }).into();
-        self.txn(TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }, NO_BUDGET).await
+        self.txn(write::request(compare, success), NO_BUDGET).await
     }
 
     /// A wait goes on through an outage. Each other error ends it.

@@ -23,7 +23,7 @@ use crate::{check, range};
 
 /// Takes a `TxnRequest`, and gives a `TxnResponse` that lacks its own revision. Each server runs it, also without the
 /// port.
-pub const TXN: Procedure = Procedure { number: 4, is_renewal: false, run: procedure };
+pub const TXN: Procedure = Procedure { number: 4, passes_full_disk: false, run: procedure };
 
 /// Until the commit, the revision of the operations before a Txn's first write.
 const BEFORE_OWN: i64 = OWN - 1;

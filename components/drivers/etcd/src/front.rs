@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::channel::oneshot;
+use futures::future::join;
 use futures::stream::BoxStream;
 use layer::unless;
 use observe::LeaseMetrics;
@@ -15,8 +16,8 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
     LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeRequest,
-    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, MemberListResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchRequest,
+    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, WatchRequest,
 };
 use slog::{Logger, info};
 use txn::{Client, Reaper};
@@ -90,10 +91,13 @@ impl Front {
                 start.reaper.get_or_init(|| context.leases.start_reaper(lease_metrics, &logger));
                 info!(logger, "store serves etcd's clients"; "url" => &context.config.url);
                 let _ = ready.send(origin);
-                while announced.is_err() {
-                    context.host().sleep(ANNOUNCEMENT_PAUSE).await;
-                    announced = adoption::announce(&context).await;
-                }
+                let announcement = async {
+                    while announced.is_err() {
+                        context.host().sleep(ANNOUNCEMENT_PAUSE).await;
+                        announced = adoption::announce(&context).await;
+                    }
+                };
+                join(announcement, compact::keep_history(&context)).await;
             }
         };
         client.host().spawn(async move {
@@ -181,8 +185,7 @@ impl Front {
         request: Request,
         budget: Budget<'_>,
     ) -> Result<(Option<ResponseHeader>, Option<Response>), Error> {
-        let request = TxnRequest { success: vec![RequestOp { request: Some(request) }], ..TxnRequest::default() };
-        let mut response = self.txn(request, budget).await?;
+        let mut response = self.txn(write::request(None, [request]), budget).await?;
         Ok((response.header, response.responses.pop().and_then(|only| only.response)))
     }
 
@@ -194,6 +197,11 @@ impl Front {
     /// Whether a Txn has a put or a delete in any branch.
     pub fn may_write(request: &TxnRequest) -> bool {
         check::may_write(request)
+    }
+
+    /// Whether a Txn has an operation for more than one key.
+    pub fn has_range(request: &TxnRequest) -> bool {
+        check::has_range(request)
     }
 
     /// `KV.Compact`.
@@ -238,10 +246,9 @@ impl Front {
     }
 
     /// `Cluster.MemberList`: each store that has run a front. The caller removes the stores that have left the cluster.
-    pub async fn members(&self) -> Result<MemberListResponse, Error> {
+    pub async fn members(&self) -> Result<Vec<Member>, Error> {
         let stores = adoption::members(&self.context.present().await?).await?;
-        let members = stores.into_iter().map(|(store, url)| member(store, url)).collect();
-        Ok(MemberListResponse { header: self.header(), members })
+        Ok(stores.into_iter().map(|(store, url)| member(store, url)).collect())
     }
 
     /// The front's own entry in that list.

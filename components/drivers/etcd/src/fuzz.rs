@@ -101,6 +101,7 @@ impl Fuzzer {
             keys: Vec::new(),
             ranges: range("etcd/".into(), "etcd0".into()),
             is_renewal: self.0.one_in(4),
+            passes_full_disk: self.0.one_in(4),
             has_credit: self.0.one_in(4),
             mutations: Vec::new(),
         };

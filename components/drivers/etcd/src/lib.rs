@@ -1,7 +1,7 @@
 //! etcd's keys, watches and leases, as futures over transactions.
 //!
 //! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
-//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E14.
+//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E16.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
@@ -11,7 +11,7 @@
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
 //! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `evaluate`, `write`;
-//! `compact`, `leases`, `adoption`, `watch`, `front`, `election`.
+//! `compact`, `leases`, `adoption`, `watch`, `front`, `election`, `keys`.
 
 mod adoption;
 mod check;
@@ -24,6 +24,7 @@ mod front;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod fuzz;
+mod keys;
 mod leases;
 mod range;
 mod records;
@@ -40,6 +41,7 @@ pub use election::Candidate;
 pub use error::Error;
 pub use evaluate::TXN;
 pub use front::Front;
-pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased};
+pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
+pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased, stored_key, stored_range};
 pub use view::Budget;
 pub use watch::{Memory, WatchStream};

@@ -40,7 +40,8 @@ pub async fn range(
         room,
     )
     .await;
-    if matches!(result, Err(Stop::Failed(txn::Error::Aborted { .. }))) && at < context.client().safe_points().await?.txn
+    if matches!(result, Err(Stop::Failed(txn::Error::Aborted { .. })))
+        && at < context.client().safe_points().await?.oldest_kept()
     {
         return Err(Error::Compacted.into());
     }

@@ -18,7 +18,7 @@ pub const COMPACTED: Bytes = Bytes::from_static(b"etcd/compacted");
 /// The cluster in which the revisions were given, and the revision at which the first front began (E9).
 pub const OWNER: Bytes = Bytes::from_static(b"etcd/id");
 /// The prefix of the clients' keys.
-pub const KEYS: &[u8] = b"etcd/k/";
+pub const KEYS: &[u8] = mvcc::history::PREFIX;
 /// The prefix of the records of leases.
 pub const LEASES: Bytes = Bytes::from_static(b"etcd/l/");
 /// The prefix of the fronts' URLs, by the id of their store.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use observe::metrics::txn::CommitMode;
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{TxnRequest, TxnResponse};
+use proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
 use txn::{Footprint, LeaseId, LeaseRecords, Protocol, Transaction, TxnOptions};
 use types::Timestamp;
 
@@ -14,6 +14,12 @@ use crate::evaluate::{TXN, evaluate, fill_in};
 use crate::records::{self, KEYS};
 use crate::view::Room;
 use crate::{check, revision};
+
+/// A Txn that does nothing if its compare fails.
+pub fn request<const N: usize>(compare: Option<Compare>, success: [Request; N]) -> TxnRequest {
+    let success = success.map(|request| RequestOp { request: Some(request) }).into();
+    TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }
+}
 
 pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -> Result<TxnResponse, Error> {
     check::txn(request, context.config.max_txn_operations)?;

@@ -119,6 +119,14 @@ impl Client {
         self.cluster.safe_points().await
     }
 
+    /// Sets the history point, or raises it (E15).
+    ///
+    /// # Errors
+    /// When the oracle does not answer.
+    pub async fn advance_history(&self, to: Timestamp) -> Result<(), Error> {
+        Ok(self.cluster.oracle().advance_history(to).await?)
+    }
+
     /// A timestamp just below the cluster's first one, which no other cluster has (W21). Zero in a cluster that release
     /// 0.3 or an earlier one has made, and under pd-server.
     ///

@@ -28,7 +28,7 @@ pub enum Tried {
 }
 
 impl ClusterSession {
-    /// Whether a store has just shown that its release knows no commands, range locks, or bounds of pages.
+    /// Whether a store has just shown that its release knows no commands or range locks.
     pub fn has_met_old_store(&self) -> bool {
         self.host().now().0 < self.old_store_until.load(Ordering::Relaxed)
     }

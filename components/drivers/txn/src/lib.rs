@@ -60,6 +60,6 @@ pub use pending::{Pending, TxnOperation};
 pub use resolver::LockResolver;
 pub use scan::{Readable, Scan, ScanStream};
 pub use snapshot::{Snapshot, VersionScan, Versioned};
-pub use tasks::{GcConfig, GcStatus, Tasks, start};
+pub use tasks::{GcConfig, GcStatus, SafePoints, Tasks, start};
 pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Runs, Transaction, TxnOptions};
 pub use typed::{IntoRange, TypedRange};

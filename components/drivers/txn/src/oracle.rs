@@ -42,6 +42,11 @@ pub trait Oracle: Send + Sync + 'static {
     /// Raises each safe point that is lower than in `to`, and answers with the present ones. Barriers limit `txn`.
     fn advance(&self, to: SafePoints) -> Reply<SafePoints>;
 
+    /// Sets the history point, or raises it (E15). An oracle may have none.
+    fn advance_history(&self, _to: Timestamp) -> Reply<()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays
     /// where it is. A time of zero removes the barrier.
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
@@ -231,6 +236,11 @@ impl SharedOracle {
     /// See [`Oracle::advance`].
     pub async fn advance(&self, to: SafePoints, deadline: Instant) -> Result<SafePoints, RequestError> {
         self.retry(deadline, &|| self.oracle.advance(to)).await
+    }
+
+    /// See [`Oracle::advance_history`].
+    pub async fn advance_history(&self, to: Timestamp) -> Result<(), RequestError> {
+        self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.advance_history(to)).await
     }
 
     /// See [`Oracle::barrier`].

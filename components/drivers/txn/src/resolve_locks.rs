@@ -18,7 +18,8 @@ const REQUESTS_PER_PAUSE: u64 = 64;
 /// Advances both safe points to `target`, or as far as the barriers allow. Returns the present safe points.
 pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: Duration) -> Result<SafePoints, Error> {
     let cluster = &cluster.in_background();
-    let points = cluster.oracle().advance(SafePoints { txn: target, gc: Timestamp::ZERO }, cluster.deadline()).await?;
+    let advance = |txn, gc| cluster.oracle().advance(SafePoints { txn, gc, history: None }, cluster.deadline());
+    let points = advance(target, Timestamp::ZERO).await?;
     // The answer counts, and not the target: a barrier may hold the point back, and a recovery may have moved it ahead.
     if points.txn <= points.gc {
         return Ok(points);
@@ -35,7 +36,7 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
         }
     }
     // Only now may GC delete the records of primary keys: no old lock is left that needs them.
-    Ok(cluster.oracle().advance(SafePoints { txn: Timestamp::ZERO, gc: points.txn }, cluster.deadline()).await?)
+    Ok(advance(Timestamp::ZERO, points.txn).await?)
 }
 
 /// The locks of a range whose transactions began at or before a timestamp, page by page.

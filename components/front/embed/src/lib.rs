@@ -94,7 +94,7 @@ pub use store::{Attached, ScanOptions, Store};
 pub use store::{Swap, WriteBatch};
 pub use txn::table::{self, Table};
 pub use txn::{
-    Consumer, Error as TxnError, GcStatus, IntoRange, Isolation, Pending, Readable, Scan, ScanStream, Transaction,
-    TxnOperation, TxnOptions, TypedRange,
+    Consumer, Error as TxnError, GcStatus, IntoRange, Isolation, Pending, Readable, SafePoints, Scan, ScanStream,
+    Transaction, TxnOperation, TxnOptions, TypedRange,
 };
-pub use types::{SafePoints, Timestamp};
+pub use types::Timestamp;

@@ -61,7 +61,7 @@ impl Unstarted {
 
     fn with_bounds(store: StoreId, life_time: Duration, metrics: &Registry, bounds: LockBounds) -> Self {
         let (mvcc, queue) = Mvcc::with_bounds(TxnMetrics::new(metrics, store), bounds);
-        Self { store, mvcc, queue, gc: GcConfig { life_time, walks: true }, leases: None }
+        Self { store, mvcc, queue, gc: GcConfig { life_time, walks: true, ..Default::default() }, leases: None }
     }
 
     /// With a prefix, the store has leases and a reaper.

@@ -42,6 +42,10 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
     fn space(&self, _region: RegionId) -> Space {
         Space::default()
     }
+    /// See [`Host::scarce_bytes`].
+    fn scarce_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A region that this store leads.
@@ -212,6 +216,12 @@ impl<L: Layer> Host<L> {
     /// The space of a region that this store leads. All zero outside of a store.
     pub fn space(&self, region: RegionId) -> Space {
         self.links.space(region)
+    }
+
+    /// The free bytes of a server's disk, if they are less than a tenth of it.
+    #[doc(hidden)]
+    pub fn scarce_bytes(&self) -> Option<u64> {
+        self.links.scarce_bytes()
     }
 
     /// Time, tasks and chance.

@@ -25,7 +25,7 @@ use crate::contract::store_info::{DISCONNECTED_AFTER, Heard, StoreRecord, instan
 use crate::contract::totals::Totals;
 use crate::meta_update::{MetaUpdate, check_id_count};
 use crate::records::meta::Meta;
-use crate::records::record::{ClusterRecord, Record, RecordWrite};
+use crate::records::record::{ClusterRecord, Level, Record, RecordWrite};
 use crate::records::scheduling::Scheduling;
 
 /// Most timestamp requests that wait for the bound to be moved.
@@ -111,7 +111,7 @@ impl Leader {
         }
         let replicas = config.replicas as u32;
         let cluster = ClusterRecord { id: config.cluster_id, replicas, created_unix_ms: at.unix_ms, kind: config.kind };
-        let meta = loaded.unwrap_or(Meta { cluster, ..Meta::default() });
+        let meta = loaded.unwrap_or(Meta { cluster, level: Level::whole(config.level), ..Meta::default() });
         let table = RegionTable::with_stale_routes(config.capacities.stale_routes);
         let mut leader = Self {
             term,
@@ -165,6 +165,7 @@ impl Leader {
             plan.meta.cluster.kind = config.kind;
             plan.writes.push(Record::Cluster(plan.meta.cluster).put());
         }
+        plan.writes.extend((is_fresh && config.level > 0).then(|| Record::Level(plan.meta.level).put()));
         Ok((leader, plan))
     }
 
@@ -306,7 +307,7 @@ impl Leader {
         self.look_for_stalls(at.now);
         self.look_for_unplaced(at.now);
         let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
-        Ok(StoreAnswer { state, cluster_version, bounds })
+        Ok(StoreAnswer { state, cluster_version, bounds, level: self.meta.level.demanded })
     }
 
     /// Whether a recovery has made this system region. The terms of a successor begin at its version (U7).

@@ -70,7 +70,7 @@ pub fn records_after_loss(cluster: ClusterRecord, bounds: Bounds, mut safe_point
     if cluster.kind != ClusterKind::Raw {
         // A lost store may have collected newer versions than any record says, so no earlier transaction may go on
         // (T18).
-        safe_points.get_or_insert_default().txn = Timestamp::from_parts(bounds.timestamps_ms, 0);
+        safe_points = Some(safe_points.unwrap_or_default().after_loss(Timestamp::from_parts(bounds.timestamps_ms, 0)));
     }
     let records = [Record::Cluster(cluster), Record::TimestampBound(bounds.timestamps_ms), Record::IdBound(bounds.ids)];
     records.into_iter().chain(safe_points.map(Record::SafePoints)).collect()

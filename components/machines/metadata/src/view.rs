@@ -307,6 +307,11 @@ impl<'a> View<'a> {
         Ok(RegionAnswers { by_key, by_previous_key, regions })
     }
 
+    /// The cluster's level (C17).
+    pub fn level(&self) -> u32 {
+        self.leader.meta.level.reached
+    }
+
     /// The cluster's safe points.
     pub fn safe_points(&self) -> SafePoints {
         self.leader.meta.safe_points

@@ -10,6 +10,7 @@ use types::codec::DecodeError;
 use types::{Responder, Timestamp};
 
 use crate::errors::abort;
+use crate::history;
 use crate::lock_view::LockView;
 use crate::state::Mvcc;
 use crate::tasks::{LayerTask, Outcome, Resolve};
@@ -75,14 +76,15 @@ impl<'a> Context<'a> {
         Stop::Task
     }
 
-    /// Checks that the snapshot has all versions for a read at a timestamp (T18).
-    pub(crate) fn check_read(self, at: Timestamp) -> Result<(), Stop> {
+    /// Checks that the snapshot has all versions for a read at a timestamp (T18). `is_kept` says whether the
+    /// history point counts for all its keys (E15).
+    pub(crate) fn check_read(self, at: Timestamp, is_kept: bool) -> Result<(), Stop> {
         // A continued read has passed this check on the same snapshot.
         if !at.is_finite() || self.turn.is_long() {
             return Ok(());
         }
         self.await_sync()?;
-        let safe_point = self.mvcc.safe_points().txn;
+        let safe_point = history::oldest(self.mvcc.safe_points(), is_kept);
         if at < safe_point {
             return Err(self.too_old(at, safe_point));
         }

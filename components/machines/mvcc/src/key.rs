@@ -83,6 +83,11 @@ pub fn value(row: &[u8], start_ts: Timestamp) -> Bytes {
     [row, &(!start_ts.0).to_be_bytes()].concat().into()
 }
 
+/// Whether a stored key is that of [`value`].
+pub(crate) fn is_value(stored: &[u8], row: &[u8], start_ts: Timestamp) -> bool {
+    stored.strip_prefix(row) == Some(&(!start_ts.0).to_be_bytes())
+}
+
 /// The parts of a key in `write`: the row, the timestamp, and whether the key is a rollback's.
 pub fn version(write_key: &[u8]) -> Option<(&[u8], Timestamp, bool)> {
     let (row, [timestamp @ .., kind]) = write_key.split_last_chunk::<VERSION_BYTES>()?;

@@ -23,9 +23,9 @@
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues
 //! [`LayerTask`]s.
 //!
-//! Reading order: [`key`], [`record`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`, `lock_table`, `gaps`,
-//! `pending`, `journal`, `state`, `poll`, `graph`, `waiters`, `replica`, `tenure`, `lock_view`, `context`,
-//! `lock_reads`, `changes`, then `commands`.
+//! Reading order: [`key`], [`record`], [`history`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`,
+//! `lock_table`, `gaps`, `pending`, `journal`, `state`, `poll`, `graph`, `waiters`, `replica`, `tenure`, `lock_view`,
+//! `context`, `lock_reads`, `changes`, then `commands`.
 
 mod changes;
 mod commands;
@@ -35,6 +35,7 @@ mod errors;
 mod feed_reads;
 mod gaps;
 mod graph;
+pub mod history;
 mod journal;
 pub mod key;
 mod limits;

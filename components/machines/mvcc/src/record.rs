@@ -248,13 +248,6 @@ impl Record {
         open("version", bytes).map(|(_, kind)| kind)
     }
 
-    /// Like [`decode`](Self::decode), but a short value comes empty.
-    #[inline]
-    pub(crate) fn decode_bare(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut reader, kind) = open("version", bytes)?;
-        Ok(Self { kind, start_ts: Timestamp(reader.u64()?), value: flag(&mut reader, "has value")?.then(Bytes::new) })
-    }
-
     /// Whether the version has a value in `default`.
     pub fn has_long_value(&self) -> bool {
         self.kind == Kind::Put && self.value.is_none()

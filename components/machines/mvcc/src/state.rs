@@ -29,6 +29,7 @@ pub struct Mvcc(Arc<LayerState>);
 struct LayerState {
     gc_safe_point: AtomicU64,
     txn_safe_point: AtomicU64,
+    history_point: AtomicU64,
     oldest_used: AtomicU64,
     gap_room: Mutex<GapRoom>,
     queue: Mutex<mpsc::Sender<LayerTask>>,
@@ -52,11 +53,12 @@ impl Mvcc {
     /// The same with other bounds for the locks in memory.
     pub fn with_bounds(metrics: TxnMetrics, bounds: LockBounds) -> (Self, TaskQueue) {
         let (sender, queue) = mpsc::channel(MAX_TASKS);
-        let (gc_safe_point, txn_safe_point) = Default::default();
+        let (gc_safe_point, txn_safe_point, history_point) = Default::default();
         let metrics = Arc::new(metrics);
         let state = LayerState {
             gc_safe_point,
             txn_safe_point,
+            history_point,
             oldest_used: u64::MAX.into(),
             gap_room: Mutex::default(),
             queue: Mutex::new(sender),
@@ -76,14 +78,17 @@ impl Mvcc {
     /// Takes safe points from the oracle. Older ones change nothing.
     pub fn learn(&self, safe_points: SafePoints) {
         // First: no GC pass may delete a version that a read of this store can still ask for (T18).
-        self.0.txn_safe_point.fetch_max(safe_points.txn.max(safe_points.gc).0, Ordering::SeqCst);
+        let points = SafePoints { txn: safe_points.txn.max(safe_points.gc), ..safe_points };
+        self.0.txn_safe_point.fetch_max(points.txn.0, Ordering::SeqCst);
+        self.0.history_point.fetch_max(points.oldest_kept().0, Ordering::SeqCst);
         self.0.gc_safe_point.fetch_max(safe_points.gc.0, Ordering::SeqCst);
     }
 
     /// The newest safe points that the store knows.
     pub fn safe_points(&self) -> SafePoints {
         let gc = Timestamp(self.0.gc_safe_point.load(Ordering::SeqCst));
-        SafePoints { gc, txn: Timestamp(self.0.txn_safe_point.load(Ordering::SeqCst)) }
+        let history = Some(Timestamp(self.0.history_point.load(Ordering::SeqCst)));
+        SafePoints { gc, txn: Timestamp(self.0.txn_safe_point.load(Ordering::SeqCst)), history }
     }
 
     /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not
@@ -139,7 +144,8 @@ impl Mvcc {
 
     pub(crate) fn note_used(&self, timestamp: Timestamp) {
         // Most reads are newer than the oldest one, and then do not write the shared word.
-        if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) {
+        // A barrier for a read of the history would stop all GC (E15).
+        if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) && timestamp >= self.safe_points().txn {
             self.0.oldest_used.fetch_min(timestamp.0, Ordering::Relaxed);
         }
     }

@@ -147,7 +147,7 @@ impl<'a> Versions<'a> {
         let mut bytes = 0;
         let mut records = records.into_iter().peekable();
         while let (Some((stored, value)), Some((row, record))) = (cursor.entry(), records.peek_mut()) {
-            if stored.strip_prefix(&row[..]) == Some(&(!record.start_ts.0).to_be_bytes()) {
+            if key::is_value(stored, row, record.start_ts) {
                 record.value = Some(Bytes::copy_from_slice(value));
                 records.next();
                 steps += STEPS_PER_SEEK / 2;
@@ -229,20 +229,6 @@ pub(crate) fn read_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Re
         pass(cursor, is_newer, || key::commit(row, at))?;
     }
     Ok(RowState { version: first_data(cursor, row)?, has_newer })
-}
-
-/// The same without a copy of the value, if the row's first record decides.
-#[inline]
-pub(crate) fn read_bare_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Result<RowState, ReadError> {
-    if let Some((stored, value)) = cursor.entry()
-        && let (_, commit_ts, false) = parts(stored)?
-        && let record = Record::decode_bare(value)?
-        && commit_ts <= at
-        && record.kind.is_data()
-    {
-        return Ok(RowState { version: Some(Version { commit_ts, record }), has_newer: false });
-    }
-    read_row(cursor, row, at)
 }
 
 /// The same from the row's last key, and the cursor ends before the row. `None` if the row has so many keys that a seek

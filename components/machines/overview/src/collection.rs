@@ -55,6 +55,9 @@ pub struct GcState {
     pub gc_safe_point: u64,
     pub txn_safe_point: u64,
     pub min_service_gc_safe_point: u64,
+    /// Where the history of the etcd port begins, if it lasts until a Compact (E15).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_point: Option<u64>,
     #[serde(rename = "service_gc_safe_points")]
     pub entries: Option<Vec<Barrier>>,
     /// The holds of log backups that have expired, or that a recovery has ended (K17).

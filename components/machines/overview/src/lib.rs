@@ -31,6 +31,7 @@ pub mod quorum;
 pub mod selection;
 mod summary;
 pub mod trial;
+pub mod upgrade;
 pub mod watches;
 
 pub use condition::{Counts, RegionCondition};

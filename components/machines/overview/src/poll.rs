@@ -11,6 +11,7 @@ use crate::collection::{Barrier, Collection, SafePointsRow};
 use crate::hosting::Hosting;
 use crate::quorum::Probes;
 use crate::trial::Trial;
+use crate::upgrade::Upgrade;
 use crate::watches::HoldRow;
 
 /// A store with an unfinished round of this age proves nothing: its regions' reports are as old as the round.
@@ -29,6 +30,8 @@ pub struct Poll {
     pub hosting: Hosting,
     /// What the cluster stores.
     pub kind: ClusterKind,
+    /// `None` under a coordinator without levels.
+    pub upgrade: Option<Upgrade>,
     /// What holds the safe points back.
     pub barriers: Vec<Barrier>,
     /// The holds among the barriers, the oldest first.

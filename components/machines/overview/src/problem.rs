@@ -26,6 +26,7 @@ pub use outage::Outage;
 
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
+use crate::upgrade::Upgrade;
 
 /// Most ids that a sentence names.
 const NAMED: usize = 10;
@@ -236,6 +237,7 @@ pub(crate) fn notices(poll: &Poll) -> Vec<String> {
         .chain(watches::notice(poll))
         .chain(watches::lag(poll))
         .chain(expiry::notice(poll))
+        .chain(poll.upgrade.as_ref().and_then(Upgrade::reminder))
         .collect()
 }
 

@@ -96,6 +96,8 @@ metric_set! {
             durations_by("grpc_msg_duration_seconds", "From a client's request to its answer, by type.");
         pub in_flight: ByLabel<RequestType, IntGauge> =
             gauges("grpc_msg_in_flight", "Requests that are not answered yet, by type.");
+        pub from_stores: ByLabel<RequestType, IntCounter> =
+            counters("grpc_msg_from_stores_total", "Answered requests that came from other stores, as for their etcd ports.");
         pub failures: ByLabel<RequestType, IntCounter> =
             counters("grpc_msg_fail_total", "Requests that failed other than by a region error.");
         pub region_errors: ByLabel<Refusal, IntCounter> =

@@ -111,6 +111,10 @@ metric_set! {
             counters("txn_replica_reads_total", "Reads that a follower has served or refused, and its questions to the leader.");
         pub swept_keys: IntCounter =
             counter("txn_swept_keys_total", "Old versions, values and rollbacks that were deleted.");
+        pub history_bytes: IntGauge =
+            gauge("txn_history_bytes", "Old versions that wait for a Compact at the etcd port, in the regions that the store leads.");
+        pub history_cuts: IntCounter =
+            counter("txn_history_cuts_total", "Times that the store has shortened the history of the etcd port for lack of space.");
         pub safe_point_age: IntGauge =
             gauge("txn_safe_point_age_seconds", "Age of the GC safe point. While it rises, old versions stay.");
     }

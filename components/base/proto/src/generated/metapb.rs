@@ -42,6 +42,9 @@ pub struct Store {
     /// Only from a store: the instance of its disk. 0 in a release that cannot host a coordinator.
     #[prost(uint64, tag = "1001")]
     pub instance: u64,
+    /// Only from a store: the newest level that its program knows (C17).
+    #[prost(uint32, tag = "1002")]
+    pub level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreLabel {

@@ -399,10 +399,13 @@ pub struct StoreHeartbeatResponse {
     #[prost(enumeration = "super::metapb::NodeState", tag = "8")]
     pub state: i32,
     /// To be kept on disk by the store.
-    ///
-    /// Not here, skipped when it comes: 2 replication_status.
     #[prost(message, optional, tag = "1000")]
     pub bounds: ::core::option::Option<super::raftyard::coordinator::Bounds>,
+    /// The cluster's level (C17), to be kept on disk too.
+    ///
+    /// Not here, skipped when it comes: 2 replication_status.
+    #[prost(uint32, tag = "1001")]
+    pub level: u32,
 }
 /// How regions are to go on that lost most of their voters. Stores of ours refuse all of it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -494,10 +497,14 @@ pub struct StoreStats {
     #[prost(uint64, repeated, tag = "1004")]
     pub silent_stores: ::prost::alloc::vec::Vec<u64>,
     /// The time since the store's restart. Absent after its first start.
-    ///
-    /// Not here, skipped when it comes: 31 dfs.
     #[prost(uint64, optional, tag = "1005")]
     pub since_restart_ms: ::core::option::Option<u64>,
+    /// The newest level that the store's program knows, and the level that its data directory demands (C17).
+    #[prost(uint32, tag = "1006")]
+    pub program_level: u32,
+    /// Not here, skipped when it comes: 31 dfs.
+    #[prost(uint32, tag = "1007")]
+    pub data_level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerStat {
@@ -982,6 +989,9 @@ pub struct GcState {
     /// Not PD's, and only together with the barriers: the cluster's birth (W21), or zero.
     #[prost(uint64, tag = "1000")]
     pub birth: u64,
+    /// Not PD's: the history point (E15).
+    #[prost(uint64, optional, tag = "1001")]
+    pub history: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdvanceTxnSafePointRequest {

@@ -49,6 +49,15 @@ pub struct DecideKindResponse {
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceHistoryRequest {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub target: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceHistoryResponse {}
 /// What a coordinator has given away lies within these. They only grow.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bounds {
@@ -125,6 +134,15 @@ pub mod coordinator_client {
         ) -> crate::rpc::Answer<super::DecideKindResponse> {
             self.0.unary("/raftyard.coordinator.Coordinator/DecideKind", request).await
         }
+        /// Sets the history point, or raises it (E15). Repeating it is harmless.
+        pub async fn advance_history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdvanceHistoryRequest>,
+        ) -> crate::rpc::Answer<super::AdvanceHistoryResponse> {
+            self.0
+                .unary("/raftyard.coordinator.Coordinator/AdvanceHistory", request)
+                .await
+        }
     }
 }
 #[cfg(feature = "services")]
@@ -152,6 +170,13 @@ pub mod coordinator_server {
         ) -> crate::rpc::Answer<super::DecideKindResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Sets the history point, or raises it (E15). Repeating it is harmless.
+        async fn advance_history(
+            &self,
+            _: tonic::Request<super::AdvanceHistoryRequest>,
+        ) -> crate::rpc::Answer<super::AdvanceHistoryResponse> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     crate::rpc::server!(
         CoordinatorServer, Coordinator, "raftyard.coordinator.Coordinator", route
@@ -172,6 +197,9 @@ pub mod coordinator_server {
             }
             "/raftyard.coordinator.Coordinator/DecideKind" => {
                 call.unary(service, |service, request| service.decide_kind(request))
+            }
+            "/raftyard.coordinator.Coordinator/AdvanceHistory" => {
+                call.unary(service, |service, request| service.advance_history(request))
             }
             _ => call.unknown(),
         }

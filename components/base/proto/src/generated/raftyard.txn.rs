@@ -54,7 +54,7 @@ pub struct RegionGcRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub start_row: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegionGcResponse {
     /// Where the next request starts; absent at the end of the region.
     #[prost(bytes = "bytes", optional, tag = "1")]
@@ -66,6 +66,17 @@ pub struct RegionGcResponse {
     /// The GC safe point that was used.
     #[prost(uint64, tag = "4")]
     pub safe_point: u64,
+    /// The versions that only the history point keeps (E15).
+    #[prost(message, repeated, tag = "5")]
+    pub history: ::prost::alloc::vec::Vec<HistoryPart>,
+}
+/// So many bytes are garbage when the history point has reached this timestamp.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryPart {
+    #[prost(uint64, tag = "1")]
+    pub until_ts: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 /// Adds a wait to the cluster's graph of waits, or withdraws it (T16). For the region with the empty key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -418,7 +429,7 @@ pub struct CommandRequest {
     /// All ranges that it may read.
     #[prost(message, repeated, tag = "6")]
     pub ranges: ::prost::alloc::vec::Vec<super::super::kvrpcpb::KeyRange>,
-    /// The command rewrites the small record at its first key, such as that of a lease. A full disk takes it (X12).
+    /// The command renews the lease whose record is its first key. That counts from its arrival (X12).
     #[prost(bool, tag = "7")]
     pub is_renewal: bool,
     /// With these the command is a commit, and runs no procedure (N6). It writes them if none of its keys has changed
@@ -429,6 +440,9 @@ pub struct CommandRequest {
     /// answers its repeats from memory (X13).
     #[prost(bool, tag = "9")]
     pub has_credit: bool,
+    /// The command only rewrites a small record, so a full disk takes it.
+    #[prost(bool, tag = "10")]
+    pub passes_full_disk: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommandResponse {

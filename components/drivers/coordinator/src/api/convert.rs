@@ -47,6 +47,7 @@ pub fn store_description(store: metapb::Store) -> StoreDescription {
         start_timestamp: store.start_timestamp,
         labels: store.labels.into_iter().map(|label| (label.key, label.value)).collect(),
         instance: instance(store.instance),
+        level: store.level,
     }
 }
 
@@ -71,6 +72,7 @@ pub fn store(view: &StoreView<'_>) -> metapb::Store {
         node_state: node_state(view.record.state).into(),
         kind: String::new(),
         instance: 0,
+        level: 0,
     }
 }
 
@@ -88,6 +90,7 @@ pub fn store_answer(commands: StoreAnswer) -> pdpb::StoreHeartbeatResponse {
         cluster_version: commands.cluster_version,
         state: node_state(commands.state).into(),
         bounds: Some(commands.bounds.into()),
+        level: commands.level,
         ..Default::default()
     }
 }
@@ -106,6 +109,8 @@ pub fn store_stats(stats: &pdpb::StoreStats) -> pdpb::StoreStats {
         instance: stats.instance,
         silent_stores: stats.silent_stores.clone(),
         since_restart_ms: stats.since_restart_ms,
+        program_level: stats.program_level,
+        data_level: stats.data_level,
         ..store_stats_message(stats)
     }
 }

@@ -106,7 +106,7 @@ fn begin(coordinator: &Coordinator, request: Request) -> Result<Pending, Coordin
             call(coordinator, |reply| Timestamps { count, reply }, |last| Response::Timestamp(last.0))
         }
         Request::SafePoints(_) => query(coordinator, |view| {
-            let SafePoints { gc, txn } = view.safe_points();
+            let SafePoints { gc, txn, .. } = view.safe_points();
             Response::SafePoints(remote::SafePoints { gc: gc.0, txn: txn.0, birth: view.birth().0 })
         }),
         Request::AdvanceTxn(to) => {

@@ -1,57 +1,58 @@
-//! Reads events that are older than the hub's ring, for one watcher.
+//! The queue of the watchers that need a page.
 //!
-//! A task reads them and holds them, and the watcher's stream only borrows them. So a client that stops reading keeps
-//! no memory, and stops no other fetch.
+//! The ranges take turns in a few lanes, and no lane waits for a client. The watchers of one range are served together,
+//! the oldest position first, so that the others find its page.
 
-use std::sync::atomic::Ordering;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::task::{self, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::channel::oneshot;
 use layer::unless;
-use txn::watch::{Limits, Start, WatchError, WatchOptions};
-use types::KeyRange;
+use txn::watch::WatchError;
 
 use super::hub::Hub;
-use super::ring::{Assembly, Ring};
-use crate::turns::Turn;
-use crate::{records, revision};
+use super::pages::{Fetched, LANES, Subject};
+use crate::revision;
 
-/// The most fetches of a front that have events in memory.
-const LANES: usize = 8;
-/// A revision above this size and above the memory of a lane is *large*. Only one fetch at a time holds large
-/// revisions.
-const LARGE_BYTES: usize = 1 << 20;
-/// How long a task holds its events. A slower client has them read again.
-const HOLD: Duration = Duration::from_secs(5);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(250);
 
-pub enum Fetched {
-    /// The events from the watcher's position on. If they are gone, the watcher fetches again.
-    Events(Weak<Ring>),
-    /// The watcher can go on only at this revision: the history begins there, or the revision before it is too large.
-    Compacted(i64),
-}
-
-/// A fetch at work. It ends when this is dropped.
+/// A watcher's wait for a page, and then the page. The wait ends when this is dropped.
 pub struct Fetch {
     result: oneshot::Receiver<Fetched>,
     fetched: Option<Fetched>,
-    _running: oneshot::Sender<()>,
+}
+
+struct Waiter {
+    subject: Subject,
+    after: i64,
+    sender: oneshot::Sender<Fetched>,
+}
+
+type Bounds = (Bytes, Bytes);
+
+#[derive(Default)]
+pub struct Queue {
+    /// A range has an entry while it waits for a lane, or has one.
+    waiters: BTreeMap<Bounds, Vec<Waiter>>,
+    order: VecDeque<Bounds>,
+    busy_lanes: usize,
 }
 
 impl Fetch {
-    /// Reads the events of a client's range above a revision, until the hub's ring has the next ones or the memory is
-    /// used.
-    pub fn start(hub: &Arc<Hub>, keys: KeyRange, wants_previous: bool, after: i64) -> Self {
-        let (running, ended) = oneshot::channel::<()>();
+    /// Asks for the first events above a revision.
+    pub fn start(hub: &Arc<Hub>, subject: Subject, after: i64) -> Self {
         let (sender, result) = oneshot::channel();
-        let task = run(Arc::clone(hub), keys, wants_previous, after, sender);
-        hub.context.host().spawn(unless(ended, task).map(drop));
-        Self { result, fetched: None, _running: running }
+        let fetched = hub.pages.find(&subject, after);
+        let needs_lane = fetched.is_none() && hub.queue.lock().push(Waiter { subject, after, sender });
+        if needs_lane {
+            hub.context.host().spawn(run_lane(Arc::clone(hub)));
+        }
+        Self { result, fetched }
     }
 
     pub fn poll(&mut self, context: &mut task::Context<'_>) -> Poll<&Fetched> {
@@ -63,52 +64,56 @@ impl Fetch {
     }
 }
 
-async fn run(hub: Arc<Hub>, keys: KeyRange, wants_previous: bool, after: i64, sender: oneshot::Sender<Fetched>) {
-    let host = hub.context.host();
-    let _turn = hub.lanes.wait(hub.fetches.fetch_add(1, Ordering::Relaxed) % LANES).await;
-    // A send fails only if the watcher is gone, and then this task ends too.
-    match read(&hub, &keys, wants_previous, after).await {
-        Ok(Read::Events(ring, _large_turn)) => {
-            let ring = Arc::new(ring);
-            let _ = sender.send(Fetched::Events(Arc::downgrade(&ring)));
-            host.sleep(HOLD).await;
+impl Queue {
+    /// Whether the caller must start a lane.
+    fn push(&mut self, waiter: Waiter) -> bool {
+        let bounds = (waiter.subject.keys.start.clone(), waiter.subject.keys.end.clone());
+        let is_new = !self.waiters.contains_key(&bounds);
+        self.order.extend(is_new.then(|| bounds.clone()));
+        self.waiters.entry(bounds).or_default().push(waiter);
+        let needs_lane = is_new && self.busy_lanes < LANES;
+        self.busy_lanes += usize::from(needs_lane);
+        needs_lane
+    }
+
+    /// Ends the turn of a lane's range, and begins that of the next one. `None` ends the lane.
+    fn next(&mut self, turn: &mut Option<Bounds>) -> Option<Vec<Waiter>> {
+        match turn.take() {
+            Some(done) if self.waiters[&done].is_empty() => drop(self.waiters.remove(&done)),
+            done => self.order.extend(done),
         }
-        Ok(Read::TooLarge(revision)) => drop(sender.send(Fetched::Compacted(revision + 1))),
-        Err(WatchError::HistoryGone { oldest }) => drop(sender.send(Fetched::Compacted(revision::of(oldest) + 1))),
-        Err(_) => host.sleep(PAUSE).await,
+        *turn = self.order.pop_front();
+        self.busy_lanes -= usize::from(turn.is_none());
+        self.waiters.get_mut(turn.as_ref()?).map(std::mem::take)
+    }
+
+    /// Forgets the watchers that have left. They would pile up while the lanes wait for a region.
+    pub fn prune(&mut self) {
+        self.waiters.values_mut().for_each(|waiters| waiters.retain(|waiter| !waiter.sender.is_canceled()));
+        self.order.retain(|bounds| !self.waiters[bounds].is_empty() || self.waiters.remove(bounds).is_none());
     }
 }
 
-enum Read<'a> {
-    /// With the turn for large revisions, if the events needed it.
-    Events(Ring, Option<Turn<'a, usize>>),
-    TooLarge(i64),
+async fn run_lane(hub: Arc<Hub>) {
+    let mut turn = None;
+    loop {
+        let Some(mut waiters) = hub.queue.lock().next(&mut turn) else { return };
+        waiters.sort_by_key(|waiter| (waiter.after, !waiter.subject.has_previous));
+        for Waiter { subject, after, mut sender } in waiters {
+            if let Some(fetched) = unless(sender.cancellation(), fetch(&hub, &subject, after)).await {
+                let _ = sender.send(fetched);
+            }
+        }
+    }
 }
 
-async fn read<'a>(hub: &'a Hub, keys: &KeyRange, wants_previous: bool, after: i64) -> Result<Read<'a>, WatchError> {
-    let context = &hub.context;
-    let max_bytes = context.config.ring_bytes.div_ceil(LANES);
-    let limits = Limits { catch_up_bytes: max_bytes, batch_bytes: Limits::default().batch_bytes.min(max_bytes) };
-    let options = WatchOptions::default().previous(true).limits(limits);
-    let start = Start::After(revision::timestamp(after));
-    let mut watch = context.client().watch(context.config.cluster, records::stored_range(keys), start, options).await?;
-    let goal = hub.span().map_or(after, |(_, mark)| mark);
-    watch.handle().want(revision::timestamp(goal));
-    let mut ring = Ring::new(after);
-    let max_revision_bytes = context.config.max_revision_bytes();
-    let mut assembly = Assembly::new(max_revision_bytes, wants_previous);
-    let mut large_turn = None;
-    while ring.mark < goal && ring.bytes < max_bytes {
-        let piece = assembly.take(watch.next().await.expect("a watch ends only after an error")?);
-        let commits = piece.commits.iter().map(Arc::as_ref).chain(assembly.open());
-        let (bytes, revision) = commits.map(|commit| (commit.bytes, commit.revision)).max().unwrap_or_default();
-        if bytes > max_revision_bytes {
-            return Ok(Read::TooLarge(revision));
+async fn fetch(hub: &Hub, subject: &Subject, after: i64) -> Fetched {
+    match hub.pages.get(subject, after, hub.span().map_or(after, |(_, mark)| mark)).await {
+        Ok(fetched) => fetched,
+        Err(WatchError::HistoryGone { oldest }) => Fetched::Compacted(revision::of(oldest) + 1),
+        Err(_) => {
+            hub.context.host().sleep(PAUSE).await;
+            Fetched::Events(Weak::new())
         }
-        if bytes > max_bytes.max(LARGE_BYTES) && large_turn.is_none() {
-            large_turn = Some(hub.lanes.wait(LANES).await);
-        }
-        ring.push(piece)?;
     }
-    Ok(Read::Events(ring, large_turn))
 }

@@ -10,22 +10,24 @@ use parking_lot::Mutex;
 use txn::watch::{Start, WatchError, WatchHandle, WatchOptions};
 use types::{Instant, KeyRange};
 
+use super::fetch::Queue;
+use super::pages::Pages;
 use super::ring::{self, Assembly, Piece, Ring};
 use crate::context::Context;
 use crate::records::KEYS;
 use crate::revision;
-use crate::turns::Turns;
 
 /// The reader goes on so long after the last stream, so that a client that connects again finds its events in the ring.
 const LINGER: Duration = Duration::from_secs(30);
 /// The pause after the reader has failed.
 const PAUSE: Duration = Duration::from_millis(250);
+/// How often old pages go, and the fetches of watchers that have left.
+const UPKEEP_PERIOD: Duration = Duration::from_secs(1);
 
 pub struct Hub {
     pub context: Arc<Context>,
-    /// The queues of the fetches.
-    pub lanes: Turns<usize>,
-    pub fetches: AtomicUsize,
+    pub pages: Pages,
+    pub queue: Mutex<Queue>,
     watchers: AtomicUsize,
     state: Mutex<State>,
 }
@@ -77,8 +79,8 @@ pub struct Permit {
 
 impl Hub {
     pub fn new(context: Arc<Context>) -> Arc<Self> {
-        let (fetches, watchers, state) = Default::default();
-        Arc::new(Self { context, lanes: Turns::new(), fetches, watchers, state })
+        let (queue, watchers, state) = Default::default();
+        Arc::new(Self { pages: Pages::new(Arc::clone(&context)), context, queue, watchers, state })
     }
 
     /// Starts the reader, unless it runs.
@@ -174,9 +176,16 @@ impl Hub {
             state.streams.values_mut().flatten().filter_map(|sleeper| sleeper.waker.take()).for_each(Waker::wake);
         }
         let mut assembly = Assembly::new(config.max_revision_bytes(), true);
+        let mut upkeep_due = Instant::ORIGIN;
         loop {
             let batch = watch.next().await.expect("a watch ends only after an error")?;
             self.publish(assembly.take(batch))?;
+            let now = self.context.host().now();
+            if now >= upkeep_due {
+                upkeep_due = now + UPKEEP_PERIOD;
+                self.pages.expire();
+                self.queue.lock().prune();
+            }
             metrics.watch_delay.set(self.delay().as_secs() as i64);
             let has_ended = self.end_if_unused();
             if has_ended {
@@ -225,6 +234,7 @@ impl Hub {
         if is_unused {
             state.is_running = false;
             state.reader = None;
+            self.pages.clear();
             self.context.metrics.ring_bytes.set(0);
             self.context.metrics.watch_delay.set(0);
         }

@@ -16,8 +16,9 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use types::planted;
 use types::range::copied;
 
-use super::fetch::{Fetch, Fetched};
+use super::fetch::Fetch;
 use super::hub::{Hub, Subscription};
+use super::pages::{Fetched, Subject};
 use super::watchers::{Memory, Watcher, Watchers};
 use crate::context::Context;
 use crate::error::Error;
@@ -102,12 +103,6 @@ impl WatchStream {
     /// Whether a watcher still lacks events that the others have passed.
     pub fn is_behind(&self) -> bool {
         !self.watchers.behind().is_empty()
-    }
-
-    /// Ends the reads of older events. Call it before a wait for memory: the streams that have memory may need these
-    /// reads' turns.
-    pub fn rest(&mut self) {
-        self.watchers.fetches.clear();
     }
 
     fn poll_answers(&mut self, task: &mut task::Context<'_>, memory: Memory<'_>) -> Poll<Result<(), Error>> {
@@ -282,11 +277,8 @@ impl WatchStream {
                 self.watchers.catch_up(id, &piece, memory);
                 return true;
             }
-            let fetch = self
-                .watchers
-                .fetches
-                .entry(id)
-                .or_insert_with(|| Fetch::start(&self.hub, keys.clone(), request.prev_kv, done));
+            let subject = Subject { keys: keys.clone(), has_previous: request.prev_kv };
+            let fetch = self.watchers.fetches.entry(id).or_insert_with(|| Fetch::start(&self.hub, subject, done));
             match fetch.poll(task) {
                 Poll::Pending => continue,
                 Poll::Ready(&Fetched::Compacted(oldest)) => self.cancel_compacted(id, oldest),

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use proto::etcdserverpb::event::EventType;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{Event, WatchCreateRequest, WatchResponse};
@@ -11,15 +10,16 @@ use types::KeyRange;
 
 use super::fetch::Fetch;
 use super::hub::Permit;
+use super::index::Index;
 use super::ring::{self, Piece};
 use crate::context::Context;
 
 /// A stream takes no further revision when its answers have so many bytes.
 const READY_BYTES: usize = 256 << 10;
-/// The most events of one revision that the watchers of ranges take together. Beyond that they take it one after the
-/// other (E6).
+/// The most events that watchers take together, beyond one copy of a revision. Above that they take the revision one
+/// after the other (E6).
 const MAX_SHARED_EVENTS: usize = 64 << 10;
-/// The same for the bytes that watchers get beyond one copy of a revision.
+/// The same in bytes.
 const MAX_SHARED_BYTES: usize = 4 << 20;
 
 /// Takes memory for the events of one more revision in the next answers. False if there is none now.
@@ -56,9 +56,7 @@ pub struct Watchers {
     pub position: i64,
     behind: BTreeSet<i64>,
     pub fetches: BTreeMap<i64, Fetch>,
-    /// The watchers of single keys, and those of ranges.
-    by_key: BTreeMap<Bytes, BTreeSet<i64>>,
-    of_ranges: BTreeSet<i64>,
+    joined: Index,
     /// Encloses the keys of all watchers that the stream has had.
     pub hull: Option<KeyRange>,
     pub ready: VecDeque<WatchResponse>,
@@ -66,8 +64,8 @@ pub struct Watchers {
 
 impl Watchers {
     pub fn new(context: Arc<Context>) -> Self {
-        let (all, behind, fetches, by_key, of_ranges, ready) = Default::default();
-        Self { context, all, position: 0, behind, fetches, by_key, of_ranges, hull: None, ready }
+        let (all, behind, fetches, joined, ready) = Default::default();
+        Self { context, all, position: 0, behind, fetches, joined, hull: None, ready }
     }
 
     pub fn behind(&self) -> &BTreeSet<i64> {
@@ -75,11 +73,6 @@ impl Watchers {
     }
 
     pub fn add(&mut self, id: i64, watcher: Watcher) {
-        if watcher.request.range_end.is_empty() {
-            self.by_key.entry(watcher.keys.start.clone()).or_default().insert(id);
-        } else {
-            self.of_ranges.insert(id);
-        }
         let keys = &watcher.keys;
         let hull = self.hull.get_or_insert_with(|| keys.clone());
         hull.start = keys.start.clone().min(hull.start.clone());
@@ -94,14 +87,8 @@ impl Watchers {
     /// Ends a watcher, and tells its client. Does nothing for an unknown id.
     pub fn cancel(&mut self, id: i64, compact_revision: i64) {
         let Some(watcher) = self.all.remove(&id) else { return };
+        self.joined.remove(&watcher.keys, id);
         self.set_behind(id, false);
-        self.of_ranges.remove(&id);
-        if let Some(ids) = self.by_key.get_mut(&watcher.keys.start) {
-            ids.remove(&id);
-            if ids.is_empty() {
-                self.by_key.remove(&watcher.keys.start);
-            }
-        }
         let header = self.context.newest_header();
         self.ready.push_back(WatchResponse {
             header,
@@ -116,9 +103,11 @@ impl Watchers {
         let before = self.behind.len() as i64;
         if is_behind {
             self.behind.insert(id);
+            self.joined.remove(&self.all[&id].keys, id);
         } else {
             self.behind.remove(&id);
             self.fetches.remove(&id);
+            self.all.get(&id).into_iter().for_each(|watcher| self.joined.insert(&watcher.keys, id));
         }
         self.context.metrics.slow_watchers.add(self.behind.len() as i64 - before);
     }
@@ -127,38 +116,19 @@ impl Watchers {
     pub fn jump(&mut self, position: i64) {
         assert!(self.position <= position, "E7: the position of a stream never goes back");
         let joined: Vec<i64> = self.all.keys().filter(|id| !self.behind.contains(id)).copied().collect();
-        self.leave_behind(joined, position);
-        self.position = position;
-    }
-
-    /// Keeps joined watchers where they are. Call it before the stream moves on to `position`.
-    fn leave_behind(&mut self, joined: Vec<i64>, position: i64) {
         for id in joined {
             let watcher = self.all.get_mut(&id).expect("the id is from this map");
             watcher.done = watcher.done.max(self.position);
             let is_behind = watcher.done < position;
             self.set_behind(id, is_behind);
         }
+        self.position = position;
     }
 
     /// Gives the joined watchers revisions that follow the position.
     pub fn advance(&mut self, piece: &Piece, memory: Memory<'_>) {
-        let most_events = piece.commits.iter().map(|commit| commit.events.len()).max().unwrap_or(0);
-        if self.of_ranges.len() > 1 && self.of_ranges.len() * most_events > MAX_SHARED_EVENTS {
-            let of_ranges: Vec<i64> = self.of_ranges.difference(&self.behind).copied().collect();
-            self.leave_behind(of_ranges, piece.mark);
-        }
-        let (by_key, of_ranges, behind) = (&self.by_key, &self.of_ranges, &self.behind);
-        let joined = |event: &Event| {
-            by_key
-                .get(ring::key(event))
-                .into_iter()
-                .flatten()
-                .chain(of_ranges)
-                .filter(|id| !behind.contains(id))
-                .copied()
-        };
-        let Selection { events, mark, is_crowded } = select(&self.all, piece, memory, joined);
+        let Selection { events, mark, is_crowded } =
+            select(&self.all, piece, memory, |key| self.joined.candidates(key));
         self.position = self.position.max(mark);
         self.send(events);
         if is_crowded {
@@ -225,19 +195,20 @@ struct Selection {
     is_crowded: bool,
 }
 
-fn select<I: Iterator<Item = i64>>(
+fn select<'a, I: Iterator<Item = i64>>(
     watchers: &BTreeMap<i64, Watcher>,
-    piece: &Piece,
+    piece: &'a Piece,
     memory: Memory<'_>,
-    candidates: impl Fn(&Event) -> I,
+    candidates: impl Fn(&'a [u8]) -> I,
 ) -> Selection {
     let mut events = BTreeMap::<_, Vec<Event>>::new();
     let mut all_bytes = 0;
     let mut of_commit = Vec::new();
     for commit in &piece.commits {
-        let mut bytes = 0;
+        let (mut bytes, mut visits) = (0, 0);
         for event in &commit.events {
-            for id in candidates(event) {
+            for id in candidates(ring::key(event)) {
+                visits += 1;
                 let watcher = &watchers[&id];
                 if watcher.wants(commit.revision, event) {
                     let event = watcher.shape(event);
@@ -245,7 +216,7 @@ fn select<I: Iterator<Item = i64>>(
                     of_commit.push((id, event));
                 }
             }
-            if bytes > commit.bytes + MAX_SHARED_BYTES {
+            if bytes > commit.bytes + MAX_SHARED_BYTES || visits > commit.events.len() + MAX_SHARED_EVENTS {
                 return Selection { events, mark: commit.revision - 1, is_crowded: true };
             }
         }

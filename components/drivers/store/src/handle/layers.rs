@@ -158,12 +158,17 @@ impl StoreHandle {
 
     /// See [`Host::space`](layer::Host::space).
     pub fn space(&self, region: RegionId) -> Space {
-        let disk = self.disk();
         Space {
             bytes: self.region_size(region).unwrap_or_default().bytes,
             default_bytes: self.parts.regions.flows().get(region).map_or(0, |counters| counters.value_bytes()),
-            is_disk_short: disk.available < disk.capacity / 10,
+            is_disk_short: self.scarce_bytes().is_some(),
         }
+    }
+
+    /// See [`Host::scarce_bytes`](layer::Host::scarce_bytes).
+    pub fn scarce_bytes(&self) -> Option<u64> {
+        let disk = self.disk();
+        (disk.available < disk.capacity / 10).then_some(disk.available)
     }
 
     fn call_layer(&self, kind: &str, call: Call<Box<dyn Work>>, budget: Option<Arc<dyn MemoryBudget>>) {

@@ -11,11 +11,13 @@ pub struct GcConfig {
     /// Whether the stores resolve old locks and advance the safe points (T19); on by default. Otherwise an application
     /// must advance them.
     pub walks: bool,
+    /// The most bytes that only the history point keeps, in all regions that the store leads (E15).
+    pub history_bytes: u64,
 }
 
 impl Default for GcConfig {
     fn default() -> Self {
-        Self { life_time: Duration::from_secs(600), walks: true }
+        Self { life_time: Duration::from_secs(600), walks: true, history_bytes: 128 << 20 }
     }
 }
 
@@ -34,7 +36,7 @@ impl GcConfig {
     }
 
     /// How often a store looks whether a resolve-locks pass or a GC pass is due.
-    pub(super) fn look_period(&self) -> Duration {
+    pub fn look_period(&self) -> Duration {
         (self.lives(1) / 4).min(Duration::from_secs(60))
     }
 }

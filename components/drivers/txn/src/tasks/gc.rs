@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use layer::Led;
 use mvcc::Mvcc;
+use mvcc::history::HistorySize;
 use proto::txn::RegionGcRequest;
+use slog::info;
 use types::{KeyRange, Timestamp, successor};
 
 use super::config::GcConfig;
@@ -23,6 +25,8 @@ const FAST_RATE: f64 = (64 << 20) as f64;
 const SLOW_RATE: f64 = (4 << 20) as f64;
 /// Garbage is much when a GC pass deletes a key for so many bytes that it reads.
 const BYTES_PER_DELETE: u64 = 4 << 10;
+/// A nearly full disk keeps a history only if it has room for so many times the bound.
+const HISTORY_SHARE: u64 = 8;
 
 pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
     let host = cluster.host();
@@ -37,7 +41,9 @@ pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports:
         next_round = host.now() + config.look_period();
         let Ok(now) = now else { continue };
         ledger.note(regions, now);
-        let safe_point = mvcc.safe_points().gc;
+        let points = mvcc.safe_points();
+        let safe_point = points.gc;
+        ledger.free_history(points.oldest_kept());
         for due in ledger.due(now, safe_point, |region| host.space(region)) {
             let rate = if due.is_urgent { FAST_RATE } else { slow_rate };
             let mut deleted_keys = 0;
@@ -49,6 +55,32 @@ pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports:
             }
         }
         reports.report(Task::Gc, ledger.last_error(now));
+        bound_history(&cluster, &mvcc, &ledger.history(now), config.history_bytes, &reports).await;
+    }
+}
+
+/// Above the bound, half of it stays, so that cuts are rare (E15). The next round repeats a cut that has failed.
+async fn bound_history(
+    cluster: &ClusterSession,
+    mvcc: &Mvcc,
+    history: &HistorySize,
+    max_bytes: u64,
+    reports: &Reports,
+) {
+    let bytes = history.bytes();
+    mvcc.metrics().history_bytes.set(bytes as i64);
+    let points = mvcc.safe_points();
+    // Also at a store that leads nothing, and so knows no size.
+    let lacks_space = cluster.host().scarce_bytes().is_some_and(|free| free / HISTORY_SHARE < max_bytes);
+    let (point, reason) = if lacks_space {
+        (Some(points.gc), "the disk is nearly full")
+    } else {
+        (history.point_for(max_bytes / 2).filter(|_| bytes > max_bytes), "it is above etcd.history-bytes")
+    };
+    let Some(point) = point.filter(|point| *point > points.oldest_kept()) else { return };
+    if cluster.oracle().advance_history(point).await.is_ok() {
+        mvcc.metrics().history_cuts.inc();
+        info!(reports.logger, "the history of the etcd port is cut"; "reason" => reason, "oldest" => point.get());
     }
 }
 
@@ -71,15 +103,16 @@ pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Er
     gc(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
 }
 
-/// Runs GC on a range of stored keys, also across a split or a change of leader. False if a leader knows only an older
-/// safe point.
+/// Runs GC on a range of stored keys, also across a split or a change of leader. Gives the history that stays, or
+/// `None` if a leader knows only an older safe point.
 async fn gc(
     cluster: &ClusterSession,
     range: &KeyRange,
     safe_point: Timestamp,
     rate: f64,
     deleted_keys: &mut u64,
-) -> Result<bool, Error> {
+) -> Result<Option<HistorySize>, Error> {
+    let mut history = HistorySize::default();
     let undetermined = UndeterminedFlag::default();
     let mut row = range.start.clone();
     loop {
@@ -87,13 +120,16 @@ async fn gc(
             cluster.call_stored(row.clone(), &undetermined, RegionGcRequest { start_row: row }).await?;
         *deleted_keys += response.deleted_keys;
         if response.safe_point < safe_point.get() {
-            return Ok(false);
+            return Ok(None);
         }
-        let rate = if response.deleted_keys * BYTES_PER_DELETE > response.read_bytes { FAST_RATE } else { rate };
+        let kept_bytes: u64 = response.history.iter().map(|part| part.bytes).sum();
+        let has_much = response.deleted_keys * BYTES_PER_DELETE + 2 * kept_bytes > response.read_bytes;
+        let rate = if has_much { FAST_RATE } else { rate };
+        history.add(response.history);
         cluster.host().sleep(Duration::from_secs_f64(response.read_bytes as f64 / rate)).await;
         row = response.next_row.unwrap_or_else(|| region.range.end.clone());
         if row.is_empty() || !range.is_below_end(&row) {
-            return Ok(true);
+            return Ok(Some(history));
         }
     }
 }

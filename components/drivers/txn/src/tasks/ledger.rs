@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use layer::{Led, Space};
+use mvcc::history::HistorySize;
 use types::{RegionDescriptor, RegionId, Timestamp};
 
 use crate::error::Error;
@@ -58,6 +59,9 @@ struct Account {
     tried_at: Option<Timestamp>,
     /// How many GC passes in a row have failed, and the last reason.
     failures: Option<(u32, String)>,
+    /// What the last GC pass has kept for the history point, and the bytes that this point has freed since (E15).
+    history: HistorySize,
+    freed_bytes: u64,
 }
 
 impl Ledger {
@@ -77,6 +81,19 @@ impl Ledger {
         }
     }
 
+    /// Notes the history point.
+    pub fn free_history(&mut self, point: Timestamp) {
+        self.accounts.values_mut().for_each(|account| account.freed_bytes += account.history.free(point));
+    }
+
+    /// The history of the regions that were noted at `now`.
+    pub fn history(&self, now: Timestamp) -> HistorySize {
+        let mut sum = HistorySize::default();
+        let led = self.accounts.values().filter(|account| account.seen_at == now);
+        sum.add(led.flat_map(|account| account.history.parts()));
+        sum
+    }
+
     /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last GC pass has
     /// failed. Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
     pub fn due(&mut self, now: Timestamp, safe_point: Timestamp, space: impl Fn(RegionId) -> Space) -> Vec<Due> {
@@ -86,12 +103,14 @@ impl Ledger {
         for account in self.accounts.values_mut().filter(|account| account.seen_at == now) {
             account.ripen(safe_point);
             let writes = account.ripe_writes - account.collected_writes;
-            let is_urgent = writes.saturating_mul(4) >= account.keys;
+            let has_freed = account.freed_bytes > 0;
+            let is_urgent = writes.saturating_mul(4) >= account.keys
+                || has_freed && 4 * account.freed_bytes >= space(account.led.region.id).bytes;
             let rest = account.keys as f64 / KEYS_PER_LIFE * life_time.as_secs_f64();
             let has_rested = account.collected_at.is_none_or(|at| now.since(at).as_secs_f64() >= rest);
             let region = &account.led.region;
             let has_failed = account.failures.is_some();
-            if writes > 0 && (is_urgent || has_rested || has_failed || needs_no_rest(space(region.id))) {
+            if (writes > 0 || has_freed) && (is_urgent || has_rested || has_failed || needs_no_rest(space(region.id))) {
                 let order = (!is_urgent || has_failed, account.tried_at, Reverse(region.id));
                 due.push((order, Due { region: Arc::clone(region), is_urgent }));
             }
@@ -100,13 +119,14 @@ impl Ledger {
         due.into_iter().map(|(_, due)| due).collect()
     }
 
-    /// Notes a GC pass of a due region. The result says whether the GC pass has reached the region's end.
-    pub fn note_gc(&mut self, region: RegionId, deleted_keys: u64, result: Result<bool, Error>) {
+    /// Notes a GC pass of a due region. A GC pass that has reached the region's end gives its history.
+    pub fn note_gc(&mut self, region: RegionId, deleted_keys: u64, result: Result<Option<HistorySize>, Error>) {
         let Some(account) = self.accounts.get_mut(&region) else { return };
         account.own_writes += deleted_keys;
         account.keys = account.keys.saturating_sub(deleted_keys);
         account.tried_at = Some(account.seen_at);
-        if result == Ok(true) {
+        if let Ok(Some(history)) = &result {
+            (account.history, account.freed_bytes) = (history.clone(), 0);
             (account.collected_writes, account.collected_at) = (account.ripe_writes, account.tried_at);
         }
         let failures = account.failures.as_ref().map_or(0, |(count, _)| *count);
@@ -150,6 +170,8 @@ impl Account {
             collected_at: None,
             tried_at: None,
             failures: None,
+            history: HistorySize::default(),
+            freed_bytes: 0,
         }
     }
 
@@ -167,6 +189,8 @@ impl Account {
             // A merge brings the garbage of another region, and a new peer has not counted all writes.
             None => {
                 self.own_writes = 0;
+                // Another part of a split would count the same history.
+                self.history = HistorySize::default();
                 self.keys + 1
             }
         };
@@ -230,7 +254,7 @@ mod tests {
                     Led { region: Arc::new(region), term: self.term, keys: KEYS, written_keys: self.written_keys };
                 self.ledger.note(vec![led], self.now);
                 let due = self.ledger.due(self.now, self.now.minus(LIFE), |_| self.space).pop()?;
-                self.ledger.note_gc(due.region.id, 0, Ok(true));
+                self.ledger.note_gc(due.region.id, 0, Ok(Some(HistorySize::default())));
                 Some((round, due.is_urgent))
             })
         }
@@ -246,7 +270,7 @@ mod tests {
     #[test]
     fn the_deletes_of_gc_make_no_region_due() {
         let mut rounds = Rounds::new();
-        rounds.ledger.note_gc(RegionId(1), KEYS / 2, Ok(true));
+        rounds.ledger.note_gc(RegionId(1), KEYS / 2, Ok(Some(HistorySize::default())));
         rounds.written_keys += KEYS / 2;
         assert_eq!(rounds.until_due(0), None);
         // The region's size has not been measured again, but it has only half of its keys.
@@ -304,7 +328,7 @@ mod tests {
             Some("the last 2 GC passes of region 1 have failed: transaction aborted: damage")
         );
         assert_eq!(ledger.last_error(now.next()), None, "another store leads the region");
-        ledger.note_gc(RegionId(1), 0, Ok(true));
+        ledger.note_gc(RegionId(1), 0, Ok(Some(HistorySize::default())));
         assert_eq!((order(&mut ledger), ledger.last_error(now)), (vec![2], None));
     }
 }

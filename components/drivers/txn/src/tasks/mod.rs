@@ -25,7 +25,7 @@ use types::{KeyRange, StoreId, Timestamp};
 pub use self::config::GcConfig;
 use self::groups::Groups;
 use self::journal::JournalTasks;
-pub use self::status::GcStatus;
+pub use self::status::{GcStatus, SafePoints};
 use self::status::{Reports, Task};
 use crate::client::Client;
 use crate::error::Error;
@@ -98,7 +98,7 @@ impl Tasks {
         let now = self.client.cluster().oracle().estimate();
         let last_walk = *self.reports.last_walk.lock();
         GcStatus {
-            safe_points,
+            safe_points: SafePoints { gc: safe_points.gc, txn: safe_points.txn },
             age: now.filter(|_| safe_points.gc != Timestamp::ZERO).map(|now| now.since(safe_points.gc)),
             last_walk: last_walk.map(|at| self.client.host().now().since(at)),
             trouble: self.reports.last_error(),

@@ -4,7 +4,16 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
-use types::{Instant, SafePoints};
+use types::{Instant, Timestamp};
+
+/// The safe points of a cluster. Both only advance, and `gc` never passes `txn`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SafePoints {
+    /// Versions that were overwritten at or before this timestamp may be gone.
+    pub gc: Timestamp,
+    /// Reads below this timestamp are refused, and so are new locks at or below it.
+    pub txn: Timestamp,
+}
 
 /// What a store knows of the collection of old versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

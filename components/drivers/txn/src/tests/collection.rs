@@ -6,7 +6,7 @@ use super::world::{Fate, SECOND, World};
 use crate::{Error, GcConfig, Protocol};
 
 fn world() -> World {
-    World::with(&["b"], GcConfig { life_time: SECOND, walks: true })
+    World::with(&["b"], GcConfig { life_time: SECOND, walks: true, ..Default::default() })
 }
 
 fn gc_requests(world: &World) -> usize {
@@ -85,7 +85,7 @@ fn a_region_that_stops_the_resolution_of_locks_shows_in_the_status() {
 #[test]
 fn a_restart_ends_no_reader_that_reads_once_in_each_life_time() {
     let life_time = 20 * SECOND;
-    let config = || GcConfig { life_time, walks: true };
+    let config = || GcConfig { life_time, walks: true, ..Default::default() };
     // The first read comes at once or later. The restart comes right after a read, or after a poll has seen the read.
     for (first, restart_after, pause) in [(0, 1, 0), (0, 3, 0), (0, 3, 9), (5, 0, 3)] {
         let mut world = World::with(&[], config());

@@ -6,7 +6,7 @@ use super::world::{SECOND, World};
 use crate::{Error, GcConfig, LongRead};
 
 fn begin() -> (World, LongRead) {
-    let mut world = World::with(&["b", "m"], GcConfig { life_time: 4 * SECOND, walks: true });
+    let mut world = World::with(&["b", "m"], GcConfig { life_time: 4 * SECOND, walks: true, ..Default::default() });
     world.put(&["a", "c", "x"], "1");
     let client = world.client.clone();
     let read = world.run(LongRead::begin(&client)).unwrap();
@@ -36,7 +36,7 @@ fn the_barrier_stays_without_reads_and_goes_at_the_end() {
 
 #[test]
 fn the_barrier_of_a_dead_process_expires() {
-    let mut world = World::with(&[], GcConfig { life_time: 4 * SECOND, walks: true });
+    let mut world = World::with(&[], GcConfig { life_time: 4 * SECOND, walks: true, ..Default::default() });
     let client = world.client.clone();
     let read = world.run(LongRead::begin(&client)).unwrap();
     // The task that renews the barrier has not run yet, and never does.

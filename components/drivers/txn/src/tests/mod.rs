@@ -7,6 +7,7 @@ mod commands;
 mod commits;
 mod consumers;
 mod elections;
+mod history;
 mod leases;
 mod locks;
 mod long_reads;

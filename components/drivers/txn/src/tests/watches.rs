@@ -109,7 +109,7 @@ impl World {
 
     /// Moves both safe points, at the oracle and at the store.
     fn end_history(&mut self, at: Timestamp) {
-        let points = SafePoints { gc: at, txn: at };
+        let points = SafePoints { gc: at, txn: at, history: None };
         *self.shared.safe_points.lock() = points;
         self.mvcc.learn(points);
     }
@@ -561,26 +561,24 @@ fn an_event_of_a_sole_leader_is_one_call() {
     let mut world = World::new(&[]);
     let stores = PolledStores::new(&world, &[("", 1)]);
     let mut watch = world.watch(Start::Now, options());
-    let sent =
-        |world: &World, counts: fn(&Request) -> bool| world.shared.sent.lock().iter().filter(|it| counts(it)).count();
     let is_call = |request: &Request| matches!(request, Request::News(_) | Request::Poll(_));
     for leader in [1, 2] {
         stores.lead("", leader);
         (0..2).for_each(|_| assert!(time_to_event(&mut world, &mut watch, "a") < Duration::from_millis(10)));
-        let before = sent(&world, is_call);
+        let before = world.count(is_call);
         (0..10).for_each(|_| assert!(time_to_event(&mut world, &mut watch, "a") < Duration::from_millis(10)));
-        assert!(sent(&world, is_call) - before <= 12, "{}", sent(&world, is_call) - before);
+        assert!(world.count(is_call) - before <= 12, "{}", world.count(is_call) - before);
     }
 
     // Each wish ends a wait. The store must not be left with a poll for each of them.
     let is_waiting = |request: &Request| matches!(request, Request::Poll(poll) if poll.wait_ms > 0);
-    let before = sent(&world, is_waiting);
+    let before = world.count(is_waiting);
     for _ in 0..20 {
         let host = world.client.host().clone();
         world.run(host.before(host.now() + SECOND / 100, async { while watch.next().await.is_some() {} }));
         world.batches(&mut watch);
     }
-    assert!((1..=3).contains(&(sent(&world, is_waiting) - before)), "{}", sent(&world, is_waiting) - before);
+    assert!((1..=3).contains(&(world.count(is_waiting) - before)), "{}", world.count(is_waiting) - before);
 }
 
 /// W12: `Changes` fills what no cover has, also while a store is silent. Without read leases there is no cover, but
@@ -691,7 +689,7 @@ fn a_backlog_of_many_rounds_takes_one_scan_of_its_keys() {
 /// W14
 #[test]
 fn a_steady_consumer_keeps_its_history_through_a_long_round() {
-    let mut world = World::with(&[], crate::GcConfig { life_time: 8 * SECOND, walks: true });
+    let mut world = World::with(&[], crate::GcConfig { life_time: 8 * SECOND, walks: true, ..Default::default() });
     let mut watch = world.watch(Start::Now, options().limits(Limits { batch_bytes: 1, ..Limits::default() }));
     (0..60).for_each(|_| world.put(&["a"], "v"));
     for _ in 0..60 {

@@ -61,6 +61,7 @@ pub struct WorldState {
     barriers: Mutex<BTreeMap<Bytes, (Timestamp, Instant)>>,
     pub safe_points: Mutex<SafePoints>,
     pub timestamp_questions: AtomicU64,
+    pub scarce_bytes: Mutex<Option<u64>>,
     /// Whether the store is of a release without watches.
     pub is_released: AtomicBool,
     /// Without this, a store refuses such calls, and watches ask each region.
@@ -351,6 +352,10 @@ impl Links<Mvcc> for Wire {
     }
 
     /// Each prewrite counts as a written key of each region.
+    fn scarce_bytes(&self) -> Option<u64> {
+        *self.0.scarce_bytes.lock()
+    }
+
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         let written_keys = self.0.sent.lock().iter().filter(|sent| matches!(sent, Request::Prewrite(_))).count() as u64;
         let regions = self.0.regions.lock();
@@ -380,8 +385,14 @@ impl Oracle for Wire {
         let barriers = self.0.barriers.lock();
         let allowed = barriers.values().filter(|(_, end)| *end > self.0.now()).fold(to.txn, |to, (at, _)| to.min(*at));
         let mut points = self.0.safe_points.lock();
-        *points = SafePoints { txn: points.txn.max(allowed), gc: points.gc.max(to.gc) };
+        *points = SafePoints { txn: points.txn.max(allowed), gc: points.gc.max(to.gc), ..*points };
         self.answer(*points)
+    }
+
+    fn advance_history(&self, to: Timestamp) -> Reply<()> {
+        let mut points = self.0.safe_points.lock();
+        points.history = Some(points.history.unwrap_or(points.txn).max(to));
+        self.answer(())
     }
 
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {

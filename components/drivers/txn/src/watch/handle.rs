@@ -37,6 +37,7 @@ struct Shared {
     destroying_store: Option<StoreId>,
     /// Whether a page has come since the last look at the stall.
     has_new_page: bool,
+    plan_bytes: usize,
     has_ended: bool,
 }
 
@@ -85,6 +86,16 @@ impl WatchHandle {
     /// How far the watch has come.
     pub fn status(&self) -> WatchStatus {
         self.0.lock().status.clone()
+    }
+
+    /// The memory of the reader's last plan (W15).
+    #[doc(hidden)]
+    pub fn plan_bytes(&self) -> usize {
+        self.0.lock().plan_bytes
+    }
+
+    pub(super) fn note_plan(&self, bytes: usize) {
+        self.0.lock().plan_bytes = bytes;
     }
 
     pub(super) fn wanted(&self) -> Timestamp {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use layer::BoxFuture;
+use mvcc::history;
 use proto::kvrpcpb::ScanRequest;
-use types::{Instant, Timestamp, successor};
+use types::{Instant, KeyRange, Timestamp, successor};
 
 use super::cursor::Cursor;
 use super::error::WatchError;
@@ -59,8 +60,8 @@ fn barrier_name(name: &str) -> Result<Bytes, WatchError> {
 }
 
 /// Fails if the history behind a timestamp may be gone.
-pub(super) async fn check_history(cluster: &ClusterSession, at: Timestamp) -> Result<(), WatchError> {
-    let oldest = cluster.safe_points().await?.txn;
+pub(super) async fn check_history(cluster: &ClusterSession, range: &KeyRange, at: Timestamp) -> Result<(), WatchError> {
+    let oldest = history::oldest(cluster.safe_points().await?, history::encloses(&range.start, &range.end));
     if at < oldest { Err(WatchError::HistoryGone { oldest }) } else { Ok(()) }
 }
 
@@ -94,10 +95,10 @@ impl Client {
         }
         let cluster = self.cluster();
         // First: a mistake must not move a hold that is in use.
-        check_history(cluster, at).await?;
+        check_history(cluster, &KeyRange::all(), at).await?;
         cluster.oracle().barrier(&name, at, hold.ttl).await.map_err(Error::from)?;
         // The safe point may have passed before the barrier stood. Such a barrier would only stop the collection.
-        let checked = check_history(cluster, at).await;
+        let checked = check_history(cluster, &KeyRange::all(), at).await;
         if matches!(checked, Err(WatchError::HistoryGone { .. })) {
             drop(self.remove_hold(&hold.name).await);
         }

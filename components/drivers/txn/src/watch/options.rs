@@ -54,6 +54,9 @@ pub struct WatchOptions {
     /// A reader that is far behind borrows memory for its plan here.
     #[doc(hidden)]
     pub spare: Option<Spare>,
+    /// The size of a plan without a loan, if it is above that of a round.
+    #[doc(hidden)]
+    pub plan_bytes: usize,
 }
 
 /// The bounds of a watch's memory.

@@ -218,7 +218,8 @@ impl Reader {
                 drop(round);
                 let loan = self.borrow(loan_wait).await;
                 let began = self.cluster.host().now();
-                let plan = Round::plan(from.clone(), now, if loan.is_some() { CATCH_UP_BYTES } else { max_bytes });
+                let plan_bytes = if loan.is_some() { CATCH_UP_BYTES } else { max_bytes.max(self.options.plan_bytes) };
+                let plan = Round::plan(from.clone(), now, plan_bytes);
                 let plan = self.pages.fill(plan, vec![self.cursor.range.clone()], &pushed).await?;
                 if !plan.has_progress() {
                     return Ok(plan);
@@ -226,6 +227,7 @@ impl Reader {
                 if plan.is_cut {
                     self.loan_wait = (self.cluster.host().now().since(began) * LOAN_WAIT_FACTOR).min(MAX_LOAN_WAIT);
                 }
+                self.handle.note_plan(plan.bytes);
                 Backlog { plan, count, _loan: loan }
             }
         };

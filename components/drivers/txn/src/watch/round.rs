@@ -42,7 +42,7 @@ pub(super) struct Round {
     pub(super) purpose: Purpose,
     /// A plan has only the points.
     changes: BTreeMap<Point, Option<Box<Change>>>,
-    bytes: usize,
+    pub(super) bytes: usize,
     max_bytes: usize,
 }
 

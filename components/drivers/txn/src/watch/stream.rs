@@ -101,7 +101,7 @@ impl Client {
         let renewal = match &options.hold {
             Some(hold) => Some(Renewal::begin(self, hold, start).await?),
             None if is_new => None,
-            None => check_history(self.cluster(), start).await.map(|()| None)?,
+            None => check_history(self.cluster(), &cursor.range, start).await.map(|()| None)?,
         };
         let repeat = (start <= now).then(|| empty(&cursor, None));
         let handle = WatchHandle::new();

@@ -11,10 +11,11 @@ use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::calls::call;
+use super::level::DataLevel;
 
 /// Runs until it is dropped. The agent's inbox notifies `news`.
-pub(crate) async fn drive(mut agent: Agent, news: Arc<Notify>, pd: PdClient, clock: Arc<dyn Clock>) {
+pub(crate) async fn drive(mut agent: Agent, news: Arc<Notify>, pd: PdClient, level: DataLevel, clock: Arc<dyn Clock>) {
+    let level = &level;
     let (pd, mut stream) = (&pd, pd.region_heartbeats());
     let mut calls = FuturesUnordered::new();
     let mut out = Vec::new();
@@ -35,7 +36,7 @@ pub(crate) async fn drive(mut agent: Agent, news: Arc<Notify>, pd: PdClient, clo
             match output {
                 // A full queue drops the heartbeat, and the next heartbeat makes up for it.
                 Output::RegionHeartbeat(heartbeat) => _ = stream.send(*heartbeat),
-                Output::Call(id, request) => calls.push(async move { (id, call(pd, request).await) }),
+                Output::Call(id, request) => calls.push(async move { (id, level.call(pd, request).await) }),
                 Output::Job(job) => drop(spawn_blocking(|| job.run())),
             }
         }

@@ -16,6 +16,7 @@ pub(crate) mod census;
 mod founder;
 pub(crate) mod hosting;
 pub(crate) mod join;
+pub(crate) mod level;
 pub(crate) mod move_in;
 pub(crate) mod peers;
 pub(crate) mod recovery;

@@ -75,6 +75,7 @@ impl CoordinatorConfig {
         let expected_stores = if self.initial_stores == 0 { replicas } else { self.initial_stores as usize };
         metadata::CoordinatorConfig {
             kind,
+            level: types::level::NEWEST,
             replicas,
             split_keys,
             expected_stores,

@@ -17,11 +17,13 @@ section! {
         /// the machine, for its port at the host of `server.advertise-addr`.
         advertise_addr: String = String::new();
         /// The largest write.
-        max_request_bytes: usize = 1536 << 10;
+        max_request_bytes: usize = etcd::MAX_REQUEST_BYTES;
         /// The most compares of a Txn, and the most operations in each of its branches.
         max_txn_ops: usize = 128;
         /// The most watches at this server.
         max_watchers: usize = 100_000;
+        /// The most old versions that wait for a Compact, in all regions that this store leads.
+        history_bytes: u64 = txn::GcConfig::default().history_bytes;
         /// Whether `serializable` reads use this server's replica, and may be 100 ms old.
         local_reads: bool = false;
         /// The version of etcd that the port names.

@@ -1,9 +1,13 @@
 //! What a data directory is for. Stores and coordinators keep the same engines in it, so that nothing else would tell
 //! them apart: a coordinator in a store's directory would write its records over the users' keys.
+//!
+//! A store's role also names the level of its cluster, so earlier releases refuse the directory (C17).
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+use types::level;
 
 use super::replace;
 
@@ -73,7 +77,7 @@ pub fn claim(data_dir: &Path, wanted: NodeRole, is_made: bool) -> Result<(), Rol
         return Err(RoleError::Unclaimed { data_dir: data_dir.display().to_string() });
     }
     let path = data_dir.join(NAME);
-    replace(data_dir, &path, line(wanted).as_bytes()).map_err(|source| RoleError::Io { path, source })
+    replace(data_dir, &path, line(wanted, 0).as_bytes()).map_err(|source| RoleError::Io { path, source })
 }
 
 /// Whether a data directory was taken for `wanted` before. Changes nothing.
@@ -83,7 +87,7 @@ pub fn claim(data_dir: &Path, wanted: NodeRole, is_made: bool) -> Result<(), Rol
 pub(crate) fn is_claimed(data_dir: &Path, wanted: NodeRole) -> Result<bool, RoleError> {
     let path = data_dir.join(NAME);
     match fs::read(&path) {
-        Ok(found) if found == line(wanted).as_bytes() => Ok(true),
+        Ok(found) if (0..=level::NEWEST).any(|level| found == line(wanted, level).as_bytes()) => Ok(true),
         Ok(found) => {
             let found = String::from_utf8_lossy(&found).trim().to_owned();
             Err(RoleError::Other { data_dir: data_dir.display().to_string(), found, wanted: wanted.name() })
@@ -93,8 +97,19 @@ pub(crate) fn is_claimed(data_dir: &Path, wanted: NodeRole) -> Result<bool, Role
     }
 }
 
-fn line(role: NodeRole) -> String {
-    format!("{}\n", role.name())
+/// Has a store's directory demand a level. Only a new level is written, so a full disk keeps its old one.
+pub(crate) fn demand_level(data_dir: &Path, level: u32) -> io::Result<()> {
+    let path = data_dir.join(NAME);
+    let line = line(NodeRole::Store, level);
+    if fs::read(&path)? == line.as_bytes() { Ok(()) } else { replace(data_dir, &path, line.as_bytes()) }
+}
+
+/// A program that does not know the level shows the line in its refusal.
+fn line(role: NodeRole, level: u32) -> String {
+    match level {
+        0 => format!("{}\n", role.name()),
+        _ => format!("{} of a newer release (level {level}: use a newer build)\n", role.name()),
+    }
 }
 
 #[cfg(test)]
@@ -120,5 +135,15 @@ mod tests {
         let refused = claim(dir.path(), NodeRole::Coordinator, true).unwrap_err();
         assert!(matches!(refused, RoleError::Unclaimed { .. }), "{refused}");
         assert!(!dir.path().join(NAME).exists());
+    }
+
+    #[test]
+    fn a_directory_of_a_newer_level_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        claim(dir.path(), NodeRole::Store, false).unwrap();
+        demand_level(dir.path(), level::NEWEST).unwrap();
+        claim(dir.path(), NodeRole::Store, true).unwrap();
+        demand_level(dir.path(), level::NEWEST + 1).unwrap();
+        assert!(claim(dir.path(), NodeRole::Store, true).unwrap_err().to_string().contains("use a newer build"));
     }
 }

@@ -13,7 +13,7 @@ use observe::prometheus::IntGauge;
 use observe::{ConnectionMetrics, LeaseMetrics, Registry};
 use services::etcd::{Member, routes};
 use services::kv::SharedBounds;
-use slog::{Logger, warn};
+use slog::{Logger, error, warn};
 use store::StoreHandle;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -35,8 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A port that serves.
 pub(super) struct ServingEtcd {
-    pub(super) front: Front,
-    member: Arc<Member>,
+    pub(super) member: Arc<Member>,
     /// Its receiver ends with the last connection.
     ended: watch::Sender<()>,
 }
@@ -45,7 +44,7 @@ impl ServingEtcd {
     /// Takes no further call, ends the streams, and answers the calls in flight (E13).
     pub(super) async fn stop(&self) {
         self.member.stop();
-        let _ = timeout(STOP_TIMEOUT, self.ended.closed().then(|()| self.front.settle())).await;
+        let _ = timeout(STOP_TIMEOUT, self.ended.closed().then(|()| self.member.front.settle())).await;
     }
 }
 
@@ -105,12 +104,13 @@ impl EtcdPort {
             max_txn_operations: config.etcd.max_txn_ops,
             max_watchers: config.etcd.max_watchers,
             has_local_reads: config.etcd.local_reads,
+            history_period: txn::GcConfig { life_time: config.gc.life_time(), ..Default::default() }.look_period(),
             ring_bytes: config.etcd_ring_bytes() as usize,
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
-        let member = Member::start(front.clone(), config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
+        let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
         let routes = routes(Arc::clone(&member), bounds, guard);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
@@ -133,11 +133,14 @@ impl EtcdPort {
         let connections = port.into_stream().take_until(member.dismissal(false)).boxed();
         let serving = services::port::serve(server, routes, connections, Some(config.connection_window_bytes()));
         let (ended, running) = watch::channel(());
-        runtime.spawn(async {
-            let _ends_only_after_a_stop = serving.await;
+        let logger = logger.clone();
+        runtime.spawn(async move {
+            if let Err(reason) = serving.await {
+                error!(logger, "a server ended"; "server" => "etcd", "reason" => %reason);
+            }
             drop(running);
         });
-        ServingEtcd { front, member, ended }
+        ServingEtcd { member, ended }
     }
 }
 

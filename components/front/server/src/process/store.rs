@@ -37,6 +37,7 @@ use crate::cluster::address_cache::{AddressCache, refresh_addresses};
 use crate::cluster::agent::drive;
 use crate::cluster::hosting::{Hosting, Parts, follow_leaders};
 use crate::cluster::join::Joiner;
+use crate::cluster::level::DataLevel;
 use crate::cluster::peers::PdResolver;
 use crate::cluster::survey::SurveyService;
 use crate::cluster::{census, standing};
@@ -281,8 +282,17 @@ async fn start(
         let clock = Arc::clone(&clock);
         let observer = Arc::clone(&observer);
         let lock_bounds = mvcc::LockBounds::new(config.storage.in_memory_locks);
-        Attachment { runtime, clock, observer, registry, logger: &logger, lock_bounds, txn: config.txn }
-            .attach(&handle, &pd, config.gc)
+        Attachment {
+            runtime,
+            clock,
+            observer,
+            registry,
+            logger: &logger,
+            lock_bounds,
+            txn: config.txn,
+            history_bytes: config.etcd.history_bytes,
+        }
+        .attach(&handle, &pd, config.gc)
     });
     runtime.spawn(census::attach(handle.clone(), pd.clone()));
     if let Some(transactions) = &transactions {
@@ -311,8 +321,13 @@ async fn start(
     let agent = Agent::new(clock.now(), agent_config, env, unregistered).with_description(description);
     let splits = Splits::new(handle.clone(), agent.split_requests(), Some(agent.kinds()), logger.clone());
 
-    let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
-    let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
+    let kv = TikvService::new(
+        handle.clone(),
+        splits.clone(),
+        transactions.clone(),
+        config.kv_config(),
+        Arc::clone(&metrics),
+    );
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
     let etcd = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {
         port.serve(EtcdParts {
@@ -329,7 +344,8 @@ async fn start(
             logger: &logger,
         })
     });
-    let front = etcd.as_ref().map(|etcd| etcd.front.clone());
+    let front = etcd.as_ref().map(|etcd| etcd.member.front.clone());
+    let page = page.merge(page::traffic_route(metrics, front.as_ref().map(|front| front.metrics().clone())));
     let collection =
         transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions).with(front));
     let forwarder = Forwarder::new(security.clone(), {
@@ -377,7 +393,8 @@ async fn start(
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
     runtime.spawn(Arc::clone(&observer).fail_with(objection));
-    runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
+    let level = DataLevel::new(config.server.data_dir.clone(), logger.clone());
+    runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, level, clock)));
     info!(logger, "store serves"; "address" => &ports.address, "status_address" => &ports.status_address);
     Ok(Started {
         ports,
@@ -413,6 +430,7 @@ fn describe(config: &Config, address: &str, status_address: &str, started: u64) 
         start_timestamp: started as i64,
         deploy_path,
         labels,
+        level: types::level::NEWEST,
         ..metapb::Store::default()
     }
 }

@@ -39,6 +39,7 @@ pub(super) struct Attachment<'a> {
     pub(super) logger: &'a Logger,
     pub(super) lock_bounds: LockBounds,
     pub(super) txn: TxnConfig,
+    pub(super) history_bytes: u64,
 }
 
 impl Attachment<'_> {
@@ -54,12 +55,26 @@ impl Attachment<'_> {
             config: self.txn,
         };
         let transactions = Transactions::attach(store, dependencies);
-        executor.spawn(Box::pin(start(transactions.clone(), store.clone(), pd.clone(), config, self.logger.clone())));
+        executor.spawn(Box::pin(start(
+            transactions.clone(),
+            store.clone(),
+            pd.clone(),
+            config,
+            self.history_bytes,
+            self.logger.clone(),
+        )));
         transactions
     }
 }
 
-async fn start(transactions: Transactions, store: StoreHandle, pd: PdClient, config: GcConfig, logger: Logger) {
+async fn start(
+    transactions: Transactions,
+    store: StoreHandle,
+    pd: PdClient,
+    config: GcConfig,
+    history_bytes: u64,
+    logger: Logger,
+) {
     while store.kind() == ClusterKind::Open {
         sleep(KIND_INTERVAL).await;
     }
@@ -76,7 +91,7 @@ async fn start(transactions: Transactions, store: StoreHandle, pd: PdClient, con
         sleep(RETRY_PAUSE).await;
     }
     let life_time = config.life_time();
-    transactions.start(txn::GcConfig { life_time, walks }, &logger);
+    transactions.start(txn::GcConfig { life_time, walks, history_bytes }, &logger);
     info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);
 }
 

@@ -122,8 +122,11 @@ fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
         let walked = async || pd.safe_points().await.unwrap().gc >= held;
         eventually_within(Duration::from_secs(60), "a resolve-locks pass", walked).await;
         let present = client.timestamp().await.unwrap();
-        let to_present = SafePoints { gc: Timestamp::ZERO, txn: present };
-        assert_eq!(pd.advance_safe_points(to_present).await.unwrap(), SafePoints { gc: held, txn: held });
+        let to_present = SafePoints { gc: Timestamp::ZERO, txn: present, history: None };
+        assert_eq!(
+            pd.advance_safe_points(to_present).await.unwrap(),
+            SafePoints { gc: held, txn: held, history: None }
+        );
 
         // A late barrier holds the point where it is.
         pd.set_barrier(&Bytes::from_static(b"late"), Timestamp(1), hour).await.unwrap();

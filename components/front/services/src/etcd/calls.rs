@@ -8,23 +8,23 @@ use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use etcd::{Budget, Candidate, Error, Front};
-use futures::future::{BoxFuture, FutureExt, ok};
+use futures::future::{BoxFuture, FutureExt, ok, ready};
 use futures::stream::{self, BoxStream, StreamExt};
 use net::ReadOnly;
 use observe::metrics::etcd::{EtcdCall, EtcdFailure};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::etcdserverpb::{self as pb};
-use store::MemoryBudget;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::json::{FromJson, ToJson};
 use super::member::Member;
+use super::memory::Pool;
 use super::outbox::Outbox;
 use super::wire::{Messages, Wire, status};
-use crate::kv::{Outgoing, Reservations, SharedBounds};
+use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
 
 /// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
 const SPARE_BYTES: usize = 512 << 10;
@@ -39,11 +39,13 @@ pub(super) const MAX_SERVER_RENEWALS: usize = 8192;
 
 /// The parts of a server that the calls use.
 pub(crate) struct Service {
-    pub(crate) front: Front,
     pub(crate) bounds: SharedBounds,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) member: Arc<Member>,
     pub(crate) renewals: Semaphore,
+    /// The memory for the answers about ranges, and that for all others.
+    pub(super) lists: Pool,
+    pub(super) singles: Pool,
 }
 
 type Answers = BoxStream<'static, Result<Bytes, Status>>;
@@ -95,17 +97,23 @@ impl Caller {
 
 /// A request with one answer.
 trait Call: Message + Default + FromJson + 'static {
-    type Answer;
+    type Answer: Send;
     const LABEL: EtcdCall;
 
     /// Whether a read-only certificate is refused.
     fn may_write(&self) -> bool;
 
-    fn serve<'a>(self, service: &'a Service, budget: Budget<'a>) -> BoxFuture<'a, Result<Self::Answer, Error>>;
+    /// Whether the answer may have any number of keys.
+    fn is_list(&self) -> bool;
+
+    fn serve<'a>(self, member: &'a Member, budget: Budget<'a>) -> BoxFuture<'a, Result<Self::Answer, Error>>;
 }
 
 macro_rules! calls {
-    (|$request:ident, $service:ident, $budget:ident| $($call:ident -> $answer:ty, $label:ident, $writes:expr, $serve:expr;)*) => {$(
+    (
+        |$request:ident, $member:ident, $front:ident, $budget:ident|
+        $($call:ident -> $answer:ty, $label:ident, $writes:expr, $serve:expr $(, list if $is_list:expr)?;)*
+    ) => {$(
         #[allow(unused_variables, reason = "each call takes the parts that it needs")]
         impl Call for pb::$call {
             type Answer = $answer;
@@ -116,44 +124,54 @@ macro_rules! calls {
                 $writes
             }
 
-            fn serve<'a>(self, $service: &'a Service, $budget: Budget<'a>) -> BoxFuture<'a, Result<Self::Answer, Error>> {
+            fn is_list(&self) -> bool {
                 let $request = self;
+                [$($is_list)?].contains(&true)
+            }
+
+            fn serve<'a>(self, $member: &'a Member, $budget: Budget<'a>) -> BoxFuture<'a, Result<Self::Answer, Error>> {
+                let ($request, $front) = (self, &$member.front);
                 $serve.boxed()
             }
         }
     )*};
 }
 
-calls! { |request, service, budget|
-    RangeRequest -> pb::RangeResponse, Range, false, service.front.range(request, budget);
-    TxnRequest -> pb::TxnResponse, Txn, Front::may_write(request), service.front.txn(request, budget);
-    PutRequest -> pb::PutResponse, Put, true, service.front.put(request, budget);
-    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, true, service.front.delete_range(request, budget);
-    CompactionRequest -> pb::CompactionResponse, Compact, true, service.front.compact(request);
-    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, true, service.front.grant(request);
-    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, true, service.front.revoke(request);
-    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, true, service.front.keep_alive(request);
-    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, false, service.front.time_to_live(request, budget);
-    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease, false, service.front.leases(budget);
-    MemberListRequest -> pb::MemberListResponse, Other, false, service.member.members(request);
-    StatusRequest -> pb::StatusResponse, Other, false, service.member.status().map(Ok);
-    AlarmRequest -> pb::AlarmResponse, Other, false, service.member.alarms(request);
+calls! { |request, member, front, budget|
+    RangeRequest -> pb::RangeResponse, Range, false, front.range(request, budget),
+        list if !request.range_end.is_empty();
+    TxnRequest -> pb::TxnResponse, Txn, Front::may_write(request), front.txn(request, budget),
+        list if Front::has_range(request);
+    PutRequest -> pb::PutResponse, Put, true, front.put(request, budget);
+    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, true, front.delete_range(request, budget),
+        list if !request.range_end.is_empty();
+    CompactionRequest -> pb::CompactionResponse, Compact, true, front.compact(request);
+    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, true, front.grant(request);
+    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, true, front.revoke(request);
+    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, true, front.keep_alive(request);
+    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, false, front.time_to_live(request, budget),
+        list if request.keys;
+    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease, false, front.leases(budget),
+        list if true;
+    MemberListRequest -> pb::MemberListResponse, Other, false, member.members(request);
+    StatusRequest -> pb::StatusResponse, Other, false, member.status().map(Ok);
+    AlarmRequest -> pb::AlarmResponse, Other, false, ready(member.alarms(request));
     // The stores give their space back by themselves.
-    DefragmentRequest -> pb::HeaderResponse, Other, true, ok(pb::HeaderResponse { header: service.front.header() });
+    DefragmentRequest -> pb::HeaderResponse, Other, true, ok(pb::HeaderResponse { header: front.header() });
     LockRequest -> Candidate, Txn, true,
-        service.front.enlist(pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() });
-    UnlockRequest -> pb::HeaderResponse, DeleteRange, true, service.front.unlock(request.key);
-    CampaignRequest -> Candidate, Txn, true, service.front.enlist(request);
-    ProclaimRequest -> pb::HeaderResponse, Txn, true, service.front.proclaim(request);
-    LeaderRequest -> pb::LeaderResponse, Range, false, service.front.leader(request.name, budget);
-    ResignRequest -> pb::HeaderResponse, Txn, true, service.front.resign(request.leader);
+        front.enlist(pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() });
+    UnlockRequest -> pb::HeaderResponse, DeleteRange, true, front.unlock(request.key);
+    CampaignRequest -> Candidate, Txn, true, front.enlist(request);
+    ProclaimRequest -> pb::HeaderResponse, Txn, true, front.proclaim(request);
+    LeaderRequest -> pb::LeaderResponse, Range, false, front.leader(request.name, budget);
+    ResignRequest -> pb::HeaderResponse, Txn, true, front.resign(request.leader);
 }
 
 impl Service {
     /// The message of a call that has only one.
     async fn message(&self, wire: Wire, request: Request) -> Result<Bytes, Status> {
         let mut messages =
-            self.messages(wire, request.into_body(), self.front.config().max_request_bytes + SPARE_BYTES);
+            self.messages(wire, request.into_body(), self.member.front.config().max_request_bytes + SPARE_BYTES);
         let silent = |_| Status::deadline_exceeded("raftyard: the request's message has not come");
         let message = timeout(MESSAGE_TIMEOUT, messages.next()).await.map_err(silent)??;
         // The gateway takes an empty body for an empty request.
@@ -167,13 +185,13 @@ impl Service {
         request: Request,
     ) -> Result<pb::CampaignResponse, Status> {
         let caller = Caller::of(wire, &request);
-        let candidate = self.serve::<C>(caller, self.message(wire, request).await?, &|_| Ok(())).await?;
+        let (candidate, _) = self.serve::<C>(caller, self.message(wire, request).await?).await?;
         let result = tokio::select! {
             biased;
             result = candidate.win() => result,
             error = self.member.dismissal(caller.requires_leader) => Err(error),
         };
-        result.map_err(|error| status(&error))
+        result.map_err(|error| self.member.failure(&error))
     }
 
     /// Ends the answers of a stream when its client must go to another server.
@@ -189,25 +207,31 @@ impl Service {
         Messages::new(wire, body, max_bytes, self.bounds.intake.hold())
     }
 
-    /// Serves one message of a call within the server's bounds.
+    /// Serves one message of a call within the server's bounds. Gives the answer's memory too.
     async fn serve<C: Call>(
         &self,
         Caller { wire, is_reader, requires_leader }: Caller,
         message: Bytes,
-        budget: Budget<'_>,
-    ) -> Result<C::Answer, Status> {
-        let metrics = self.front.metrics();
+    ) -> Result<(C::Answer, Arc<Reservation>), Status> {
+        let metrics = self.member.front.metrics();
         let began = Instant::now();
-        let bytes = message.len();
-        let request = wire.decode::<C>(message).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc())?;
-        let answer = match self.bounds.admission.admit(bytes) {
+        let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
+        let mut request = decode()?;
+        let mut claim = if request.is_list() { self.lists.claim() } else { self.singles.claim() };
+        let answer = match self.bounds.admission.admit(message.len()) {
             _ if is_reader && request.may_write() => Err(Error::PermissionDenied),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
-            Ok(_ticket) => request.serve(self, budget).await,
+            Ok(_ticket) => loop {
+                let answer = request.serve(&self.member, &|bytes| claim.take(bytes)).await;
+                if !matches!(answer, Err(Error::TooManyRequests)) || !Box::pin(claim.wait()).await {
+                    break answer;
+                }
+                request = decode()?;
+            },
             Err(busy) => Err(Error::of_bound(busy)),
         };
         metrics.request_duration[C::LABEL].observe(began.elapsed().as_secs_f64());
-        answer.inspect_err(|error| self.member.note(error)).map_err(|error| status(&error))
+        Ok((answer.map_err(|error| self.member.failure(&error))?, claim.reservation))
     }
 }
 
@@ -219,16 +243,16 @@ fn unary<C: Call<Answer: Message + ToJson>>(
     answer(wire, async move {
         let caller = Caller::of(wire, &request);
         let message = service.message(wire, request).await?;
-        let reservation = service.bounds.answers.reserve();
-        let answer = service.serve::<C>(caller, message, &|bytes| reservation.take(bytes)).await?;
+        let (answer, reservation) = service.serve::<C>(caller, message).await?;
         let mut response = wire.answer(wire.encode(&answer, false));
         if !reservation.is_taken() {
             return Ok(response);
         }
+        let answers = Arc::clone(reservation.answers());
         let reservations = Reservations::default();
         reservations.add(Some(reservation));
         response.extensions_mut().insert(reservations);
-        Ok(Outgoing::wrap(response.map(tonic::body::Body::new), &service.bounds.answers).map(Body::new))
+        Ok(Outgoing::wrap(response.map(tonic::body::Body::new), &answers).map(Body::new))
     })
 }
 
@@ -249,8 +273,10 @@ fn observe(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'st
     answer(wire, async move {
         let caller = Caller::of(wire, &request);
         let pb::LeaderRequest { name } = wire.decode(service.message(wire, request).await?)?;
-        let leaders = service.front.observe(&name);
-        let answers = leaders.map(move |leader| Ok(wire.encode(&leader.map_err(|error| status(&error))?, true)));
+        let leaders = service.member.front.observe(&name);
+        let member = Arc::clone(&service.member);
+        let answers =
+            leaders.map(move |leader| Ok(wire.encode(&leader.map_err(|error| member.failure(&error))?, true)));
         Ok(respond(wire, service.until_dismissal(caller, answers.boxed())).await)
     })
 }
@@ -278,7 +304,7 @@ fn keep_alive(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<
         // A task, because a renewal must end and give its ticket back also when its client reads no answers.
         let renewal = tokio::spawn(async move {
             let _place = service.renewals.acquire().await;
-            let answer = service.serve::<pb::LeaseKeepAliveRequest>(caller, message?, &|_| Ok(())).await?;
+            let (answer, _) = service.serve::<pb::LeaseKeepAliveRequest>(caller, message?).await?;
             Ok::<_, Status>(wire.encode(&answer, true))
         });
         renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
@@ -295,9 +321,9 @@ fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'stat
     let failure = Mutex::new(Some(failure));
     let requests = streamed(&service, wire, request).filter_map(move |message| {
         let request = message.and_then(|message| wire.decode::<pb::WatchRequest>(message));
-        std::future::ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
+        ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
     });
-    let stream = service.front.watch(requests.boxed(), requires_leader);
+    let stream = service.member.front.watch(requests.boxed(), requires_leader);
     // A watch has a longer patience of its own, because "no leader" ends it for good (E6).
     let stopped = service.member.dismissal(false);
     let failed = async move {
@@ -327,5 +353,5 @@ fn respond(wire: Wire, mut answers: Answers) -> BoxFuture<'static, Response> {
 
 /// A client with a password goes on without one after this error.
 fn authenticate(_: Arc<Service>, wire: Wire, _: Request) -> BoxFuture<'static, Response> {
-    std::future::ready(wire.refusal(Status::failed_precondition("etcdserver: authentication is not enabled"))).boxed()
+    ready(wire.refusal(Status::failed_precondition("etcdserver: authentication is not enabled"))).boxed()
 }

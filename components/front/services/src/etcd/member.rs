@@ -15,6 +15,9 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use store::StoreHandle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use super::wire::status;
 
 /// The pause between two questions to the cluster, and the wait after which the server is cut off. Go's client renews a
 /// lease of 10 s each 3.3 s, and must have the time to try another server.
@@ -27,7 +30,8 @@ const ALARM_TIME: Duration = Duration::from_secs(10);
 
 /// One server, as a member of etcd.
 pub struct Member {
-    pub(super) front: Front,
+    /// Answers the calls.
+    pub front: Front,
     /// The version of etcd that the server names.
     pub(super) version: String,
     store: StoreHandle,
@@ -104,7 +108,7 @@ impl Member {
     }
 
     async fn read_members(&self) -> Result<(), Error> {
-        let mut members = self.front.members().await?.members;
+        let mut members = self.front.members().await?;
         let stores = self.pd.list_stores(true).await.map_err(|_| Error::Timeout)?;
         members.retain(|member| stores.iter().any(|store| store.id == member.id));
         *self.members.lock() = members;
@@ -138,12 +142,13 @@ impl Member {
         }
     }
 
-    /// Counts the failure of a call.
-    pub(super) fn note(&self, error: &Error) {
+    /// Counts the failure of a call, and gives its status.
+    pub(super) fn failure(&self, error: &Error) -> Status {
         self.front.metrics().failures[error.label()].inc();
         if *error == Error::NoSpace {
             *self.refused_at.lock() = Some(Instant::now());
         }
+        status(error)
     }
 
     pub(super) fn lacks_space(&self) -> bool {
@@ -151,13 +156,13 @@ impl Member {
     }
 
     /// The alarm ends by itself, so there is none to disarm.
-    pub(super) async fn alarms(&self, request: pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
+    pub(super) fn alarms(&self, request: pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
         if request.action() == AlarmAction::Activate {
             return Err(Error::Unserved("only a full disk raises an alarm".to_owned()));
         }
         let alarm = pb::AlarmMember { member_id: self.front.config().store.0, alarm: AlarmType::Nospace.into() };
         let alarms = Vec::from_iter((request.action() == AlarmAction::Get && self.lacks_space()).then_some(alarm));
-        Ok(pb::AlarmResponse { header: self.status().await.header, alarms })
+        Ok(pb::AlarmResponse { header: self.front.header(), alarms })
     }
 
     /// The metrics of etcd that probes and common alerts read, as text for Prometheus.

@@ -103,7 +103,6 @@ impl Outbox {
             if lacking > 0 {
                 share.permit = self.try_share(lacking);
                 if share.permit.is_none() {
-                    stream.rest();
                     share.permit = Some(self.wait_for_share(lacking).await);
                 }
                 grant_end = Instant::now() + GRANT_TIMEOUT;

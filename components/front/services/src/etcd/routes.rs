@@ -19,6 +19,7 @@ use tonic::service::Routes;
 
 use super::calls::{CALLS, Service};
 use super::member::Member;
+use super::memory::Pool;
 use super::outbox::Outbox;
 use super::wire::{Wire, status};
 use crate::health::HealthService;
@@ -34,11 +35,12 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// All routes of the port.
 pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard) -> Routes {
-    let front = member.front.clone();
+    let front = &member.front;
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
     let service = Arc::new(Service {
         renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
-        front,
+        lists: Pool::new(Arc::clone(&bounds.answers)),
+        singles: Pool::new(bounds.answers.quarter()),
         bounds,
         outbox,
         member,
@@ -73,7 +75,10 @@ async fn version(State(service): State<Arc<Service>>) -> Json<Value> {
 /// Reads a key, as etcd does for its health.
 async fn check(service: Arc<Service>) -> Result<(), Error> {
     let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
-    timeout(HEALTH_TIMEOUT, service.front.range(request, &|_| Ok(()))).await.unwrap_or(Err(Error::Timeout)).map(drop)
+    timeout(HEALTH_TIMEOUT, service.member.front.range(request, &|_| Ok(())))
+        .await
+        .unwrap_or(Err(Error::Timeout))
+        .map(drop)
 }
 
 async fn health(State(service): State<Arc<Service>>, uri: Uri) -> Response {

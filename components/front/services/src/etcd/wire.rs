@@ -1,7 +1,6 @@
 //! The two protocols of the etcd port: how each one frames messages and tells errors.
 
 use std::convert::Infallible;
-use std::io::Read;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
@@ -9,7 +8,6 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use flate2::bufread::GzDecoder;
 use futures::stream::{self, BoxStream, StreamExt};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -20,7 +18,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::json::{FromJson, ToJson};
-use crate::kv::Held;
+use crate::kv::{Held, gunzip};
 
 /// A message of gRPC begins with a flag and its length.
 const HEAD_BYTES: usize = 5;
@@ -120,7 +118,7 @@ impl Wire {
     }
 
     /// Takes the first message from the buffer, if all of it is there.
-    fn split(self, buffer: &mut BytesMut, max_bytes: usize) -> Result<Option<Bytes>, Status> {
+    fn split(self, buffer: &mut BytesMut, max_bytes: usize, held: &mut Held) -> Result<Option<Bytes>, Status> {
         let too_large = |bytes| {
             Status::resource_exhausted(format!("grpc: received message larger than max ({bytes} vs. {max_bytes})"))
         };
@@ -155,8 +153,7 @@ impl Wire {
             return Ok(Some(message));
         }
         let mut plain = Vec::new();
-        let unpacked = GzDecoder::new(&message[..]).take(max_bytes as u64 + 1).read_to_end(&mut plain);
-        unpacked.map_err(|_| Status::unimplemented("raftyard: compress messages with gzip, or not at all"))?;
+        gunzip(&message, &mut plain, max_bytes as u64 + 1, held)?;
         if plain.len() > max_bytes { Err(too_large(plain.len())) } else { Ok(Some(plain.into())) }
     }
 }
@@ -194,7 +191,7 @@ impl Messages {
     /// `None` at the end of the body.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            let message = self.wire.split(&mut self.buffer, self.max_bytes)?;
+            let message = self.wire.split(&mut self.buffer, self.max_bytes, &mut self.held)?;
             if self.wire == Wire::Json && self.buffer.trim_ascii().is_empty() {
                 self.buffer.clear();
             }
@@ -234,6 +231,8 @@ impl Messages {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::io::Read;
+
     use proto::etcdserverpb::LeaseStatus;
     use types::seed::Rng;
 
@@ -300,6 +299,6 @@ mod tests {
         };
         assert_eq!(read(Wire::Grpc, &packed(4096), 9).await, (vec![vec![7; 4096].into()], None));
         assert_eq!(read(Wire::Grpc, &packed(4097), 9).await.1, Some(Code::ResourceExhausted));
-        assert_eq!(read(Wire::Grpc, &[1, 0, 0, 0, 1, 0], 9).await.1, Some(Code::Unimplemented));
+        assert_eq!(read(Wire::Grpc, &[1, 0, 0, 0, 1, 0], 9).await.1, Some(Code::InvalidArgument));
     }
 }

@@ -35,9 +35,10 @@ mod unserved;
 
 pub use self::forward::Forwarder;
 pub use self::limits::SharedBounds;
-pub(crate) use self::limits::intake::Held;
+pub(crate) use self::limits::answers::{Answers, Reservation};
 #[cfg(test)]
 pub(crate) use self::limits::intake::Intake;
+pub(crate) use self::limits::intake::{Held, gunzip};
 pub(crate) use self::limits::outgoing::{Outgoing, Reservations};
 pub use self::service::TikvService;
 pub use self::streams::Streams;

@@ -1,16 +1,16 @@
-//! How our stores are born (D14), and how they learn the kind of their cluster (T21).
+//! Our own calls of stores: for their birth (D14), the kind of their cluster (T21), and the history point (E15).
 
 use metadata::{Change, LayoutAnswer};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::coordinator::coordinator_server::Coordinator;
 use proto::coordinator::{
-    ConfirmBootstrapRequest, ConfirmBootstrapResponse, DecideKindRequest, DecideKindResponse, GetLayoutRequest,
-    GetLayoutResponse,
+    AdvanceHistoryRequest, AdvanceHistoryResponse, ConfirmBootstrapRequest, ConfirmBootstrapResponse,
+    DecideKindRequest, DecideKindResponse, GetLayoutRequest, GetLayoutResponse,
 };
 use proto::metapb;
 use slog::info;
 use tonic::{Request, Response, Status};
-use types::{ClusterKind, InstanceId, StoreId};
+use types::{ClusterKind, InstanceId, StoreId, Timestamp};
 
 use super::bridge::Bridge;
 use super::call::check_cluster_id;
@@ -61,6 +61,13 @@ impl LayoutService {
         let kind = self.0.ask(|reply| Change::DecideKind { wish, reply }).await.map_err(|error| status(&error))?;
         Ok(DecideKindResponse { kind: kind.to_string() })
     }
+
+    async fn advance(&self, request: AdvanceHistoryRequest) -> Result<AdvanceHistoryResponse, Status> {
+        self.check_cluster(request.cluster_id).await?;
+        let target = Timestamp(request.target);
+        self.0.ask(|reply| Change::AdvanceHistory { target, reply }).await.map_err(|error| status(&error))?;
+        Ok(AdvanceHistoryResponse {})
+    }
 }
 
 #[tonic::async_trait]
@@ -73,6 +80,14 @@ impl Coordinator for LayoutService {
     async fn decide_kind(&self, request: Request<DecideKindRequest>) -> Result<Response<DecideKindResponse>, Status> {
         let measure = self.0.measure(CoordinatorRequest::Other);
         self.decide(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
+    }
+
+    async fn advance_history(
+        &self,
+        request: Request<AdvanceHistoryRequest>,
+    ) -> Result<Response<AdvanceHistoryResponse>, Status> {
+        let measure = self.0.measure(CoordinatorRequest::Other);
+        self.advance(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
     }
 
     async fn confirm_bootstrap(

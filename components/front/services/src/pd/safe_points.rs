@@ -68,6 +68,7 @@ pub(super) async fn state(bridge: Bridge, request: GetGcStateRequest) -> Result<
         gc_safe_point: points.gc.get(),
         gc_barriers: barriers.into_iter().filter_map(barrier).collect(),
         birth: birth.get(),
+        history: points.history.map(Timestamp::get),
     };
     Ok(GetGcStateResponse { gc_state: Some(gc_state), ..Default::default() })
 }

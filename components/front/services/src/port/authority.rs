@@ -92,15 +92,18 @@ impl Block<'_> {
             }
             let is_authority = index == 1 || index == 0 && self.text()?.0 == b":authority";
             let start = self.at;
-            let (value, length) = self.text()?;
-            if is_authority {
-                let is_good = Authority::try_from(&value[..]).is_ok();
-                if !is_good && length <= value.len() {
-                    self.bytes[start] &= !HUFFMAN;
-                    self.bytes[self.at - length..self.at].fill(b'_');
-                }
-                return Some(is_good);
+            if !is_authority {
+                let length = self.number(7)?;
+                self.at += length;
+                continue;
             }
+            let (value, length) = self.text()?;
+            let is_good = Authority::try_from(&value[..]).is_ok();
+            if !is_good && length <= value.len() {
+                self.bytes[start] &= !HUFFMAN;
+                self.bytes[self.at - length..self.at].fill(b'_');
+            }
+            return Some(is_good);
         }
     }
 

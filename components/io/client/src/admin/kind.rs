@@ -1,8 +1,9 @@
-//! Finds the kind of a cluster (T21), and the barriers of its safe points.
+//! Finds the kind of a cluster (T21), its level (C17), and the barriers of its safe points.
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use overview::collection::GcState;
+use overview::upgrade::Upgrade;
 use types::ClusterKind;
 
 use super::cluster::{AdminClient, read};
@@ -47,6 +48,14 @@ impl AdminClient {
     /// See [`pd`](Self::pd).
     pub async fn gc_state(&self) -> Result<GcState, AskError> {
         self.pd_if_known("/gc/safepoint").await?.map_or(Ok(GcState::default()), |answer| read(Whom::Pd, answer))
+    }
+
+    /// The levels of the cluster and its stores. `None` from pd-server, and from an earlier release.
+    ///
+    /// # Errors
+    /// When the coordinator does not answer.
+    pub async fn upgrade(&self) -> Result<Option<Upgrade>, AskError> {
+        self.pd_if_known("/upgrade").await?.map(|answer| read(Whom::Pd, answer)).transpose()
     }
 
     /// `None` from an earlier release that does not have the path.

@@ -111,7 +111,7 @@ impl Watch {
             *known = (self.address_cache)();
         }
         let mut poll = Poll::default();
-        let (stores, regions, operators, settings, balance, coordinator, hosting, gc, ()) = tokio::join!(
+        let (stores, regions, operators, settings, balance, coordinator, hosting, gc, upgrade, ()) = tokio::join!(
             self.cluster.stores(),
             self.regions_of_pd(),
             self.operators(),
@@ -120,6 +120,7 @@ impl Watch {
             self.cluster.coordinator(),
             self.cluster.hosting(),
             self.cluster.gc_state(),
+            self.cluster.upgrade(),
             probe(&mut poll.probes, &self.cluster, known)
         );
         let regions = stores.and_then(|stores| {
@@ -146,6 +147,7 @@ impl Watch {
                 poll.balance = or_default(balance, "its schedulers and rules", &mut poll);
                 poll.coordinator = or_default(coordinator, "its status", &mut poll);
                 poll.hosting = or_default(hosting, "its voters", &mut poll);
+                poll.upgrade = or_default(upgrade, "its level", &mut poll);
                 if poll.kind == ClusterKind::TXN {
                     let gc = or_default(gc, "its safe points", &mut poll);
                     poll.holds = HoldRow::all(&gc, SystemWallClock.unix_ms());

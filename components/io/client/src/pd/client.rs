@@ -53,7 +53,7 @@ pub enum Layout {
 /// [`PdConfig::request_timeout`].
 #[derive(Clone)]
 pub struct PdClient {
-    caller: Arc<LeaderCaller>,
+    pub(super) caller: Arc<LeaderCaller>,
     pub(super) idle_streams: Arc<IdleStreams>,
     /// Whether the coordinator has said that it knows only the older calls for safe points.
     pub(super) lacks_gc_state: Arc<AtomicBool>,

@@ -30,6 +30,11 @@ impl Oracle for PdClient {
         Box::pin(async move { Ok(pd.advance_safe_points(to).await?) })
     }
 
+    fn advance_history(&self, to: Timestamp) -> Reply<()> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(Self::advance_history(&pd, to).await?) })
+    }
+
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
         let pd = self.clone();
         Box::pin(async move { Ok(pd.set_barrier(&name, at, ttl).await?) })

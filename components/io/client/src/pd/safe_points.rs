@@ -8,6 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::coordinator::AdvanceHistoryRequest;
+use proto::coordinator::coordinator_client::CoordinatorClient;
 use proto::pdpb;
 use types::{SafePoints, Timestamp};
 
@@ -29,7 +31,7 @@ impl PdClient {
         }
         let answer = call!(self, "GetGCSafePoint", get_gc_safe_point, pdpb::GetGcSafePointRequest::default()).await?;
         let gc = Timestamp(answer.safe_point);
-        Ok(SafePoints { gc, txn: gc })
+        Ok(SafePoints { gc, txn: gc, history: None })
     }
 
     /// The cluster's birth (W21), or zero.
@@ -54,6 +56,16 @@ impl PdClient {
             points.gc = self.advance_gc(gc).await?;
         }
         Ok(SafePoints { txn: points.txn.max(points.gc), ..points })
+    }
+
+    /// Sets the history point, or raises it (E15). pd-server and earlier releases have none.
+    pub async fn advance_history(&self, to: Timestamp) -> Result<(), PdError> {
+        let request = AdvanceHistoryRequest { cluster_id: self.caller.cluster_id(), target: to.get() };
+        let send = |channel| async move { CoordinatorClient::new(channel).advance_history(request).await };
+        match self.caller.call("AdvanceHistory", send).await {
+            Err(error) if error.is_unimplemented() => Ok(()),
+            answer => answer.map(drop),
+        }
     }
 
     /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point
@@ -88,7 +100,7 @@ impl PdClient {
         let answer = call!(self, CALL, get_gc_state, request).await?;
         let state = answer.gc_state.ok_or_else(|| PdError::Answer { call: CALL, problem: "it has no state".into() })?;
         let gc = Timestamp(state.gc_safe_point);
-        Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)) })
+        Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)), history: state.history.map(Timestamp) })
     }
 
     async fn set_gc_barrier(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<(), PdError> {

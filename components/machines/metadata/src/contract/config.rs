@@ -33,6 +33,8 @@ pub struct CoordinatorConfig {
     pub cluster_id: ClusterId,
     /// The kind that a fresh or open cluster gets (T21). Any other cluster keeps its own.
     pub kind: ClusterKind,
+    /// The level of a fresh cluster (C17).
+    pub level: u32,
     /// On how many stores each region of a fresh cluster lies.
     pub replicas: usize,
     /// Where a fresh cluster's key space is cut, strictly ascending; one region more than there are keys. The keys are
@@ -53,6 +55,7 @@ impl CoordinatorConfig {
         Self {
             cluster_id,
             kind: ClusterKind::Raw,
+            level: 0,
             replicas: 3,
             split_keys: Vec::new(),
             expected_stores: 3,

@@ -43,6 +43,8 @@ pub struct StoreAnswer {
     /// What the coordinator gave away so far lies within these. To be kept on disk, for the day on which its own is
     /// lost.
     pub bounds: Bounds,
+    /// The cluster's level, to be kept on disk too (C17).
+    pub level: u32,
 }
 
 /// What a store that asks for its part of the layout is told.
@@ -278,6 +280,19 @@ pub enum Change {
         /// Told how far it came.
         reply: Reply<TxnAdvance>,
     },
+    /// Sets the history point, or raises it (E15). Does nothing before the cluster has the level for it.
+    AdvanceHistory {
+        /// The timestamp.
+        target: Timestamp,
+        /// Told when that is durable.
+        reply: Reply<()>,
+    },
+    /// The next of two steps that raise the cluster to this program's level, for good (C17). All stores must be
+    /// connected and know the level. For the second step they must have it on their disks.
+    FinishUpgrade {
+        /// Told when the level is durable.
+        reply: Reply<()>,
+    },
     /// Sets or moves a barrier. One behind the transaction safe point is set at that point, and holds it there.
     SetBarrier {
         /// Its name.
@@ -398,6 +413,8 @@ impl Change {
             | Self::SetRules { reply, .. }
             | Self::RemoveRule { reply, .. }
             | Self::Seal { reply }
+            | Self::AdvanceHistory { reply, .. }
+            | Self::FinishUpgrade { reply }
             | Self::ConfirmBootstrap { reply, .. } => reply.answer(Err(error)),
             Self::RemoveStore { reply, .. } | Self::BuryStore { reply, .. } => reply.answer(Err(error)),
             Self::AskSplit { reply, .. } => reply.answer(Err(error)),

@@ -43,6 +43,8 @@ pub struct StoreDescription {
     pub instance: Option<InstanceId>,
     /// Whether it says that it is a member already. False in a [`StoreRecord`].
     pub has_joined: bool,
+    /// The newest level that its program knows (C17). 0 in a [`StoreRecord`].
+    pub level: u32,
 }
 
 impl StoreDescription {

@@ -8,7 +8,7 @@ use types::{InstanceId, Instant, StoreId, planted};
 use super::MetaUpdate;
 use crate::contract::config::Admission;
 use crate::contract::error::CoordinatorError;
-use crate::contract::store_info::{DISCONNECTED_AFTER, StoreDescription, StoreRecord, instance};
+use crate::contract::store_info::{DISCONNECTED_AFTER, Heard, StoreDescription, StoreRecord, instance};
 use crate::records::first_records::{MAX_FIRST_VOTERS, system_region};
 use crate::records::record::Record;
 
@@ -122,12 +122,16 @@ impl MetaUpdate<'_> {
         Ok(())
     }
 
+    /// The last heartbeat of a store that is connected.
+    pub(super) fn heard_lately(&self, now: Instant, store: StoreId) -> Result<&Heard, String> {
+        let heard = self.heard.get(&store).filter(|heard| now.since(heard.now) <= DISCONNECTED_AFTER);
+        heard.ok_or_else(|| format!("store {store} has not reported lately: start it, or remove it"))
+    }
+
     /// The store's record with the instance of its heartbeats, which a coordinator that was made anew may lack.
     fn ready_to_host(&self, now: Instant, record: &StoreRecord) -> Result<StoreRecord, String> {
         let store = record.description.id;
-        let heard = self.heard.get(&store).filter(|heard| now.since(heard.now) <= DISCONNECTED_AFTER);
-        let heard = heard.ok_or_else(|| format!("store {store} has not reported lately: start it, or remove it"))?;
-        match instance(heard.stats.instance) {
+        match instance(self.heard_lately(now, store)?.stats.instance) {
             None => Err(format!("store {store} runs a release that cannot host a coordinator: upgrade it")),
             Some(instance) if record.instance.is_some_and(|known| known != instance) => {
                 Err(format!("store {store} reports from another disk than it has joined with: remove it"))

@@ -2,6 +2,7 @@
 
 mod hosting;
 mod kind;
+mod level;
 mod safe_points;
 
 use std::collections::BTreeMap;
@@ -109,6 +110,11 @@ impl MetaUpdate<'_> {
             Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply } => {
                 reply.hold(self.update_service(at, service, ttl_seconds, safe_point))
             }
+            Change::AdvanceHistory { target, reply } => {
+                self.advance_history(at, target);
+                reply.hold(Ok(()))
+            }
+            Change::FinishUpgrade { reply } => reply.hold(self.finish_upgrade(at.now)),
             Change::Seal { reply } => reply.hold(self.seal(at.now)),
         }
     }
@@ -183,6 +189,7 @@ impl MetaUpdate<'_> {
         if let Some(version) = version {
             self.check_version(id, &version)?;
         }
+        self.check_level(&description)?;
         let kind = self.kind_with(id, wish)?;
         let replaced = if is_server { self.holder_of_address(now, &description)? } else { None };
         let mut record = StoreRecord { instance, ..known.map(|known| (*known).clone()).unwrap_or_default() };
@@ -192,7 +199,7 @@ impl MetaUpdate<'_> {
             labels = description.labels.clone();
             labels.retain(|_, value| !value.is_empty());
         }
-        record.description = StoreDescription { labels, instance: None, has_joined: false, ..description };
+        record.description = StoreDescription { labels, instance: None, has_joined: false, level: 0, ..description };
         record.description.validate_member().map_err(invalid)?;
         self.check_space_for_store(&record)?;
         if let Some(replaced) = replaced {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::seed::Seed;
-use types::{ClusterKind, SafePoints, Timestamp};
+use types::{ClusterKind, SafePoints, Timestamp, level};
 
 use super::MetaUpdate;
 use crate::contract::error::CoordinatorError;
@@ -25,7 +25,7 @@ impl MetaUpdate<'_> {
     pub(super) fn advance_gc(&mut self, at: Moment, target: Timestamp) -> Result<Timestamp, CoordinatorError> {
         let txn = if self.is_raw() { self.meta.safe_points.txn.max(target) } else { self.plan_txn(at, target)?.new };
         let gc = self.meta.safe_points.gc.max(target.min(txn));
-        self.set_safe_points(at, SafePoints { gc, txn });
+        self.set_safe_points(at, SafePoints { gc, txn, ..self.meta.safe_points });
         Ok(gc)
     }
 
@@ -41,6 +41,15 @@ impl MetaUpdate<'_> {
         Ok(advance)
     }
 
+    /// The point begins at the transaction safe point, because older versions may be gone.
+    pub(super) fn advance_history(&mut self, at: Moment, target: Timestamp) {
+        let points = self.meta.safe_points;
+        if self.meta.level.reached >= level::HISTORY && self.meta.cluster.kind == ClusterKind::TXN {
+            let history = points.history.unwrap_or(points.txn).max(target.min(self.oracle.present(at)));
+            self.set_safe_points(at, SafePoints { history: Some(history), ..points });
+        }
+    }
+
     /// Moves the transaction safe point above all given timestamps, past all barriers (U12).
     pub(super) fn end_history(&mut self, at: Moment) {
         for (name, barrier) in Arc::clone(&self.meta.barriers).iter().take(REMOVE_AT_ONCE) {
@@ -51,7 +60,7 @@ impl MetaUpdate<'_> {
             }
         }
         let txn = self.oracle.present(at).max(self.meta.safe_points.txn).next();
-        self.set_safe_points(at, SafePoints { txn, ..self.meta.safe_points });
+        self.set_safe_points(at, self.meta.safe_points.after_loss(txn));
     }
 
     /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be

@@ -18,7 +18,7 @@ use crate::contract::error::CoordinatorError;
 use crate::contract::store_info::{StoreDescription, StoreRecord};
 use crate::records::layout::Layout;
 use crate::records::meta;
-use crate::records::record::{ClusterRecord, RawRecord, Record};
+use crate::records::record::{ClusterRecord, Level, RawRecord, Record};
 
 /// Most voters of a new system region. The checkers add others.
 pub(crate) const MAX_FIRST_VOTERS: usize = 3;
@@ -161,6 +161,7 @@ fn assemble(
     let kind = config.kind;
     records.push(Record::Cluster(ClusterRecord { id, replicas, created_unix_ms, kind }));
     records.extend([Record::IdBound(id_bound), empty_layout()]);
+    records.extend((config.level > 0).then_some(Record::Level(Level::whole(config.level))));
     FirstRecords::read(system_region(voters, last_id + 1), records.iter().map(Record::raw).collect())
 }
 

@@ -15,7 +15,7 @@ use crate::contract::safe_point::Barrier;
 use crate::contract::store_info::StoreRecord;
 use crate::contract::version::Version;
 use crate::records::layout::Layout;
-use crate::records::record::{ClusterRecord, RawRecord, Record};
+use crate::records::record::{ClusterRecord, Level, RawRecord, Record};
 use crate::records::scheduling::Scheduling;
 
 /// Space for the records of which there are only a few: cluster, claim, bounds, empty layout, safe points and pauses.
@@ -26,6 +26,7 @@ const FIXED_RECORDS_BYTES: usize = 1 << 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) cluster: ClusterRecord,
+    pub(crate) level: Level,
     pub(crate) timestamp_bound_ms: u64,
     pub(crate) id_bound: u64,
     pub(crate) stores: BTreeMap<StoreId, Arc<StoreRecord>>,
@@ -172,6 +173,7 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
             Record::Eviction(store) => {
                 meta.scheduling.evicted.insert(store);
             }
+            Record::Level(level) => meta.level = level,
             Record::Founding => meta.is_founding = true,
             Record::Sealed(system) => meta.sealed = Some(system),
             Record::Rule(rule) => drop(Arc::make_mut(&mut meta.scheduling.rules).insert(rule.id.clone(), rule)),

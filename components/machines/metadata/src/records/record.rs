@@ -8,6 +8,7 @@ use placement::{LabelConstraint, LabelOp, Rule, Scheduler};
 use types::codec::{DecodeError, Reader, Writer};
 use types::{
     ClusterId, ClusterKind, InstanceId, KeyRange, RegionDescriptor, SafePoints, StoreId, StoreState, Term, Timestamp,
+    level,
 };
 
 use crate::contract::pause::Pause;
@@ -19,6 +20,8 @@ pub const COORDINATOR_FORMAT_VERSION: u8 = 1;
 
 /// The version of the cluster record if the cluster is not raw. Older builds refuse it (T21).
 const KIND_VERSION: u8 = 2;
+/// The version of safe points that have a history point (E15).
+const HISTORY_VERSION: u8 = 2;
 
 const CLUSTER_TAG: u8 = 0x01;
 const CLAIM_TAG: u8 = 0x02;
@@ -35,6 +38,7 @@ const EVICTION_TAG: u8 = 0x0C;
 const RULE_TAG: u8 = 0x0D;
 const FOUNDING_TAG: u8 = 0x0E;
 const SEALED_TAG: u8 = 0x0F;
+const LEVEL_TAG: u8 = 0x10;
 
 /// The milliseconds of a pause without an end.
 const UNTIL_RESUMED_MS: u64 = u64::MAX;
@@ -62,6 +66,21 @@ pub struct ClusterRecord {
     pub created_unix_ms: u64,
     /// The kind of data that the cluster stores.
     pub kind: ClusterKind,
+}
+
+/// The two steps of a cluster's level (C17).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Level {
+    /// The stores write this level to their disks.
+    pub demanded: u32,
+    /// All stores have done so, and features may rely on it.
+    pub reached: u32,
+}
+
+impl Level {
+    pub(crate) fn whole(level: u32) -> Self {
+        Self { demanded: level, reached: level }
+    }
 }
 
 /// Everything that can lie in the coordinator's region.
@@ -102,6 +121,8 @@ pub enum Record {
     Founding,
     /// The single coordinator has given its records to this system region, for good.
     Sealed(RegionDescriptor),
+    /// The cluster's level, if it is above 0 (C17).
+    Level(Level),
 }
 
 /// The key of a barrier: `09 | name`.
@@ -142,12 +163,14 @@ impl Record {
             Self::Rule(_) => RULE_TAG,
             Self::Founding => FOUNDING_TAG,
             Self::Sealed(_) => SEALED_TAG,
+            Self::Level(_) => LEVEL_TAG,
         }
     }
 
     fn version(&self) -> u8 {
         match self {
             Self::Cluster(cluster) if cluster.kind != ClusterKind::Raw => KIND_VERSION,
+            Self::SafePoints(points) if points.history.is_some() => HISTORY_VERSION,
             _ => COORDINATOR_FORMAT_VERSION,
         }
     }
@@ -170,7 +193,10 @@ impl Record {
             }
             Self::LayoutRegion(region) | Self::Sealed(region) => record.descriptor(region),
             Self::Founding => record,
-            Self::SafePoints(points) => record.u64(points.gc.0).u64(points.txn.0),
+            Self::Level(level) => record.u32(level.demanded).u32(level.reached),
+            Self::SafePoints(SafePoints { gc, txn, history }) => {
+                [gc, txn].into_iter().chain(history).fold(record, |record, point| record.u64(point.0))
+            }
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
             Self::Barrier(name, barrier) => record.bytes(name).u64(barrier.at.0).u64(barrier.expires_unix_ms),
             Self::Pause(scheduler, pause) => record.bytes(scheduler.name().as_bytes()).u64(remaining_ms(*pause)),
@@ -211,7 +237,11 @@ impl Record {
             field: "tag",
             value: tag.into(),
         })?;
-        let newest = if tag == CLUSTER_TAG { KIND_VERSION } else { COORDINATOR_FORMAT_VERSION };
+        let newest = match tag {
+            CLUSTER_TAG => KIND_VERSION,
+            SAFE_POINTS_TAG => HISTORY_VERSION,
+            _ => COORDINATOR_FORMAT_VERSION,
+        };
         let (version, mut reader) = Reader::open(name, newest, value, crc32fast::hash)?;
         let stored = reader.u8()?;
         let record = read_fields(stored, version, &mut reader)?;
@@ -240,6 +270,7 @@ fn record_name(tag: u8) -> Option<&'static str> {
         RULE_TAG => "rule",
         FOUNDING_TAG => "founding",
         SEALED_TAG => "sealed",
+        LEVEL_TAG => "level",
         _ => return None,
     })
 }
@@ -266,9 +297,11 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
             Record::Layout { members, regions }
         }
         LAYOUT_REGION_TAG => Record::LayoutRegion(reader.descriptor()?),
-        SAFE_POINTS_TAG => {
-            Record::SafePoints(SafePoints { gc: Timestamp(reader.u64()?), txn: Timestamp(reader.u64()?) })
-        }
+        SAFE_POINTS_TAG => Record::SafePoints(SafePoints {
+            gc: Timestamp(reader.u64()?),
+            txn: Timestamp(reader.u64()?),
+            history: (version == HISTORY_VERSION).then(|| reader.u64().map(Timestamp)).transpose()?,
+        }),
         BARRIER_TAG => Record::Barrier(
             Bytes::copy_from_slice(reader.bytes()?),
             Barrier { at: Timestamp(reader.u64()?), expires_unix_ms: reader.u64()? },
@@ -279,6 +312,10 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
         RULE_TAG => Record::Rule(read_rule(reader)?),
         FOUNDING_TAG => Record::Founding,
         SEALED_TAG => Record::Sealed(reader.descriptor()?),
+        LEVEL_TAG => match reader.u32()? {
+            demanded @ ..=level::NEWEST => Record::Level(Level { demanded, reached: reader.u32()? }),
+            newer => return Err(reader.impossible("level", newer.into())),
+        },
         other => return Err(reader.impossible("tag", other.into())),
     })
 }
@@ -324,6 +361,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
         labels: read_labels(reader)?,
         instance: None,
         has_joined: false,
+        level: 0,
     };
     Ok(StoreRecord { description, state, instance, bootstrapped })
 }
@@ -407,7 +445,13 @@ mod tests {
     use super::*;
 
     fn samples() -> Vec<Record> {
-        [first_samples(), scheduling_samples(), hosting_samples()].concat()
+        [
+            first_samples(),
+            scheduling_samples(),
+            hosting_samples(),
+            vec![Record::Level(Level { demanded: 1, reached: 0 })],
+        ]
+        .concat()
     }
 
     fn hosting_samples() -> Vec<Record> {
@@ -478,7 +522,7 @@ mod tests {
                 epoch: RegionEpoch::INITIAL,
                 peers: vec![Peer::voter(5.into(), 1.into())],
             }),
-            Record::SafePoints(SafePoints { gc: Timestamp(1), txn: Timestamp(2) }),
+            Record::SafePoints(SafePoints { gc: Timestamp(1), txn: Timestamp(2), history: None }),
             Record::Barrier(Bytes::from_static(b"backup"), Barrier { at: Timestamp(3), expires_unix_ms: 4 }),
             Record::Setting("replication.max-replicas".to_owned(), "5".to_owned()),
         ]

@@ -3,6 +3,7 @@
 mod bench;
 mod crashes;
 mod kinds;
+mod levels;
 mod machine;
 mod operators;
 mod rebuild;

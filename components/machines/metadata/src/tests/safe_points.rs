@@ -26,7 +26,7 @@ fn set_barrier(bench: &mut Bench, name: &str, at: u64) -> Result<Barrier, Coordi
 }
 
 fn safe_points(bench: &mut Bench) -> Result<(u64, u64), CoordinatorError> {
-    bench.ask(|reply| Request::SafePoints { reply }).map(|SafePoints { gc, txn }| (gc.get(), txn.get()))
+    bench.ask(|reply| Request::SafePoints { reply }).map(|SafePoints { gc, txn, .. }| (gc.get(), txn.get()))
 }
 
 fn timestamp(bench: &mut Bench) -> Timestamp {

@@ -12,9 +12,9 @@ use crate::context::{Context, Evaluated};
 use crate::errors::lock_bytes;
 use crate::feed_reads::{Holders, MAX_PAGE_BYTES, change_bytes};
 use crate::journal::MAX_VISITED_VERSIONS;
-use crate::key;
 use crate::record::Record;
 use crate::versions::{Version, parts, pass, plain, read_row};
+use crate::{history, key};
 
 /// A page ends before the row of a further lock. That bounds its time.
 const MAX_PAGE_LOCKS: usize = 4096;
@@ -47,7 +47,8 @@ pub(super) fn changes(
         // such deletes.
         let needed = needed(request);
         planted!("history-off-by-one", needed = Timestamp(request.after_ts));
-        let oldest = context.mvcc.safe_points().txn;
+        let is_kept = history::encloses(&request.start_key, &request.end_key);
+        let oldest = history::oldest(context.mvcc.safe_points(), is_kept);
         if needed < oldest {
             return Ok(Step::Answer(ChangesResponse { oldest_ts: oldest.0, ..ChangesResponse::default() }));
         }

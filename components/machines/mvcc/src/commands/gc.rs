@@ -3,13 +3,16 @@
 //! Of a row's keys at or below the safe point only the newest put stays. A newest delete goes last, after all versions
 //! that it hides. These keys never change, because the resolve-locks pass has resolved all older locks. So a batch
 //! needs no second look under its latches.
+//!
+//! The rows of the etcd port are collected at the history point. Their versions between both points are measured (E15).
 
 use bytes::Bytes;
 use layer::{Step, WriteBatch};
 use proto::txn::{RegionGcRequest, RegionGcResponse};
-use types::{ColumnFamily, KeyRange, Timestamp};
+use types::{ColumnFamily, KeyRange, Timestamp, planted};
 
 use crate::context::{Context, Evaluated};
+use crate::history::{self, HistorySize};
 use crate::key;
 use crate::record::{Kind, Record};
 use crate::versions::{parts, pass};
@@ -22,11 +25,17 @@ const BATCH_BYTES: usize = 256 << 10;
 const REQUEST_BYTES: u64 = 1 << 20;
 /// A request ends within a row after so many batches. The next request then passes the deleted keys of the row again.
 const REQUEST_BATCHES: usize = 128;
+/// After each so many bytes, a request reads only half as many long values of its row. The others count like the last.
+const MEASURED_BYTES: u64 = 16 << 20;
 
 /// One request's way through its rows.
 #[derive(Default)]
 pub(super) struct GcPass {
     response: RegionGcResponse,
+    /// Not above the GC safe point.
+    history_point: Timestamp,
+    /// That of the rows that have ended. The next request measures an unfinished row again.
+    history: HistorySize,
     /// The next stored key to look at; `None` before the first slice.
     position: Option<Bytes>,
     row: Option<Row>,
@@ -40,12 +49,48 @@ pub(super) struct GcPass {
 }
 
 /// The row at the position.
+#[derive(Default)]
 struct Row {
     row: Bytes,
+    /// The point at which this row is collected.
+    safe_point: Timestamp,
     /// Whether the newest put or delete at or below the safe point was passed.
     has_newest: bool,
     /// That version's key, if the version is a delete.
     delete: Option<Bytes>,
+    /// The last put or delete that was measured. It hides the next one.
+    hidden_at: Option<Timestamp>,
+    long_values: u64,
+    long_value_bytes: usize,
+    history: HistorySize,
+}
+
+impl Row {
+    /// Counts a record that stays, if only the history point keeps it. A rollback has no `record`.
+    fn measure(
+        &mut self,
+        context: Context<'_>,
+        response: &mut RegionGcResponse,
+        (timestamp, record): (Timestamp, Option<Record>),
+        mut bytes: usize,
+    ) -> Result<(), layer::ReadError> {
+        let kind = record.as_ref().map(|record| record.kind);
+        let until = if kind == Some(Kind::Put) { self.hidden_at } else { Some(timestamp) };
+        if kind.is_some_and(Kind::is_data) {
+            self.hidden_at = Some(timestamp);
+        }
+        let Some(until) = until.filter(|until| *until > self.safe_point) else { return Ok(()) };
+        if let Some(record) = record.filter(Record::has_long_value) {
+            if u64::from(self.long_values.trailing_zeros()) >= response.read_bytes / MEASURED_BYTES {
+                self.long_value_bytes = self.row.len() + context.versions().value(&self.row, record)?.len();
+                response.read_bytes += self.long_value_bytes as u64;
+            }
+            self.long_values += 1;
+            bytes += self.long_value_bytes;
+        }
+        self.history.count(until, bytes as u64, Timestamp(response.safe_point));
+        Ok(())
+    }
 }
 
 #[derive(Default)]
@@ -84,14 +129,16 @@ impl GcPass {
             return Ok(self.delete());
         }
         if self.is_over {
-            return Ok(Step::Answer(self.response.clone()));
+            return Ok(self.answer());
         }
         if self.position.is_none() {
             // One safe point for the whole request: under a newer one, the versions before the position would have been
             // judged differently.
-            self.response.safe_point = context.mvcc.safe_points().gc.0;
+            let points = context.mvcc.safe_points();
+            self.response.safe_point = points.gc.0;
+            self.history_point = points.oldest_kept().min(points.gc);
             if self.response.safe_point == 0 {
-                return Ok(Step::Answer(self.response.clone()));
+                return Ok(self.answer());
             }
             // A start inside a row would miss the row's newest version, and keep an older one in its place.
             self.position =
@@ -104,9 +151,13 @@ impl GcPass {
         self.is_full = !self.garbage.rows.is_empty() && (self.is_over || self.garbage.is_full());
         Ok(match (self.is_full, self.is_over) {
             (true, _) => Step::Again,
-            (false, true) => Step::Answer(self.response.clone()),
+            (false, true) => self.answer(),
             (false, false) => Step::More,
         })
+    }
+
+    fn answer(&self) -> Step<RegionGcResponse> {
+        Step::Answer(RegionGcResponse { history: self.history.parts().collect(), ..self.response.clone() })
     }
 
     /// Collects garbage until the batch is full, the slice is over, or the request ends.
@@ -118,8 +169,9 @@ impl GcPass {
         loop {
             let entry = cursor.entry();
             let ended = self.row.take_if(|row| entry.is_none_or(|(stored, _)| !stored.starts_with(&row.row)));
-            if let Some(Row { row, delete: Some(delete), .. }) = ended {
-                self.garbage.add(&row, ColumnFamily::Write, delete);
+            if let Some(Row { row, delete, history, .. }) = ended {
+                delete.into_iter().for_each(|delete| self.garbage.add(&row, ColumnFamily::Write, delete));
+                self.history.add(history.parts());
             }
             let Some((stored, value)) = entry else {
                 self.is_over = true;
@@ -134,11 +186,13 @@ impl GcPass {
                 self.position = Some(Bytes::copy_from_slice(stored));
                 return Ok(());
             }
-            self.response.read_bytes += (stored.len() + value.len()) as u64;
+            let bytes = stored.len() + value.len();
+            self.response.read_bytes += bytes as u64;
+            let is_kept = row.starts_with(history::PREFIX) && !planted!("sweep-ignores-history");
             let state = self.row.get_or_insert_with(|| Row {
                 row: Bytes::copy_from_slice(row),
-                has_newest: false,
-                delete: None,
+                safe_point: if is_kept { self.history_point } else { safe_point },
+                ..Row::default()
             });
             if timestamp > safe_point {
                 let is_newer = |stored: &[u8]| {
@@ -149,9 +203,13 @@ impl GcPass {
             }
             let record = (!is_rollback).then(|| Record::decode(value)).transpose()?;
             match record {
+                record if timestamp > state.safe_point => {
+                    state.measure(context, &mut self.response, (timestamp, record), bytes)?
+                }
                 Some(record) if record.kind.is_data() && !state.has_newest => {
                     state.has_newest = true;
                     state.delete = (record.kind == Kind::Delete).then(|| Bytes::copy_from_slice(stored));
+                    state.measure(context, &mut self.response, (timestamp, Some(record)), bytes)?;
                 }
                 record => {
                     self.garbage.add(&state.row, ColumnFamily::Write, Bytes::copy_from_slice(stored));

@@ -11,6 +11,7 @@ use types::Timestamp;
 use super::progress::CommandProgress;
 use crate::context::{Context, Evaluated, Stop};
 use crate::errors::{self, ConflictingWrite};
+use crate::history;
 use crate::record::Lock;
 use crate::versions::Version;
 
@@ -129,7 +130,7 @@ pub(super) fn only(error: &KeyError) -> Vec<KvPair> {
 
 pub(super) fn get(context: Context<'_>, request: &GetRequest, row: &[u8]) -> Evaluated<GetResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
-    context.check_read(reader.at)?;
+    context.check_read(reader.at, request.key.starts_with(history::PREFIX))?;
     Ok(Step::Answer(match reader.read(context, row, &request.key)? {
         Some(KvPair { error, value, commit_ts, .. }) => GetResponse {
             error,
@@ -147,7 +148,7 @@ pub(super) fn batch_get(
     progress: &mut CommandProgress,
 ) -> Evaluated<BatchGetResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
-    context.check_read(reader.at)?;
+    context.check_read(reader.at, request.keys.iter().all(|key| key.starts_with(history::PREFIX)))?;
     for (row, key) in progress.rows.iter().zip(&request.keys).skip(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);

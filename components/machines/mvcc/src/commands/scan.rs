@@ -13,6 +13,7 @@ use super::read::{Meaning, Reader, blocked};
 use super::walk::{Direction, Query, Row, Walk};
 use crate::context::{Context, Evaluated, Stop};
 use crate::gaps::RunningWrite;
+use crate::history;
 use crate::message::Request;
 use crate::state::Mvcc;
 use crate::tenure::Memory;
@@ -56,7 +57,10 @@ pub(super) fn scan(
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
-    context.check_read(reader.at)?;
+    let ScanRequest { start_key, end_key, .. } = request;
+    let is_kept =
+        if request.reverse { history::encloses(end_key, start_key) } else { history::encloses(start_key, end_key) };
+    context.check_read(reader.at, is_kept)?;
     super::delete_range::check_backup(context, request)?;
     let limit = request.limit as usize;
     let max_bytes = if request.max_bytes == 0 { usize::MAX } else { request.max_bytes as usize };
@@ -70,8 +74,7 @@ pub(super) fn scan(
         }
         let skips = if pairs.is_empty() { request.skip as usize - progress.done } else { 0 };
         let values = Some(skips + limit - pairs.len());
-        let query =
-            Query { direction, at: reader.horizon(), changed_after: reader.at, values, is_bare: request.key_only };
+        let query = Query { direction, at: reader.horizon(), changed_after: reader.at, values };
         let mut chunk = progress.gaps.walk().next(context, rest, query)?;
         if !request.key_only && !request.reverse {
             let records = chunk.rows.iter_mut().filter_map(|row| Some((&row.row, &mut row.version.as_mut()?.record)));
@@ -127,9 +130,8 @@ pub(super) fn validate(
     let start_ts = Timestamp(request.start_ts);
     let reader = Reader::new(request.commit_ts, None, false);
     // A delete between both timestamps may be collected as soon as the safe point has passed the start.
-    context.check_read(start_ts)?;
-    let query =
-        Query { direction: Direction::Forward, at: reader.at, changed_after: start_ts, values: None, is_bare: true };
+    context.check_read(start_ts, false)?;
+    let query = Query { direction: Direction::Forward, at: reader.at, changed_after: start_ts, values: None };
     while let Some(range) = request.ranges.get(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::gaps::{Gap, Watch};
 use crate::key;
 use crate::record::Lock;
-use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_bare_row, read_row, read_row_back};
+use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_row, read_row_back};
 
 /// Most locks in one chunk, and most bytes of them.
 const CHUNK_LOCKS: usize = 4096;
@@ -67,8 +67,6 @@ pub(super) struct Query {
     pub(super) changed_after: Timestamp,
     /// A chunk ends with so many values. `None` if values are not wanted.
     pub(super) values: Option<usize>,
-    /// Whether the versions may come with empty values.
-    pub(super) is_bare: bool,
 }
 
 /// A row with a wanted version, or a lock, or both.
@@ -153,7 +151,6 @@ fn read_versions(
         buffer.clear();
         buffer.extend_from_slice(parts(stored)?.0);
         let state = match query.direction {
-            Direction::Forward if query.is_bare => Some(read_bare_row(&mut cursor, &buffer, query.at)?),
             Direction::Forward => Some(read_row(&mut cursor, &buffer, query.at)?),
             // This may be the last row of a short walk, and the step out of it may pass any number of tombstones.
             Direction::Reverse if missing == 1 && !runs.is_long() => None,

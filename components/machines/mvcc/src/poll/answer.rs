@@ -12,6 +12,7 @@ use types::{ColumnFamily, RequestError};
 use super::resolve::{Resolved, Round, position};
 use crate::errors::{lock_bytes, lock_info};
 use crate::feed_reads::change_bytes;
+use crate::history;
 use crate::journal::{Listed, Recent};
 use crate::record::Lock;
 use crate::state::Mvcc;
@@ -26,7 +27,8 @@ pub(super) fn read(
 ) -> Result<Box<PollResponse>, RequestError> {
     // After the snapshot: a sweep that the snapshot shows lies at or below the safe point that the store knows now
     // (T18, W14).
-    let oldest = mvcc.safe_points().txn;
+    let is_kept = history::encloses(&round.request.start_key, &round.request.end_key);
+    let oldest = history::oldest(mvcc.safe_points(), is_kept);
     if round.needed() < oldest {
         return Ok(Box::new(PollResponse { oldest_ts: oldest.0, ..PollResponse::default() }));
     }

@@ -70,7 +70,7 @@ impl Checker for Oracle {
                 self.timestamps.take("timestamps", moments, last.get() - u64::from(count), last.get())
             }
             Given::Ids { last, count } => self.ids.take("ids", moments, last - u64::from(count), last),
-            Given::SafePoints(SafePoints { txn, gc }) => {
+            Given::SafePoints(SafePoints { txn, gc, .. }) => {
                 self.txn_safe_points.take("safe points", moments, txn.get(), txn.get())?;
                 self.gc_safe_points.take("safe points", moments, gc.get(), gc.get())
             }

@@ -423,6 +423,9 @@ bugs! {
     a_ring_that_keeps_its_floor: "ring-keeps-floor", "E6", Calm with Txn using Etcd,
         "A ring drops events, and a slow watcher goes on behind them.",
         &[("etcd", "in the place of")];
+    a_sweep_that_ignores_the_history: "sweep-ignores-history", "E15", Calm with Txn using Etcd,
+        "GC collects the keys of the etcd port at the GC safe point, and an old watch skips events.",
+        &[("etcd", "")];
     progress_that_overtakes: "progress-overtakes", "E7", Calm with Txn using Etcd,
         "A progress request is answered while a watcher of its stream catches up.",
         &[("etcd", "after it was complete"), ("etcd", "is cancelled at")];

@@ -52,6 +52,7 @@ pub(crate) fn description(world: &World, at: usize) -> metapb::Store {
         id: store.0,
         address: address.clone(),
         version: "8.5.6".to_owned(),
+        level: types::level::NEWEST,
         labels,
         ..metapb::Store::default()
     }

@@ -84,7 +84,7 @@ impl StagedCluster<'_> {
     pub(super) fn advance_at(&mut self, node: usize) -> Played {
         self.simulation.world.hosting.entrance = Some(node);
         let txn = Timestamp(self.timestamp()?);
-        self.run("an advance", self.parts.oracle.advance(SafePoints { txn, gc: Timestamp::ZERO }))?;
+        self.run("an advance", self.parts.oracle.advance(SafePoints { txn, gc: Timestamp::ZERO, history: None }))?;
         self.simulation.world.hosting.entrance = None;
         Ok(())
     }

@@ -250,7 +250,7 @@ impl Scene {
     /// Plays the scene. Of the settings only the seed and `verbose` count.
     pub(crate) fn play(&self, settings: &Settings) -> Result<Report, Box<Failure>> {
         let manual = GcConfig { walks: false, ..GcConfig::default() };
-        let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true });
+        let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true, ..Default::default() });
         let spares = if self.way == WayIn::Single { 0 } else { hosts::SPARES };
         let mut simulation = prepare_scene(settings.seed, (self.stores, spares), self.kind, gc, settings.verbose);
         founding::choose_way(&mut simulation, self.way, settings.seed);

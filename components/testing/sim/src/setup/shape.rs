@@ -133,6 +133,7 @@ impl Shape {
     pub(crate) fn coordinator_config(&self) -> CoordinatorConfig {
         CoordinatorConfig {
             kind: self.kind,
+            level: types::level::NEWEST,
             replicas: self.replicas,
             split_keys: self.split_keys.clone(),
             expected_stores: self.stores,

@@ -28,7 +28,7 @@ pub struct Procedure {
     /// Names the procedure between stores. A procedure that changes gets a new number.
     pub number: u32,
     /// Whether it only rewrites one small record, so that a full disk takes it (X12).
-    pub is_renewal: bool,
+    pub passes_full_disk: bool,
     /// Takes the argument.
     pub run: for<'a> fn(&'a Leases, &'a Transaction, Bytes) -> Answering<'a>,
 }

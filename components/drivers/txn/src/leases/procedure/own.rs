@@ -13,13 +13,13 @@ use crate::leases::revoke::MAX_KEYS_AT_ONCE;
 use crate::transaction::Transaction;
 
 /// Takes the id and the time to live in milliseconds.
-pub const GRANT: Procedure = Procedure { number: 1, is_renewal: false, run: grant };
+pub const GRANT: Procedure = Procedure { number: 1, passes_full_disk: false, run: grant };
 /// Takes the id, and gives the time to live in milliseconds.
-pub const RENEW: Procedure = Procedure { number: 2, is_renewal: true, run: renew::<false> };
+pub const RENEW: Procedure = Procedure { number: 2, passes_full_disk: true, run: renew::<false> };
 /// The same with a credit (X13).
-pub const RENEW_ON_CREDIT: Procedure = Procedure { number: 5, is_renewal: true, run: renew::<true> };
+pub const RENEW_ON_CREDIT: Procedure = Procedure { number: 5, passes_full_disk: true, run: renew::<true> };
 /// Takes the id, and gives 1 if the lease has lived.
-pub const REVOKE: Procedure = Procedure { number: 3, is_renewal: false, run: revoke };
+pub const REVOKE: Procedure = Procedure { number: 3, passes_full_disk: false, run: revoke };
 
 pub fn encode<const N: usize>(numbers: [u64; N]) -> Bytes {
     numbers.map(u64::to_be_bytes).concat().into()

@@ -5,7 +5,7 @@ use proto::txn::CommandRequest;
 use proto::txn::command_response::Outcome;
 use types::{RequestError, Timestamp};
 
-use super::{Done, Footprint, Procedure, RENEW_ON_CREDIT};
+use super::{Done, Footprint, Procedure, RENEW, RENEW_ON_CREDIT};
 use crate::cluster::pause_after;
 use crate::command::Tried;
 use crate::error::Error;
@@ -38,7 +38,8 @@ impl Leases {
             lease_prefix: self.records().prefix().clone(),
             keys: footprint.keys.clone(),
             ranges: footprint.ranges.iter().cloned().map(message).collect(),
-            is_renewal: procedure.is_renewal,
+            passes_full_disk: procedure.passes_full_disk,
+            is_renewal: [RENEW.number, RENEW_ON_CREDIT.number].contains(&procedure.number),
             has_credit: procedure.number == RENEW_ON_CREDIT.number,
             ..Default::default()
         };

@@ -27,6 +27,7 @@
 //! | `/schedulers`, `/scheduler-config` | as in PD | pauses and evictions under PD's names |
 //! | `/hotspot/regions/read`, `write`, `/hotspot/stores` | GET | hot regions, and the stores' flows |
 //! | `/heat` | GET | the load of the key space, in few bands |
+//! | `/upgrade` | GET, POST | the levels of the cluster and its stores; finishes an upgrade |
 //!
 //! PD's other schedulers, its own rules and its store weights answer 501.
 //!
@@ -51,6 +52,7 @@ mod rules;
 mod safe_points;
 mod schedulers;
 mod stores;
+mod upgrade;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -115,6 +117,7 @@ fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, guard: Guard) 
         .route("/min-resolved-ts", get(min_resolved_ts::show))
         .route("/min-resolved-ts/{id}", get(min_resolved_ts::of_store))
         .route("/heat", get(heat::show).layer(Extension(heat::Last::default())))
+        .route("/upgrade", get(upgrade::show).post(upgrade::finish))
         .merge(balancing())
         .merge(left_to_pd_server())
         .fallback(async || no_path())

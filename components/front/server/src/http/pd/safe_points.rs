@@ -39,6 +39,7 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
         present: present.get(),
         gc_safe_point: points.gc.get(),
         txn_safe_point: points.txn.get(),
+        history_point: points.history.map(|_| points.oldest_kept().get()),
         min_service_gc_safe_point: barriers.first().map_or(points.txn, |(_, oldest)| oldest.at).get(),
         entries: Some(barriers.iter().map(shown).collect()),
         stopped_log_backups: expired.iter().map(shown).collect(),

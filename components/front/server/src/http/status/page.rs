@@ -19,6 +19,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use client::admin::{AdminClient, Watch};
 use observe::ServerMetrics;
+use observe::metrics::etcd::EtcdMetrics;
 use overview::heat::Measure;
 use overview::{RegionCondition, Selection};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
@@ -52,9 +53,9 @@ pub(crate) fn routes(cluster: &AdminClient, watch: Arc<Watch>) -> Router {
 }
 
 /// The path of a store's own traffic, which the current runtime records from now on.
-pub(crate) fn traffic_route(metrics: Arc<ServerMetrics>) -> Router {
+pub(crate) fn traffic_route(metrics: Arc<ServerMetrics>, etcd: Option<EtcdMetrics>) -> Router {
     let history = Arc::new(History::new());
-    tokio::spawn(traffic::record(Arc::clone(&history), metrics));
+    tokio::spawn(traffic::record(Arc::clone(&history), metrics, etcd));
     Router::new().route("/traffic", get(traffic::own)).with_state(history)
 }
 

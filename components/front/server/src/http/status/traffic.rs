@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use client::admin::{AskError, Watch};
 use observe::metrics::Refusal;
+use observe::metrics::etcd::{EtcdCall, EtcdFailure, EtcdMetrics};
 use observe::metrics::server::RequestType;
 use observe::{Label, ServerMetrics};
 use prometheus::core::Metric;
@@ -16,15 +17,21 @@ use tokio::time::Instant;
 
 use super::history::{History, STEP};
 
-const READS: &[RequestType] = {
+/// The calls of a curve, at the main port and at the etcd port.
+type Calls = (&'static [RequestType], &'static [EtcdCall]);
+
+const READS: Calls = {
     use RequestType::*;
-    &[RawGet, RawBatchGet, RawScan, RawBatchScan, KvGet, KvBatchGet, KvScan]
+    (&[RawGet, RawBatchGet, RawScan, RawBatchScan, KvGet, KvBatchGet, KvScan], &[EtcdCall::Range])
 };
 
 /// Without pessimistic locks, whose time is a wait for other transactions.
-const WRITES: &[RequestType] = {
+const WRITES: Calls = {
     use RequestType::*;
-    &[RawPut, RawBatchPut, RawDelete, RawBatchDelete, RawDeleteRange, RawCompareAndSwap, KvPrewrite, KvCommit]
+    (
+        &[RawPut, RawBatchPut, RawDelete, RawBatchDelete, RawDeleteRange, RawCompareAndSwap, KvPrewrite, KvCommit],
+        &[EtcdCall::Put, EtcdCall::DeleteRange, EtcdCall::Txn],
+    )
 };
 
 /// The requests that a store has answered in one step.
@@ -37,8 +44,9 @@ pub(super) struct Point {
     write_p99_ms: Option<f64>,
 }
 
-pub(super) async fn record(history: Arc<History<Point>>, metrics: Arc<ServerMetrics>) {
-    let totals = || (Instant::now(), Durations::of(&metrics, READS), Durations::of(&metrics, WRITES), errors(&metrics));
+pub(super) async fn record(history: Arc<History<Point>>, metrics: Arc<ServerMetrics>, etcd: Option<EtcdMetrics>) {
+    let durations = |calls| Durations::of(&metrics, etcd.as_ref(), calls);
+    let totals = || (Instant::now(), durations(READS), durations(WRITES), errors(&metrics, etcd.as_ref()));
     let mut last = totals();
     let measure = || {
         let (then, reads, writes, errors) = std::mem::replace(&mut last, totals());
@@ -46,8 +54,8 @@ pub(super) async fn record(history: Arc<History<Point>>, metrics: Arc<ServerMetr
         let reads = last.1.since(&reads);
         let writes = last.2.since(&writes);
         std::future::ready(Some(Point {
-            reads: rate(reads.count, passed),
-            writes: rate(writes.count, passed),
+            reads: rate(reads.of_clients(), passed),
+            writes: rate(writes.of_clients(), passed),
             errors: rate(last.3 - errors, passed),
             read_p99_ms: reads.p99_ms(),
             write_p99_ms: writes.p99_ms(),
@@ -76,14 +84,18 @@ pub(super) async fn of_stores(State(watch): State<Arc<Watch>>) -> Json<Value> {
 #[derive(Default)]
 struct Durations {
     count: u64,
+    /// A part of the count. The store that a client has called counts its request.
+    from_stores: u64,
     /// Ascending seconds, each with the requests that took no longer.
     buckets: Vec<(f64, u64)>,
 }
 
 impl Durations {
-    fn of(metrics: &ServerMetrics, types: &[RequestType]) -> Self {
-        let mut sum = Self::default();
-        for metric in types.iter().map(|kind| metrics.request_duration[*kind].metric()) {
+    fn of(metrics: &ServerMetrics, etcd: Option<&EtcdMetrics>, (types, calls): Calls) -> Self {
+        let mut sum =
+            Self { from_stores: types.iter().map(|kind| metrics.from_stores[*kind].get()).sum(), ..Self::default() };
+        let of_etcd = calls.iter().filter_map(|call| Some(&etcd?.request_duration[*call]));
+        for metric in types.iter().map(|kind| &metrics.request_duration[*kind]).chain(of_etcd).map(Metric::metric) {
             let histogram = metric.get_histogram();
             sum.count += histogram.get_sample_count();
             sum.buckets.resize(histogram.get_bucket().len(), (0.0, 0));
@@ -96,7 +108,15 @@ impl Durations {
 
     fn since(&self, earlier: &Self) -> Self {
         let buckets = self.buckets.iter().zip(&earlier.buckets).map(|(now, then)| (now.0, now.1 - then.1));
-        Self { count: self.count - earlier.count, buckets: buckets.collect() }
+        Self {
+            count: self.count - earlier.count,
+            from_stores: self.from_stores - earlier.from_stores,
+            buckets: buckets.collect(),
+        }
+    }
+
+    fn of_clients(&self) -> u64 {
+        self.count.saturating_sub(self.from_stores)
     }
 
     /// Interpolated within its bucket, as Prometheus does. Beyond the last bucket it is that bucket's bound.
@@ -115,9 +135,10 @@ impl Durations {
 }
 
 /// All requests that were refused, or have failed.
-fn errors(metrics: &ServerMetrics) -> u64 {
+fn errors(metrics: &ServerMetrics, etcd: Option<&EtcdMetrics>) -> u64 {
+    let of_etcd = EtcdFailure::ALL.iter().filter_map(|why| Some(etcd?.failures[*why].get()));
     let refused = Refusal::ALL.iter().map(|why| metrics.region_errors[*why].get());
-    refused.chain(RequestType::ALL.iter().map(|kind| metrics.failures[*kind].get())).sum()
+    refused.chain(RequestType::ALL.iter().map(|kind| metrics.failures[*kind].get())).chain(of_etcd).sum()
 }
 
 fn rate(count: u64, passed: Duration) -> f64 {
@@ -136,15 +157,25 @@ mod tests {
     fn a_step_has_its_own_rate_and_percentile() {
         let metrics = ServerMetrics::new(&observe::Registry::new(), 1.into());
         let step = |requests: &[(RequestType, usize, f64)]| {
-            let before = Durations::of(&metrics, READS);
+            let before = Durations::of(&metrics, None, READS);
             for (kind, count, seconds) in requests {
                 (0..*count).for_each(|_| metrics.request_duration[*kind].observe(*seconds));
             }
-            let reads = Durations::of(&metrics, READS).since(&before);
-            (rate(reads.count, Duration::from_secs(10)), reads.p99_ms())
+            let reads = Durations::of(&metrics, None, READS).since(&before);
+            (rate(reads.of_clients(), Duration::from_secs(10)), reads.p99_ms())
         };
         assert_eq!(step(&[(RequestType::RawGet, 5, 100.0)]), (0.5, Some(16_777.22)));
         assert_eq!(step(&[(RequestType::RawGet, 98, 0.0001), (RequestType::KvScan, 2, 0.003)]), (10.0, Some(3.07)));
         assert_eq!(step(&[(RequestType::RawPut, 5, 0.1)]), (0.0, None));
+    }
+
+    #[test]
+    fn a_read_counts_where_its_client_has_entered() {
+        let registry = observe::Registry::new();
+        let (metrics, etcd) = (ServerMetrics::new(&registry, 1.into()), EtcdMetrics::new(&registry, 1.into()));
+        (0..3).for_each(|_| etcd.request_duration[EtcdCall::Range].observe(0.1));
+        metrics.request_duration[RequestType::KvGet].observe(0.1);
+        metrics.from_stores[RequestType::KvGet].inc();
+        assert_eq!([READS, WRITES].map(|calls| Durations::of(&metrics, Some(&etcd), calls).of_clients()), [3, 0]);
     }
 }

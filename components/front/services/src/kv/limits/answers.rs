@@ -35,6 +35,17 @@ impl Answers {
         Arc::new(Self { max_bytes, max_single_bytes, bytes: AtomicUsize::new(0), unsent: Mutex::default() })
     }
 
+    /// A further budget with a quarter of this one's size.
+    pub(crate) fn quarter(&self) -> Arc<Self> {
+        Self::new(self.max_bytes / 4, self.max_single_bytes)
+    }
+
+    /// Whether an answer of this size could begin. Otherwise the answers of stalled clients make way.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        let held = self.bytes.load(Ordering::Relaxed);
+        held == 0 || held + bytes <= self.max_bytes / 2 || self.drop_stalled(Instant::now())
+    }
+
     /// An empty reservation for one answer.
     pub(crate) fn reserve(self: &Arc<Self>) -> Arc<Reservation> {
         Arc::new(Reservation { answers: Arc::clone(self), bytes: AtomicUsize::new(0) })
@@ -65,7 +76,15 @@ pub(crate) struct Reservation {
 impl Reservation {
     /// Whether the answer is large enough to count.
     pub(crate) fn is_taken(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) > 0
+        self.bytes() > 0
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn answers(&self) -> &Arc<Answers> {
+        &self.answers
     }
 }
 

@@ -191,22 +191,24 @@ fn unpack(message: &[u8], ready: &mut Vec<u8>, held: &mut Held) -> Result<(), St
         return Ok(());
     }
     let start = ready.len();
-    let before = held.bytes;
     ready.extend_from_slice(&[0; HEAD_BYTES]);
-    let mut contents = GzDecoder::new(packed);
-    loop {
-        let piece = Read::by_ref(&mut contents).take(1 << 20).read_to_end(ready);
-        let piece =
-            piece.map_err(|error: io::Error| Status::invalid_argument(format!("a message is no gzip: {error}")))?;
-        if piece == 0 {
-            break;
-        }
-        held.set(before + ready.len() - start)?;
-    }
+    gunzip(packed, ready, u64::MAX, held)?;
     let bytes = u32::try_from(ready.len() - start - HEAD_BYTES);
     let bytes = bytes.map_err(|_| Status::out_of_range("a message unpacks to more than 4 GiB"))?;
     ready[start + 1..start + HEAD_BYTES].copy_from_slice(&bytes.to_be_bytes());
     Ok(())
+}
+
+/// Appends the first `max_bytes` of a packed message to `plain`, and counts their memory.
+pub(crate) fn gunzip(packed: &[u8], plain: &mut Vec<u8>, max_bytes: u64, held: &mut Held) -> Result<(), Status> {
+    let mut contents = GzDecoder::new(packed).take(max_bytes);
+    loop {
+        let piece = Read::by_ref(&mut contents).take(1 << 20).read_to_end(plain);
+        match piece.map_err(|error: io::Error| Status::invalid_argument(format!("a message is no gzip: {error}")))? {
+            0 => return Ok(()),
+            piece => held.set(held.bytes + piece)?,
+        }
+    }
 }
 
 impl HttpBody for Incoming {

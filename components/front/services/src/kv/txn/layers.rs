@@ -13,6 +13,7 @@ use proto::txn::{LayerRequest, LayerResponse};
 use tonic::{Request, Response, Status};
 use types::{ClusterKind, RequestError, Responder};
 
+use super::messages::describe;
 use crate::kv::evaluate::Evaluator;
 use crate::kv::header::WrongCluster;
 use crate::kv::limits::answers::Reservation;
@@ -29,7 +30,7 @@ impl Layers for LayersService {
         let read_only = ReadOnly::of(request.extensions()).cloned();
         let (deliver, delivered) = delivery();
         // Our callers take the cluster and the address from one coordinator, so the address is out of date.
-        let begun = self.0.serve_layer(request.into_inner(), left, read_only, deliver);
+        let begun = self.0.serve_layer(request.into_inner(), left, read_only, false, deliver);
         begun.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (response, reservations) = delivered.await;
         Ok(with_reservations(response, reservations))
@@ -46,6 +47,7 @@ impl Evaluator {
         request: LayerRequest,
         left: Option<Duration>,
         read_only: Option<ReadOnly>,
+        is_from_store: bool,
         deliver: impl FnOnce(LayerResponse, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         let mut conditions = self.conditions(request.context.as_ref(), left)?;
@@ -56,9 +58,13 @@ impl Evaluator {
             return Ok(());
         }
         match decode(request) {
-            Ok(request) => self.call_as(read_only, request, conditions, move |outcome, reservation| {
-                deliver(wire::response(outcome.map(|answer| answer.encode())), reservation);
-            }),
+            Ok(request) => {
+                let counter = is_from_store.then(|| self.metrics.from_stores[describe(&request).0].clone());
+                self.call_as(read_only, request, conditions, move |outcome, reservation| {
+                    counter.into_iter().for_each(|counter| counter.inc());
+                    deliver(wire::response(outcome.map(|answer| answer.encode())), reservation);
+                });
+            }
             Err(error) => deliver(wire::response(Err(error)), None),
         }
         Ok(())

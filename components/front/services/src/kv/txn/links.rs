@@ -67,4 +67,8 @@ impl Links<Mvcc> for StoreLinks {
     fn space(&self, region: RegionId) -> Space {
         self.store.space(region)
     }
+
+    fn scarce_bytes(&self) -> Option<u64> {
+        self.store.scarce_bytes()
+    }
 }

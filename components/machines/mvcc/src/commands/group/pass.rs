@@ -84,7 +84,7 @@ impl Latched {
 
 /// Whether a full disk refuses a command (T8). A revoke must never be easier than a renewal (X12).
 pub(super) fn needs_room(command: &CommandRequest, effect: &Effect) -> bool {
-    !command.is_renewal && effect.mutations.iter().any(|mutation| mutation.op() != Op::Del)
+    !command.passes_full_disk && effect.mutations.iter().any(|mutation| mutation.op() != Op::Del)
 }
 
 pub(super) struct Pass<'a, 'b> {
@@ -276,7 +276,7 @@ impl<'a, 'b> Pass<'a, 'b> {
         let changed_after = Timestamp(self.first.0 - 1);
         let at = if planted!("group-reads-newest") { LOOK_AT } else { reader.at };
         let values = Some(MAX_COMMAND_ROWS + 1);
-        let query = Query { direction: Direction::Forward, at, changed_after, values, is_bare: false };
+        let query = Query { direction: Direction::Forward, at, changed_after, values };
         let mut count = 0;
         while !rest.is_empty() {
             let turn = self.context.turn;

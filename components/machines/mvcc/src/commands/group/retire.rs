@@ -16,7 +16,7 @@ pub(in crate::commands) fn retire(
     progress: &mut CommandProgress,
 ) -> Evaluated<RetireResponse> {
     let start_ts = Timestamp(request.start_ts);
-    context.check_read(start_ts)?;
+    context.check_read(start_ts, false)?;
     while let Some(range) = request.ranges.get(progress.done) {
         let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
         let mut cursor = context.versions().cursor(ColumnFamily::Write, rest.clone())?;

@@ -63,8 +63,15 @@ impl Answers {
             TxnEvent::SafePointsTold { call, points } => {
                 let floor = self.questions.remove(call).unwrap_or_default();
                 let known = history.safe_points;
-                history.safe_points = SafePoints { gc: known.gc.max(points.gc), txn: known.txn.max(points.txn) };
-                let holds = floor.gc <= points.gc && floor.txn <= points.txn && points.gc <= points.txn;
+                history.safe_points = SafePoints {
+                    gc: known.gc.max(points.gc),
+                    txn: known.txn.max(points.txn),
+                    history: known.history.max(points.history),
+                };
+                let holds = floor.gc <= points.gc
+                    && floor.txn <= points.txn
+                    && floor.oldest_kept() <= points.oldest_kept()
+                    && points.gc <= points.txn;
                 require(holds, || format!("the oracle tells {points:?} after {floor:?}"))
             }
             _ => Ok(()),

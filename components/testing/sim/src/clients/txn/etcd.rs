@@ -18,9 +18,9 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RangeResponse,
-    RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchProgressRequest,
-    WatchRequest, WatchResponse,
+    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+    RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest,
+    WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use types::{KeyRange, StoreId, successor};
 
@@ -58,6 +58,7 @@ async fn work(user: Arc<User>, place: u64) {
         max_txn_operations: 8,
         max_watchers: 8,
         has_local_reads: false,
+        history_period: user.mix().gc.look_period(),
         // For a few events, for some dozen, or for all.
         ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),
     };
@@ -77,8 +78,9 @@ async fn work(user: Arc<User>, place: u64) {
         }
     };
     let watcher = async {
+        let mut starts = Vec::new();
         while client.is_working() {
-            let _ = client.watch().await;
+            let _ = client.watch(&mut starts).await;
             client.user.rest(MOMENT).await;
         }
     };
@@ -204,8 +206,8 @@ impl Client {
     }
 
     /// One stream. It gets watches that begin now or a while ago, asks for progress, and is read with pauses.
-    async fn watch(&self) -> Result<(), Error> {
-        let mut starts = vec![revision(self.range(prefix("none")).await?.header)];
+    async fn watch(&self, starts: &mut Vec<i64>) -> Result<(), Error> {
+        starts.push(revision(self.range(prefix("none")).await?.header));
         let (sender, requests) = unbounded();
         let answers = self.front.watch(requests.boxed(), self.user.one_in(2));
         let mut stream =
@@ -218,7 +220,11 @@ impl Client {
                     } else {
                         prefix(self.user.pick(&["key/", "lock/"]))
                     };
-                    let start_revision = if self.user.one_in(3) { 0 } else { self.user.pick(&starts) + 1 };
+                    let start_revision = match self.user.within(0, 2) {
+                        0 => 0,
+                        1 => self.user.pick(starts) + 1,
+                        _ => self.user.pick(&starts[starts.len().saturating_sub(2)..]) + 1,
+                    };
                     let (key, range_end) = (keys.key, keys.range_end);
                     let watch_id = stream.asked.len() as i64 + 1;
                     let request = WatchCreateRequest {
@@ -236,7 +242,12 @@ impl Client {
                 }
                 2 | 3 => stream.ask_progress(),
                 4 => self.user.rest(30 * MOMENT).await,
-                5 => starts = vec![starts[starts.len() - 1], revision(self.range(prefix("none")).await?.header)],
+                5 => starts.push(revision(self.range(prefix("none")).await?.header)),
+                6 if self.user.one_in(20) => drop(
+                    self.front
+                        .compact(CompactionRequest { revision: self.user.pick(starts), ..Default::default() })
+                        .await,
+                ),
                 _ => {}
             }
             let host = self.user.client.host();

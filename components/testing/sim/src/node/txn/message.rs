@@ -35,6 +35,7 @@ pub(crate) enum Question {
     Timestamps(u32),
     SafePoints,
     Advance(SafePoints),
+    AdvanceHistory(Timestamp),
     Barrier { name: Bytes, at: Timestamp, ttl: Duration },
 }
 

@@ -128,7 +128,7 @@ impl Mix {
             rest: if dice.one_in(3) && !is_large { dice.millis(1, 30) } else { dice.millis(30, 500) },
             timeout: dice.millis(800, 5000),
             lock_ttl: if dice.one_in(2) { dice.millis(20, 200) } else { dice.millis(200, 2000) },
-            gc: GcConfig { life_time, ..GcConfig::default() },
+            gc: GcConfig { life_time, history_bytes: 16 << 10, ..GcConfig::default() },
             foreign: *dice.pick(&[None, Some(Style::Rust), Some(Style::Go)]),
             jobs,
             long_values_one_in: *dice.pick(&[2, 8, 32]),

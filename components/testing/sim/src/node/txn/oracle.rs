@@ -43,11 +43,14 @@ pub(crate) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
             };
             coordinator.request(Request::SafePoints { reply: reply(back, told) });
         }
-        Question::Advance(SafePoints { gc: Timestamp::ZERO, txn: target }) => {
+        Question::Advance(SafePoints { gc: Timestamp::ZERO, txn: target, .. }) => {
             coordinator.request(Change::AdvanceTxnSafePoint { target, reply: reply(back, |_| TxnReply::Done) });
         }
         Question::Advance(SafePoints { gc: target, .. }) => {
             coordinator.request(Change::AdvanceGcSafePoint { target, reply: reply(back, |_| TxnReply::Done) });
+        }
+        Question::AdvanceHistory(target) => {
+            coordinator.request(Change::AdvanceHistory { target, reply: reply(back, |_| TxnReply::Done) });
         }
         Question::Barrier { name, at, ttl } => {
             coordinator.request(Change::SetBarrier { name, at, ttl, reply: reply(back, |_| TxnReply::Done) });
@@ -97,6 +100,7 @@ impl OwnOracle {
                 self.points.gc = self.points.gc.max(to.gc.min(self.points.txn));
                 TxnReply::Done
             }
+            Question::AdvanceHistory(_) => TxnReply::Done,
             Question::Barrier { name, at, ttl } => {
                 self.barriers.insert(name.clone(), (*at, now + *ttl));
                 TxnReply::Done

@@ -266,6 +266,10 @@ impl Oracle for Port {
         })
     }
 
+    fn advance_history(&self, to: Timestamp) -> Reply<()> {
+        self.ask_oracle(Question::AdvanceHistory(to), done)
+    }
+
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
         self.ask_oracle(Question::Barrier { name, at, ttl }, done)
     }

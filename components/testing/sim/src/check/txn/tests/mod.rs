@@ -147,7 +147,7 @@ impl Script {
 
     fn safe_point(&mut self, at: u64) -> Checked {
         let call = self.number();
-        let points = SafePoints { gc: Timestamp(at), txn: Timestamp(at) };
+        let points = SafePoints { gc: Timestamp(at), txn: Timestamp(at), history: None };
         self.tell(TxnEvent::SafePointsAsked { call }).fine();
         self.tell(TxnEvent::SafePointsTold { call, points })
     }

@@ -1,0 +1,6 @@
+//! The level of a cluster says which features all of its stores know (C17). It rises when an upgrade is finished.
+
+/// GC respects the history point (E15). Level 0 is that of the releases up to 0.3.
+pub const HISTORY: u32 = 1;
+/// The level of this program.
+pub const NEWEST: u32 = HISTORY;

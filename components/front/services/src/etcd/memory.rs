@@ -1,0 +1,121 @@
+//! Calls wait for the memory of their answers, in the order of their arrival (E16).
+//!
+//! The size of an answer shows only while it is read. So a call that is refused gives its memory back, and runs again
+//! when it is the first in the queue. A refusal always comes before the commit.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use store::MemoryBudget;
+use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
+use tokio::time::{sleep, timeout};
+use types::RequestError;
+
+use crate::kv::{Answers, Reservation};
+
+/// The most calls in a queue. Each has a part of the bound of requests.
+const MAX_WAITING: usize = 4096;
+const MAX_WAIT: Duration = Duration::from_secs(60);
+/// How often the first call looks for memory.
+const PAUSE: Duration = Duration::from_millis(5);
+/// A refused answer of at most this size first tries some spare memory, so it waits for no large one.
+const SHORT_BYTES: usize = 1 << 20;
+
+/// Memory for answers, with its queue.
+pub(super) struct Pool {
+    answers: Arc<Answers>,
+    spare: Arc<Answers>,
+    places: Semaphore,
+    first: Mutex<()>,
+}
+
+/// One call's part of a pool.
+pub(super) struct Claim<'a> {
+    pool: &'a Pool,
+    pub(super) reservation: Arc<Reservation>,
+    /// What the last run needed when it was refused; 0 if it was not.
+    lacking: AtomicUsize,
+    turn: Option<(SemaphorePermit<'a>, MutexGuard<'a, ()>)>,
+}
+
+impl Pool {
+    pub(super) fn new(answers: Arc<Answers>) -> Self {
+        Self { spare: answers.quarter(), answers, places: Semaphore::new(MAX_WAITING), first: Mutex::new(()) }
+    }
+
+    pub(super) fn claim(&self) -> Claim<'_> {
+        Claim { pool: self, reservation: self.answers.reserve(), lacking: AtomicUsize::new(0), turn: None }
+    }
+}
+
+impl Claim<'_> {
+    fn is_short(&self) -> bool {
+        Arc::ptr_eq(self.reservation.answers(), &self.pool.spare)
+    }
+
+    pub(super) fn take(&self, bytes: usize) -> Result<(), RequestError> {
+        let has_begun = self.turn.is_some() || self.reservation.is_taken();
+        let may_take = if self.is_short() {
+            self.reservation.bytes() + bytes <= SHORT_BYTES
+        } else {
+            has_begun || self.pool.places.available_permits() == MAX_WAITING
+        };
+        let taken = if may_take {
+            self.reservation.take(bytes)
+        } else {
+            Err(RequestError::ServerIsBusy { reason: "earlier calls wait for memory" })
+        };
+        if let Err(RequestError::ServerIsBusy { .. }) = taken {
+            self.lacking.store(self.reservation.bytes() + bytes, Ordering::Relaxed);
+        }
+        taken
+    }
+
+    /// Call it after a failed run. True if the run has lacked memory, and there is room for another one now.
+    pub(super) async fn wait(&mut self) -> bool {
+        let lacking = std::mem::take(self.lacking.get_mut());
+        let pool = self.pool;
+        if (1..=SHORT_BYTES).contains(&lacking) && self.turn.is_none() && !self.is_short() {
+            self.reservation = pool.spare.reserve();
+            return true;
+        }
+        // First: calls that kept their memory would wait for each other.
+        self.reservation = pool.answers.reserve();
+        let wait = async {
+            if self.turn.is_none() {
+                self.turn = Some((pool.places.try_acquire().ok()?, pool.first.lock().await));
+            }
+            while !pool.answers.has_room(2 * lacking) {
+                sleep(PAUSE).await;
+            }
+            Some(())
+        };
+        lacking > 0 && timeout(MAX_WAIT, wait).await == Ok(Some(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_short_answer_passes_one_that_waits() {
+        let pool = Pool::new(Answers::new(100 << 20, 1000 << 20));
+        let [held, mut large, mut later] = [(); 3].map(|()| pool.claim());
+        assert!(held.take(30 << 20).is_ok() && large.take(500 << 20).is_err());
+        let mut first = large.wait().boxed();
+        assert_eq!((&mut first).now_or_never(), None);
+        assert!(later.take(1).is_err() && later.wait().await && later.take(SHORT_BYTES).is_ok());
+        assert!(later.take(1).is_err());
+        let mut second = later.wait().boxed();
+        drop(held);
+        assert_eq!((&mut second).now_or_never(), None);
+        assert!(first.await && large.take(500 << 20).is_ok());
+        assert!(large.take(501 << 20).is_err() && !large.wait().await, "no wait helps an answer above its own bound");
+        drop(large);
+        assert!(second.await && later.take(2 << 20).is_ok());
+    }
+}

@@ -1,0 +1,45 @@
+//! The end of an upgrade: the two steps of the cluster's level (C17).
+
+use types::{Instant, level};
+
+use super::MetaUpdate;
+use crate::contract::error::CoordinatorError;
+use crate::contract::store_info::StoreDescription;
+use crate::records::record::{Level, Record};
+
+impl MetaUpdate<'_> {
+    pub(super) fn finish_upgrade(&mut self, now: Instant) -> Result<(), CoordinatorError> {
+        if self.meta.level.reached == level::NEWEST {
+            return Ok(());
+        }
+        let refuse = |reason| CoordinatorError::Invalid { reason };
+        let is_demanded = self.meta.level.demanded == level::NEWEST;
+        for store in self.meta.live_stores().map(|record| record.description.id) {
+            let stats = &self.heard_lately(now, store).map_err(refuse)?.stats;
+            if stats.program_level < level::NEWEST {
+                return Err(refuse(format!("store {store} runs an earlier release: upgrade it first")));
+            }
+            // Only this is proof: the store may have stopped since its heartbeat, and start with any program.
+            if is_demanded && stats.data_level < level::NEWEST {
+                return Err(refuse(format!(
+                    "store {store} has not written the level yet: see that it runs, and repeat this"
+                )));
+            }
+        }
+        self.meta.level = Level {
+            demanded: level::NEWEST,
+            reached: if is_demanded { level::NEWEST } else { self.meta.level.reached },
+        };
+        self.write(&Record::Level(self.meta.level));
+        Ok(())
+    }
+
+    pub(super) fn check_level(&self, store: &StoreDescription) -> Result<(), CoordinatorError> {
+        let demanded = self.meta.level.demanded;
+        if store.level >= demanded {
+            return Ok(());
+        }
+        let reason = format!("its release is too old for a cluster of level {demanded}: use a newer build");
+        Err(CoordinatorError::InvalidStore { store: store.id, reason })
+    }
+}

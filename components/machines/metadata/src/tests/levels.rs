@@ -1,0 +1,70 @@
+//! The end of an upgrade (C17), and the history point that needs it (E15).
+
+use proto::pdpb::StoreStats;
+use types::{ClusterKind, StoreId, Timestamp, level};
+
+use super::bench::{Bench, config_of, description};
+use crate::{Change, CoordinatorConfig, Request, StoreDescription};
+
+fn register(bench: &mut Bench, store: u64, level: u32) -> bool {
+    let store = Box::new(StoreDescription { level, ..description(store) });
+    bench.ask(|reply| Change::PutStore { store, kind: ClusterKind::Open, reply }).is_ok()
+}
+
+/// Gives the cluster's level.
+fn report(bench: &mut Bench, store_id: u64, [program_level, data_level]: [u32; 2]) -> u32 {
+    let stats = Box::new(StoreStats { store_id, program_level, data_level, ..StoreStats::default() });
+    bench.ask(|reply| Request::StoreHeartbeat { stats, reply }).unwrap().level
+}
+
+fn finish(bench: &mut Bench) -> Result<(), String> {
+    bench.ask(|reply| Change::FinishUpgrade { reply }).map_err(|error| error.to_string())
+}
+
+/// Gives the oldest timestamp that the keys of the etcd port keep.
+fn advance(bench: &mut Bench, history: u64, txn: u64) -> u64 {
+    bench.ask(|reply| Change::AdvanceHistory { target: Timestamp(history), reply }).unwrap();
+    bench.ask(|reply| Change::AdvanceTxnSafePoint { target: Timestamp(txn), reply }).unwrap();
+    bench.view().safe_points().oldest_kept().0
+}
+
+fn cluster(level: u32) -> Bench {
+    let mut bench = Bench::fresh(CoordinatorConfig { level, ..config_of(ClusterKind::TXN) });
+    bench.restart();
+    bench.ask(|reply| Change::AllocateIds { count: 3, reply }).unwrap();
+    assert!(register(&mut bench, 1, level) && register(&mut bench, 2, level));
+    bench
+}
+
+#[test]
+fn an_upgrade_ends_only_with_all_stores_and_then_bars_older_ones() {
+    let mut bench = cluster(0);
+    let [old, new, marked] = [[0, 0], [level::NEWEST, 0], [level::NEWEST; 2]];
+    assert_eq!(report(&mut bench, 1, new), 0);
+    assert!(finish(&mut bench).unwrap_err().contains("store 2 has not reported"));
+    report(&mut bench, 2, old);
+    assert!(finish(&mut bench).unwrap_err().contains("store 2 runs an earlier release"));
+    report(&mut bench, 2, new);
+    assert_eq!((finish(&mut bench), report(&mut bench, 1, marked)), (Ok(()), level::NEWEST));
+    assert!(finish(&mut bench).unwrap_err().contains("store 2 has not written"));
+    assert_eq!(advance(&mut bench, 0, 10), 10, "store 2 could still go back, and sweep the history");
+
+    report(&mut bench, 2, marked);
+    assert_eq!(finish(&mut bench), Ok(()));
+    bench.restart();
+    assert_eq!(finish(&mut bench), Ok(()));
+    assert!(!register(&mut bench, 3, 0) && register(&mut bench, 3, level::NEWEST));
+    assert_eq!(advance(&mut bench, 0, 20), 10);
+}
+
+#[test]
+fn the_history_never_goes_back_and_ends_with_a_recovery() {
+    let mut bench = cluster(level::NEWEST);
+    for (history, txn, kept) in [(5, 10, 5), (3, 20, 5), (30, 20, 20), (0, 40, 30)] {
+        bench.restart();
+        assert_eq!(advance(&mut bench, history, txn), kept);
+    }
+    bench.ask(|reply| Change::BanStore { store: StoreId(2), reply }).unwrap();
+    let points = bench.view().safe_points();
+    assert_eq!(points.oldest_kept(), points.txn);
+}
