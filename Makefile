@@ -93,8 +93,8 @@ s3: setup ## lint and test the folders in S3, against a server on loopback; only
 unless = $(shell $(1) >/dev/null 2>&1 || echo $(2))
 clients: export WANTED = curl $(call unless,python3 -m pip --version,python3-pip) $(call unless,go version,golang-go) \
   $(call unless,javac -version,default-jdk-headless) $(call unless,mvn --version,maven)
-clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java and Rust; skips none
-	@$(call long_tests,system::clients_page::,RAFTYARD_NO_SKIP=1)
+clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java and Rust; also jetcd, etcd3gw and grpcio; skips none
+	@$(call long_tests,system::clients_page:: system::etcd::clients::,RAFTYARD_NO_SKIP=1)
 
 page picture: export WANTED := $(if $(CHROMIUM),,chromium) $(if $(shell command -v node),,nodejs)
 page: setup ## test the status page in Chromium, or in the browser at CHROMIUM; leaves pictures in target/page

@@ -3,13 +3,10 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use crate::support::foreign::{reason_not_here, skip};
 
-const CLIENT: &str = "client-java";
-
-const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/client_java");
 /// A program that runs for seconds gains less from the optimising compiler than that compiler costs.
 const SHORT_LIFE: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
@@ -34,24 +31,31 @@ impl Program {
     /// # Panics
     /// When it could be built and is not: a program that does not compile is no reason to skip its tests.
     pub fn build() -> Option<Self> {
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("client_java");
+        Self::build_from("client_java")
+    }
+
+    /// The same for any folder in `tests` that has a `pom.xml` and a `Main.java`.
+    pub fn build_from(folder: &str) -> Option<Self> {
+        let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(folder);
+        let run = |command: &mut Command| command.current_dir(&project).stdin(Stdio::null()).output();
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(folder);
         let program = Self { dir };
         if let Err(error) = run(Command::new("javac").arg("-version")) {
             assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
-            return skip(CLIENT, "there is no Java compiler");
+            return skip(folder, "there is no Java compiler");
         }
         let mut fetch = Command::new("mvn");
         fetch.args(["--quiet", "--batch-mode", "-Dstyle.color=never", COPY]).args(TIMEOUT);
         fetch.arg(format!("-DoutputDirectory={}", program.libraries().display()));
         let fetched = match run(&mut fetch) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return skip(CLIENT, "Maven is not installed"),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return skip(folder, "Maven is not installed"),
             result => result.unwrap(),
         };
         if !fetched.status.success() {
             let reason = reason_not_here(&fetched, &NOT_HERE);
-            return skip(CLIENT, &format!("its artifacts cannot be had: {reason}"));
+            return skip(folder, &format!("its artifacts cannot be had: {reason}"));
         }
-        let sources = fs::read_dir(SOURCES).unwrap().map(|entry| entry.unwrap().path());
+        let sources = fs::read_dir(&project).unwrap().map(|entry| entry.unwrap().path());
         let sources = sources.filter(|path| path.extension().is_some_and(|extension| extension == "java"));
         let mut compile = Command::new("javac");
         compile.args(SHORT_LIFE.map(|flag| format!("-J{flag}")));
@@ -83,8 +87,4 @@ impl Program {
     fn classes(&self) -> PathBuf {
         self.dir.join("classes")
     }
-}
-
-fn run(command: &mut Command) -> io::Result<Output> {
-    command.current_dir(SOURCES).stdin(Stdio::null()).output()
 }

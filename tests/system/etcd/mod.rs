@@ -3,6 +3,7 @@
 
 mod bounds;
 pub mod calls;
+mod clients;
 mod contention;
 mod elections;
 mod history;
