@@ -117,9 +117,10 @@ balance: setup ## watch clusters of real processes balance themselves with defau
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
 	@$(call long_tests,system::balance::,BALANCE_IN_FULL=1)
 
-kubernetes: setup ## run kube-apiserver on the etcd port under faults, and its storage tests; ARGS=kubernetes::apiservers or ARGS=kubernetes::storage for one part
+kubernetes: setup ## run kube-apiserver on the etcd port under faults and through an upgrade, its storage tests, and kubeadm; ARGS=kubernetes::PART for apiservers, deployment, storage or kubeadm
 	@command -v go >/dev/null || { echo 'make kubernetes builds the tests of Kubernetes: install Go 1.26 or newer'; exit 1; }
-	@apiserver=$$(scripts/kube-apiserver); $(call long_tests,system::etcd::kubernetes::,KUBE_APISERVER="$$apiserver")
+	@programs=$$(scripts/kubernetes); released=$${RAFTYARD_RELEASED:-$$(scripts/released $(LAST_RELEASE) $(FEATURES))}; \
+	$(call long_tests,system::etcd::kubernetes::,KUBERNETES_BIN="$$programs" RAFTYARD_RELEASED="$$released")
 
 etcd-model: setup ## compare random requests with etcd 3.6, also while servers restart and are cut off; builds that etcd with Go
 	@etcd=$$(scripts/etcd); $(call long_tests,system::etcd::model::,PATH="$$etcd:$$PATH")

@@ -58,13 +58,7 @@ func (api *apiserver) start(program, dir string, flags ...string) {
 	if !api.hasCache {
 		flags = append(flags, "--watch-cache=false")
 	}
-	output, err := os.Create(dir + ".log")
-	check(err)
-	command := exec.Command(program, flags...)
-	command.Stderr = output
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(command.Start())
-	go func() { log.Fatalf("%s has ended (%v): see %s", api.name, command.Wait(), output.Name()) }()
+	launch(program, dir+".log", flags...)
 
 	roots := x509.NewCertPool()
 	await(api.name+" has made its certificate", func() bool {
@@ -82,6 +76,17 @@ func (api *apiserver) start(program, dir string, flags ...string) {
 			return answer.StatusCode == http.StatusOK
 		})
 	}
+}
+
+// launch starts a program that must run as long as this one.
+func launch(program, logFile string, flags ...string) {
+	output, err := os.Create(logFile)
+	check(err)
+	command := exec.Command(program, flags...)
+	command.Stderr = output
+	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	check(command.Start())
+	go func() { log.Fatalf("%s has ended (%v): see %s", program, command.Wait(), logFile) }()
 }
 
 func (api *apiserver) send(method, path string, body any) (*http.Response, error) {

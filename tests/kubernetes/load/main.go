@@ -1,6 +1,6 @@
 // Load runs two kube-apiservers on a cluster, and judges their answers while each server of the cluster is killed in
 // turn. One apiserver has its watch cache. The other one has none, so each of its pages and watches reaches the etcd
-// port.
+// port. With -manager, it scales a Deployment through an upgrade of the servers instead.
 //
 // The harness in tests/system/support/foreign.rs kills and restarts the servers.
 package main
@@ -29,6 +29,7 @@ var answers = bufio.NewReader(os.Stdin)
 
 func main() {
 	program := flag.String("program", "", "the path of kube-apiserver")
+	manager := flag.String("manager", "", "the path of kube-controller-manager, for the upgrade")
 	dir := flag.String("dir", "", "an empty directory for keys and logs")
 	listen := flag.String("listen", "", "two free addresses on the loopback interface")
 	etcd := flag.String("etcd", "", "the etcd ports")
@@ -36,6 +37,12 @@ func main() {
 	flag.Parse()
 
 	apiservers := startApiservers(*program, *dir, strings.Split(*listen, ","), strings.Split(*etcd, ","))
+	if *manager != "" {
+		// The manager depends on the watch cache. The Pods are counted at the apiserver that has none.
+		startManager(*manager, *dir, apiservers[0])
+		scaleThroughUpgrade(apiservers[1], strings.Split(*servers, ","))
+		return
+	}
 	run := &load{history: &history{}, apiservers: apiservers}
 	run.start()
 	run.awaitProgress()

@@ -1,18 +1,21 @@
-//! Kubernetes on the port: real apiservers under faults, and the tests of the apiserver's storage.
-//! The Go code is in `tests/kubernetes`.
+//! Kubernetes on the port: real apiservers under faults and through an upgrade, kubeadm's preflight, and the tests of
+//! the apiserver's storage. The Go code is in `tests/kubernetes`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, fs};
 
 use serde_json::Value;
+use tempfile::TempDir;
 use testkit::ports::free_address;
 
 use super::Fronts;
 use crate::support::process::this_version;
-use crate::support::{ClusterShape, foreign, run_within};
+use crate::support::program::Program;
+use crate::support::settings::release_with_etcd_port;
+use crate::support::{Cluster, ClusterShape, foreign, run, run_within};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const STORAGE: &str = "k8s.io/apiserver/pkg/storage/etcd3";
@@ -26,14 +29,38 @@ fn go(arguments: &[&str]) -> Command {
     command
 }
 
+/// The path of a program of Kubernetes.
+fn kubernetes(name: &str) -> PathBuf {
+    PathBuf::from(env::var_os("KUBERNETES_BIN").expect("KUBERNETES_BIN names the programs' directory")).join(name)
+}
+
+fn version(name: &str, arguments: &[&str]) -> String {
+    let output = Command::new(kubernetes(name)).args(arguments).output().unwrap();
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+fn build_load() -> PathBuf {
+    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("kubernetes_load");
+    assert!(go(&["build", "-buildvcs=false", "-o", program.to_str().unwrap(), "./load"]).status().unwrap().success());
+    program
+}
+
+fn load(program: &Path, cluster: &Cluster, addresses: &[String]) -> Command {
+    println!("{}", version("kube-apiserver", &["--version"]));
+    // The apiservers' logs stay with those of the servers after a failure.
+    let dir = cluster.stores[0].data_dir.with_file_name("apiservers");
+    fs::create_dir(&dir).unwrap();
+    let mut load = Command::new(program);
+    load.arg("-program").arg(kubernetes("kube-apiserver")).arg("-dir").arg(dir);
+    load.args(["-listen", &[free_address(), free_address()].join(",")]);
+    load.args(["-etcd", &addresses.join(","), "-servers", &cluster.endpoints().join(",")]);
+    load
+}
+
 #[test]
 #[ignore = "make kubernetes runs it"]
 fn apiservers_list_watch_and_compact_under_faults() {
-    let apiserver = env::var("KUBE_APISERVER").unwrap_or_else(|_| "kube-apiserver".to_owned());
-    let version = Command::new(&apiserver).arg("--version").output().expect("KUBE_APISERVER names the program");
-    print!("{}", String::from_utf8_lossy(&version.stdout));
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("kubernetes_load");
-    assert!(go(&["build", "-buildvcs=false", "-o", program.to_str().unwrap(), "./load"]).status().unwrap().success());
+    let program = build_load();
     run_within(Duration::from_secs(900), async {
         let shape = ClusterShape::default()
             .setting("RAFTSTORE__REGION_MAX_SIZE", REGION_BYTES * 3 / 2)
@@ -41,20 +68,60 @@ fn apiservers_list_watch_and_compact_under_faults() {
             .setting("RAFTSTORE__REGION_SPLIT_CHECK_DIFF", REGION_BYTES / 8)
             .setting("RAFTSTORE__SPLIT_REGION_CHECK_TICK_INTERVAL_MS", 300);
         let Fronts { mut cluster, addresses } = Fronts::start(shape, &[]).await;
-        // The apiservers' logs stay with those of the servers after a failure.
-        let dir = cluster.stores[0].data_dir.with_file_name("apiservers");
-        fs::create_dir(&dir).unwrap();
-        let mut load = Command::new(&program);
-        load.args(["-program", &apiserver, "-dir", dir.to_str().unwrap()]);
-        load.args(["-listen", &[free_address(), free_address()].join(",")]);
-        load.args(["-etcd", &addresses.join(","), "-servers", &cluster.endpoints().join(",")]);
-        foreign::check(load, &mut cluster).await;
+        foreign::check(load(&program, &cluster, &addresses), &mut cluster).await;
 
         let objects = mvcc::key::encode_range(b"etcd/k//registry/podtemplates/", b"etcd/k//registry/podtemplates0");
         let routes = cluster.routes().await;
         let borders = routes.iter().filter(|route| objects.contains(&route.descriptor.range.start)).count();
         println!("the objects lie in {} regions", borders + 1);
         assert!(borders >= 3, "the objects' regions have hardly split");
+    });
+}
+
+#[test]
+#[ignore = "make kubernetes runs it"]
+fn deployment_scales_through_an_upgrade() {
+    let Some(released) = release_with_etcd_port() else { return };
+    let program = build_load();
+    run_within(Duration::from_secs(900), async {
+        let Fronts { mut cluster, addresses } =
+            Fronts::start_placed(ClusterShape::default(), &[], |process, _| process.of_version(&released)).await;
+        let mut command = load(&program, &cluster, &addresses);
+        command.arg("-manager").arg(kubernetes("kube-controller-manager"));
+        foreign::check(command, &mut cluster).await;
+    });
+}
+
+/// What kubeadm's preflight says at a new cluster. This machine is no node, so each failed check is only a warning.
+async fn preflight(shape: ClusterShape) -> String {
+    let fronts = Fronts::start(shape, &[]).await;
+    let endpoints = Vec::from_iter(fronts.addresses.iter().map(|address| format!("http://{address}")));
+    let dir = TempDir::new().unwrap();
+    let config = dir.path().join("kubeadm.yaml");
+    let text = include_str!("../../kubernetes/kubeadm.yaml")
+        .replace("$PORT", free_address().rsplit_once(':').unwrap().1)
+        .replace("$VERSION", &version("kubeadm", &["version", "--output=short"]))
+        .replace("$ENDPOINTS", &format!("{endpoints:?}"))
+        .replace("$DIR", dir.path().to_str().unwrap());
+    fs::write(&config, text).unwrap();
+    let mut kubeadm = Command::new(kubernetes("kubeadm"));
+    // Without PATH it starts no tool such as modprobe. A dry run pulls no image, and writes only to this directory.
+    kubeadm.env_clear().env("KUBEADM_INIT_DRYRUN_DIR", dir.path());
+    kubeadm.args(["init", "phase", "preflight", "--dry-run", "--ignore-preflight-errors=all", "--config"]).arg(config);
+    let (status, said) = Program::run(kubeadm, "").end();
+    assert!(status.success(), "{said}");
+    said
+}
+
+#[test]
+#[ignore = "make kubernetes runs it"]
+fn kubeadm_accepts_the_version_and_refuses_an_older_one() {
+    run(async {
+        let said = preflight(ClusterShape::default()).await;
+        assert!(!said.contains("ExternalEtcdVersion"), "{said}");
+        let said = preflight(ClusterShape::default().setting("ETCD__VERSION", "3.5.13")).await;
+        let refusals = said.lines().filter(|line| line.contains("ExternalEtcdVersion") && line.contains("3.5.13"));
+        assert_eq!(refusals.count(), 3, "{said}");
     });
 }
 

@@ -3,6 +3,7 @@
 //!
 //! A line `harness: kill ADDRESS` or `harness: restart ADDRESS` on such a program's standard output asks for something
 //! that is done to the cluster's processes; a line `done` on its standard input answers. Its log is its standard error.
+//! The steps of an upgrade are `stop ADDRESS`, `upgrade ADDRESS` and `finish upgrade`.
 //! The line `harness: disturb` leaves the cluster to the test, while the program's load goes on.
 
 use std::fs::{self, File};
@@ -13,6 +14,7 @@ use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
 use crate::support::Cluster;
+use crate::support::process::this_version;
 
 /// Lines of the client's log that are shown when a test fails.
 const TAIL_LINES: usize = 60;
@@ -82,6 +84,11 @@ pub async fn under_load(program: Command, disturb: impl Future<Output = ()>) {
 
 /// Does what the program asks for.
 async fn serve(cluster: &mut Cluster, request: &str) {
+    if request == "finish upgrade" {
+        let said = cluster.ctl(&["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
+        assert!(said.contains("The upgrade is finished."), "{said}");
+        return;
+    }
     let (verb, address) = request.split_once(' ').unwrap();
     let store = cluster.stores.iter().position(|store| store.address == address);
     if let Some(store) = store.filter(|_| cluster.shape.is_hosted && verb == "kill") {
@@ -94,6 +101,15 @@ async fn serve(cluster: &mut Cluster, request: &str) {
     match verb {
         "kill" => process.kill(),
         "restart" => {
+            process.start();
+            process.ready().await;
+        }
+        "stop" => {
+            let ended = process.stop().await;
+            assert!(ended.status.success(), "{} ended with {}", process.name, ended.status);
+        }
+        "upgrade" => {
+            process.program = this_version();
             process.start();
             process.ready().await;
         }
