@@ -21,7 +21,7 @@ pub const KV_NOTES: &str = r#"Examples:
 
 Lists and terminals show text as it is, and other bytes in a shell's quotes: $'a\x1b'. With --json, "key" and "value" are text, or null for bytes that are not UTF-8; "key_hex" and "value_hex" are hex.
 
-The etcd port has keys of its own. Read and write those with etcdctl."#;
+The etcd port has keys of its own. Add --etcd for those."#;
 
 /// `raftyard ctl kv`.
 #[derive(Clone, Debug, Subcommand)]

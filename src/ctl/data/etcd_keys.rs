@@ -20,7 +20,8 @@ pub async fn tell(client: KeyClient) {
     let found = timeout(STATUS_TIMEOUT, has_port(&client)).await;
     if matches!(found, Ok(Ok(true))) {
         eprintln!(
-            "note: the etcd port has keys of its own, which are stored below 'etcd/': use etcdctl for those, or the flag --etcd"
+            "note: the etcd port has keys of its own, which are stored below 'etcd/': use etcdctl for those, or the flag \
+             --etcd; without it, the prefix '/app/' is 'etcd/k//app/'"
         );
     }
 }

@@ -87,9 +87,13 @@ pub fn claim(data_dir: &Path, wanted: NodeRole, is_made: bool) -> Result<(), Rol
 pub(crate) fn is_claimed(data_dir: &Path, wanted: NodeRole) -> Result<bool, RoleError> {
     let path = data_dir.join(NAME);
     match fs::read(&path) {
-        Ok(found) if (0..=level::NEWEST).any(|level| found == line(wanted, level).as_bytes()) => Ok(true),
         Ok(found) => {
-            let found = String::from_utf8_lossy(&found).trim().to_owned();
+            let is_of = |role: &NodeRole| (0..=level::NEWEST).any(|level| found == line(*role, level).as_bytes());
+            let found = match [NodeRole::Store, NodeRole::Coordinator].into_iter().find(is_of) {
+                Some(role) if role == wanted => return Ok(true),
+                Some(role) => role.name().to_owned(),
+                None => String::from_utf8_lossy(&found).trim().to_owned(),
+            };
             Err(RoleError::Other { data_dir: data_dir.display().to_string(), found, wanted: wanted.name() })
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
