@@ -119,7 +119,7 @@ balance: setup ## watch clusters of real processes balance themselves with defau
 
 kubernetes: setup ## run kube-apiserver on the etcd port under faults and through an upgrade, its storage tests, and kubeadm; ARGS=kubernetes::PART for apiservers, deployment, storage or kubeadm
 	@command -v go >/dev/null || { echo 'make kubernetes builds the tests of Kubernetes: install Go 1.26 or newer'; exit 1; }
-	@programs=$$(scripts/kubernetes); released=$${RAFTYARD_RELEASED:-$$(scripts/released $(LAST_RELEASE) $(FEATURES))}; \
+	@programs=$$(scripts/kubernetes); released=$(if $(findstring deployment,$(or $(filter-out --%,$(ARGS)),deployment)),$${RAFTYARD_RELEASED:-$$(scripts/released $(LAST_RELEASE) $(FEATURES))}); \
 	$(call long_tests,system::etcd::kubernetes::,KUBERNETES_BIN="$$programs" RAFTYARD_RELEASED="$$released")
 
 etcd-model: setup ## compare random requests with etcd 3.6, also while servers restart and are cut off; builds that etcd with Go

@@ -65,7 +65,8 @@ fn text(upgrade: &Upgrade) -> String {
             right("data level", level(store.data_level)),
         ]
     };
-    let verdict = upgrade.reminder().unwrap_or_else(|| "The upgrade is finished.".to_owned());
+    let too_old = upgrade.too_old().next().map(|store| format!("Upgrade store {store} now."));
+    let verdict = too_old.or_else(|| upgrade.reminder()).unwrap_or_else(|| "The upgrade is finished.".to_owned());
     format!(
         "{}\n\nThe cluster has level {}. {verdict}",
         table(upgrade.stores.iter().map(row), "no store"),

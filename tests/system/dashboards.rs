@@ -13,6 +13,8 @@ use client::http::{Method, request};
 use net::Security;
 use serde_json::Value;
 
+use crate::etcd::Fronts;
+use crate::support::ClusterShape;
 use crate::support::program::Program;
 
 const DASHBOARDS: [&str; 3] = ["cluster", "stores", "placement"];
@@ -134,20 +136,22 @@ fn every_panel_and_every_alert_has_an_answer() {
     let (data, status) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", testkit::ports::free_port()));
     let flags = ["--addr", "127.0.0.1:0", "--status-addr", &status, "--data-dir", data.path().to_str().unwrap()];
     let _single = Program::start(&[&["coordinator"], &flags[..]].concat(), "");
-    fs::write(Path::new(&files).join("coordinators.yml"), format!("- targets: ['{status}']")).unwrap();
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let mut waiting = panel_expressions();
         waiting.extend(alert_expressions(&prometheus).await);
-        // The tests of the etcd port look for these metrics.
-        waiting.retain(|expression| !expression.contains("raftyard_etcd_"));
+        // Nor has it an etcd port.
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let targets = format!("- targets: ['{status}', '{}']", fronts.cluster.stores[0].status_address);
+        fs::write(Path::new(&files).join("coordinators.yml"), targets).unwrap();
         for path in ["/user/viewer.html", "/user/alerts.md"] {
             let answer = request(&prometheus, Method::Get, path, None, TIMEOUT, &Security::default()).await.unwrap();
             assert_eq!(answer.status, 200, "the alerts link to {path}");
         }
         let deadline = Instant::now() + TIMEOUT;
         loop {
+            fronts.at(0).put("key", "value").await;
             let mut without_value = Vec::new();
             for expression in waiting {
                 if !has_value(&ask(&prometheus, &format!("/api/v1/query?query={}", encoded(&expression))).await) {

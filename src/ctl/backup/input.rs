@@ -19,10 +19,10 @@ const ENTRY_OVERHEAD_BYTES: u64 = 53;
 /// An input that is checked as far as it allows: a regular file to its end, and a pipe to its first record.
 pub struct Input<'a> {
     first: Option<Row>,
-    rest: Records<'a>,
+    rest: Rows<'a>,
     /// The bytes of all keys and values; zero for a pipe.
     pub total: u64,
-    /// Whether a key lies below `etcd/`; `None` for a pipe.
+    /// Whether a key lies below `etcd/`; `None` if only the end of a pipe will tell.
     pub has_etcd_keys: Option<bool>,
 }
 
@@ -32,9 +32,11 @@ impl<'a> Input<'a> {
         options: &'a TextOptions,
         admin: &AdminClient,
         kind: ClusterKind,
+        is_etcd: bool,
     ) -> Result<Self, BackupError> {
-        let records = |input: Box<dyn Read + Send>| {
-            Records::new(Box::new(BufReader::with_capacity(BUFFER_BYTES, input)), options, kind)
+        let records = |input: Box<dyn Read + Send>| Rows {
+            records: Records::new(Box::new(BufReader::with_capacity(BUFFER_BYTES, input)), options, kind),
+            is_etcd,
         };
         let path = &args.file;
         if path == Path::new(STANDARD_STREAM) {
@@ -58,18 +60,18 @@ impl<'a> Input<'a> {
         })
     }
 
-    fn of_pipe(mut rest: Records<'a>) -> Result<Self, BackupError> {
+    fn of_pipe(mut rest: Rows<'a>) -> Result<Self, BackupError> {
         let first = rest.next().transpose()?;
         // No error: an export of no keys leaves an empty pipe too.
-        if rest.is_blank() {
+        if rest.records.is_blank() {
             progress::tell("warning: the input is empty: check the status of the program in front of the pipe");
         }
-        Ok(Self { first, rest, total: 0, has_etcd_keys: None })
+        Ok(Self { first, total: 0, has_etcd_keys: rest.is_etcd.then_some(true), rest })
     }
 
     /// After the last record: whether nothing shows that the input is whole.
     pub fn may_be_cut(&self) -> bool {
-        self.rest.may_be_cut()
+        self.rest.records.may_be_cut()
     }
 }
 
@@ -78,6 +80,25 @@ impl Iterator for Input<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.first.take().map(Ok).or_else(|| self.rest.next())
+    }
+}
+
+/// The records in their stored form.
+struct Rows<'a> {
+    records: Records<'a>,
+    /// Whether the input has the pairs of etcd's clients.
+    is_etcd: bool,
+}
+
+impl Rows<'_> {
+    fn next(&mut self) -> Option<Result<Row, BackupError>> {
+        Some(self.records.next()?.and_then(|mut row| {
+            if self.is_etcd {
+                (row.record.key, row.record.value) = etcd::stored_pair((row.record.key, row.record.value))
+                    .map_err(|error| BackupError::Line { number: self.records.line(), cause: error.to_string() })?;
+            }
+            Ok(row)
+        }))
     }
 }
 
@@ -91,14 +112,14 @@ struct Survey {
 }
 
 impl Survey {
-    fn of(mut records: Records<'_>) -> Result<Self, BackupError> {
+    fn of(mut rows: Rows<'_>) -> Result<Self, BackupError> {
         let mut survey = Self::default();
-        while let Some(Row { record, .. }) = records.next().transpose()? {
+        while let Some(Row { record, .. }) = rows.next().transpose()? {
             let bytes = (record.key.len() + record.value.len()) as u64;
             survey.total += bytes;
             survey.has_etcd_keys |= record.key.starts_with(etcd::PREFIX);
             if bytes > survey.largest {
-                (survey.largest, survey.line_of_largest) = (bytes, records.line());
+                (survey.largest, survey.line_of_largest) = (bytes, rows.records.line());
             }
         }
         Ok(survey)

@@ -269,17 +269,17 @@ impl Bulk<'_> {
 
     async fn import(&self, args: &ImportArgs) -> Result<(), CtlError> {
         let wanted =
-            if self.args.etcd { Some(ClusterKind::TXN) } else { args.api.as_deref().and_then(ClusterKind::from_name) };
+            args.api.as_deref().and_then(ClusterKind::from_name).or(self.args.etcd.then_some(ClusterKind::TXN));
+        if self.args.etcd && wanted != Some(ClusterKind::TXN) {
+            return Err(CtlError::Usage("the etcd port needs a transactional cluster: leave --api out".to_owned()));
+        }
         let Connected { cluster, output, was_open } = self.connect(wanted.unwrap_or_default()).await?;
         if wanted.is_some_and(|wanted| wanted != cluster.kind()) {
             return Err(CtlError::Usage(format!("the cluster is of the kind {}: leave --api out", cluster.kind())));
         }
         let options = args.text_options(self.notation());
-        let input = Input::open(args, &options, self.admin, cluster.kind()).await;
+        let input = Input::open(args, &options, self.admin, cluster.kind(), self.args.etcd).await;
         let mut input = input.inspect_err(|_| progress::tell("nothing was written"))?;
-        if self.args.etcd {
-            input.has_etcd_keys = Some(true);
-        }
         let total = input.total;
         let id = ClusterId(output.cluster.unwrap_or_default());
         let client = cluster.client().ok().filter(|_| input.has_etcd_keys != Some(false));
@@ -302,11 +302,7 @@ impl Bulk<'_> {
             !is_left_out
         });
         let mut rows = kept.map(|row| {
-            let mut row = row?;
-            if self.args.etcd {
-                (row.record.key, row.record.value) = etcd::stored_pair((row.record.key, row.record.value))
-                    .map_err(|error| BackupError::Usage(error.to_string()))?;
-            }
+            let row = row?;
             expired += u64::from((1..=now_ms).contains(&row.end_ms));
             has_etcd_keys |= row.record.key.starts_with(etcd::PREFIX);
             refusal.as_ref().filter(|_| has_etcd_keys).map_or(Ok(row), |refusal| Err(refusal.clone()))

@@ -84,3 +84,28 @@ fn watchers_that_resume_together_share_their_reads_and_wait_for_no_slow_one() {
         assert!((WATCHERS..2 * WATCHERS).contains(&reads), "{reads}");
     });
 }
+
+#[test]
+fn one_page_serves_a_crowd_that_resumes_with_different_keys() {
+    const WATCHERS: usize = 200;
+    run(async {
+        let fronts = Fronts::start(ClusterShape::default(), &[]).await;
+        fronts.cluster.ctl(&["scheduler", "pause", "all"]).unwrap();
+        let (_, leader) = fronts.cluster.route(&mvcc::key::encode(b"etcd/k/")).await;
+        let port = Endpoint::new(&fronts.addresses[(leader + 1) % 3], Wire::Grpc);
+        let mut written = Vec::new();
+        for number in 0..WATCHERS {
+            written.push([port.put(&number.to_string(), "v").await]);
+        }
+        let reads = async || fronts.cluster.metric(leader, "raftyard_grpc_msg_from_stores_total").await;
+        let before = reads().await;
+        let resume = async |number: usize| {
+            let request = with(key(&number.to_string()), "start_revision", written[0][0]);
+            revisions(&watch(&port, &[request]).await.next().await.unwrap())
+        };
+        assert_eq!(join_all((0..WATCHERS).map(resume)).await, written);
+        // A page for each watch would be a second read, beside that of Compact's record.
+        let reads = (reads().await - before) as usize;
+        assert!((WATCHERS..2 * WATCHERS).contains(&reads), "{reads}");
+    });
+}

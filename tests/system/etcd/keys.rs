@@ -42,6 +42,12 @@ fn one_flag_gives_the_keys_of_the_port_to_ctl() {
         ctl(&cluster, &format!("import {dir}/b"));
         let twice = cluster.ctl(&["import", &format!("{dir}/stored"), "--etcd"]);
         assert!(twice.unwrap_err().contains("leave --etcd out"));
+        let large = format!("{dir}/large");
+        let lines = [1, 2 << 20].map(|length| format!("{}\n", json!({ "key": "/c", "value": "v".repeat(length) })));
+        std::fs::write(&large, lines.concat()).unwrap();
+        let refusal = cluster.ctl(&["import", &large, "--etcd"]).unwrap_err();
+        assert!(refusal.contains("line 2") && refusal.contains("nothing was written"), "{refusal}");
+        assert!(cluster.ctl(&["import", &large, "--etcd", "--api", "raw"]).unwrap_err().contains("leave --api out"));
         assert_eq!(ctl(&cluster, "kv scan").trim(), "/a/1\ttwo\n/b/1\tother");
     });
 }

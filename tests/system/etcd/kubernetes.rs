@@ -92,6 +92,22 @@ fn deployment_scales_through_an_upgrade() {
     });
 }
 
+/// Moves this thread, and all that it starts, to a new network. kubeadm opens fixed ports, and needs a default route.
+fn enter_own_network() {
+    // SAFETY: the call takes no memory.
+    assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNET) }, 0, "this test needs root");
+    for words in [
+        "link set lo up",
+        "link add v0 type veth peer name v1",
+        "address add 192.0.2.1/24 dev v0",
+        "link set v0 up",
+        "link set v1 up",
+        "route add default via 192.0.2.2",
+    ] {
+        assert!(Command::new("ip").args(words.split(' ')).status().unwrap().success(), "ip {words}");
+    }
+}
+
 /// What kubeadm's preflight says at a new cluster. This machine is no node, so each failed check is only a warning.
 async fn preflight(shape: ClusterShape) -> String {
     let fronts = Fronts::start(shape, &[]).await;
@@ -116,6 +132,7 @@ async fn preflight(shape: ClusterShape) -> String {
 #[test]
 #[ignore = "make kubernetes runs it"]
 fn kubeadm_accepts_the_version_and_refuses_an_older_one() {
+    enter_own_network();
     run(async {
         let said = preflight(ClusterShape::default()).await;
         assert!(!said.contains("ExternalEtcdVersion"), "{said}");

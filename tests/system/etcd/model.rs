@@ -48,10 +48,6 @@ fn normalise(mut answer: Value) -> Value {
     if let Some(message) = answer.get("message") {
         answer["error"] = message.clone();
     }
-    // It also has another status for a failed precondition. We keep that of our releases.
-    if answer["status"] == "412" {
-        answer["status"] = "400".into();
-    }
     if let Some(header) = answer.get_mut("header") {
         *header = header["revision"].take();
     }
@@ -140,7 +136,11 @@ impl Comparison {
 
     async fn call(&mut self, path: &str, request: Value) {
         let server = self.next_server();
-        let expected = self.model.call(path, request.clone()).await;
+        let mut expected = self.model.call(path, request.clone()).await;
+        // The gateway of etcd 3.6 has 400 for a failed precondition. We keep the status of our releases.
+        if expected["status"] == "400" && expected["code"] == 9 {
+            expected["status"] = "412".into();
+        }
         let error = expected["error"].as_str().or(expected["message"].as_str());
         let found = self.ours[server].call(path, self.to_ours(request.clone())).await;
         if revision(&expected) > self.requests.present {

@@ -131,7 +131,7 @@ pub async fn coordinator_and_back(released: &Path) {
     clients.progress().await;
 
     // The released coordinator could not keep the pauses and the rule. It must not serve without them.
-    stop_in_order(&mut cluster.coordinator).await;
+    cluster.coordinator.stop_in_order().await;
     released.clone_into(&mut cluster.coordinator.program);
     cluster.coordinator.start();
     let refusal = until("the released coordinator refuses the records", async || {
@@ -141,7 +141,7 @@ pub async fn coordinator_and_back(released: &Path) {
     println!("the released coordinator refuses: {}", refusal.await);
     placement.operators().await.expect_err("the released coordinator serves without the records");
     cluster.coordinator.kill();
-    start_as(&mut cluster.coordinator, &this_version()).await;
+    cluster.coordinator.start_as(&this_version()).await;
 
     placement.ctl(&["rule", "remove", "middle"], "");
     placement.configure(json!({ "load-floor": 2000, "leader-rest-time": "1m" })).await;
@@ -159,17 +159,6 @@ pub async fn coordinator_and_back(released: &Path) {
 
 /// Stops a process gracefully, and starts it on its data with another program.
 pub async fn replace(process: &mut Process, program: &Path) {
-    stop_in_order(process).await;
-    start_as(process, program).await;
-}
-
-async fn stop_in_order(process: &mut Process) {
-    let ended = process.stop().await;
-    assert!(ended.status.success(), "{} ended with {}:\n{}", process.name, ended.status, ended.log);
-}
-
-async fn start_as(process: &mut Process, program: &Path) {
-    program.clone_into(&mut process.program);
-    process.start();
-    process.ready().await;
+    process.stop_in_order().await;
+    process.start_as(program).await;
 }

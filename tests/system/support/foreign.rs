@@ -104,15 +104,8 @@ async fn serve(cluster: &mut Cluster, request: &str) {
             process.start();
             process.ready().await;
         }
-        "stop" => {
-            let ended = process.stop().await;
-            assert!(ended.status.success(), "{} ended with {}", process.name, ended.status);
-        }
-        "upgrade" => {
-            process.program = this_version();
-            process.start();
-            process.ready().await;
-        }
+        "stop" => process.stop_in_order().await,
+        "upgrade" => process.start_as(&this_version()).await,
         _ => panic!("the program asks for {request:?}, which the harness does not know"),
     }
 }

@@ -279,6 +279,19 @@ impl Process {
         self.end().await
     }
 
+    /// The same, and the process must end well.
+    pub async fn stop_in_order(&mut self) {
+        let ended = self.stop().await;
+        assert!(ended.status.success(), "{} ended with {}:\n{}", self.name, ended.status, ended.log);
+    }
+
+    /// Starts another program on the same data, and waits until it is ready.
+    pub async fn start_as(&mut self, program: &Path) {
+        program.clone_into(&mut self.program);
+        self.start();
+        self.ready().await;
+    }
+
     /// Asks the process to end.
     pub fn terminate(&self) {
         self.signal(libc::SIGTERM);

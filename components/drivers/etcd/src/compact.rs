@@ -1,6 +1,9 @@
 //! Compact notes its revision (E8), and the history point follows that record (E15).
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use parking_lot::Mutex;
 use txn::{Answering, Footprint, Leases, Procedure, Transaction};
 
 use crate::context::Context;
@@ -20,11 +23,19 @@ pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
     }
 }
 
-/// Runs for ever. A failed step is repeated after the period, and so is one before the end of an upgrade.
-pub async fn keep_history(context: &Context) {
+/// After so many failures in a row the cluster's health names the last one.
+const TOLERATED_FAILURES: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs for ever. Before the end of an upgrade, a step has no effect.
+pub async fn keep_history(context: &Context, lasting_failure: &Mutex<Option<Error>>) {
+    let mut failures = 0;
     loop {
-        let _ = advance_history(context).await;
-        context.host().sleep(context.config.history_period).await;
+        let failure = advance_history(context).await.err();
+        failures = if failure.is_some() { failures + 1 } else { 0 };
+        *lasting_failure.lock() = failure.filter(|_| failures > TOLERATED_FAILURES);
+        let period = context.config.history_period;
+        context.host().sleep(if failures > 0 { period.min(RETRY_PAUSE) } else { period }).await;
     }
 }
 

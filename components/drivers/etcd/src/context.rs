@@ -76,7 +76,7 @@ pub struct Context {
 
 impl Context {
     pub fn new(client: &Client, config: Config, metrics: EtcdMetrics, origin: oneshot::Receiver<i64>) -> Self {
-        let client = client.with_timeout(TIMEOUT).with_unique_commits();
+        let client = client.with_unique_commits();
         let leases = Leases::new(&client, config.cluster, LEASES).with_credit();
         Self {
             config,

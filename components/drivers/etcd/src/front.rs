@@ -23,7 +23,7 @@ use slog::{Logger, info};
 use txn::{Client, Reaper};
 use types::StoreId;
 
-use crate::context::{Config, Context};
+use crate::context::{Config, Context, TIMEOUT};
 use crate::error::Error;
 use crate::view::{Budget, Room, View};
 use crate::watch::{Hub, WatchStream};
@@ -67,6 +67,7 @@ struct Startup {
     /// Why the last step of the adoption has failed.
     failure: Mutex<Option<txn::Error>>,
     reaper: OnceLock<Reaper>,
+    history_failure: Mutex<Option<Error>>,
 }
 
 impl Front {
@@ -79,7 +80,7 @@ impl Front {
     ) -> Self {
         let (ready, origin) = oneshot::channel();
         let (running, ended) = oneshot::channel::<()>();
-        let context = Arc::new(Context::new(client, config, metrics, origin));
+        let context = Arc::new(Context::new(&client.with_timeout(TIMEOUT), config, metrics, origin));
         let start = Arc::<Startup>::default();
         let adoption = {
             let context = Arc::clone(&context);
@@ -97,7 +98,7 @@ impl Front {
                         announced = adoption::announce(&context).await;
                     }
                 };
-                join(announcement, compact::keep_history(&context)).await;
+                join(announcement, compact::keep_history(&context, &start.history_failure)).await;
             }
         };
         client.host().spawn(async move {
@@ -123,10 +124,11 @@ impl Front {
             return self.start.failure.lock().as_ref().map(|error| format!("it does not serve yet: {error}"));
         }
         let delay = self.hub.delay();
-        (delay >= MAX_WATCH_DELAY).then(|| {
+        if delay >= MAX_WATCH_DELAY {
             let cause = self.hub.obstacle().unwrap_or_else(|| "a region or the coordinator does not answer".to_owned());
-            format!("the watches have stood still for {} s: {cause}", delay.as_secs())
-        })
+            return Some(format!("the watches have stood still for {} s: {cause}", delay.as_secs()));
+        }
+        self.start.history_failure.lock().as_ref().map(|error| format!("a Compact frees no space: {error}"))
     }
 
     /// Why leases stay after their time, if they do.

@@ -24,7 +24,7 @@ pub const MAX_REQUEST_BYTES: usize = 1536 << 10;
 pub struct Writer(Arc<Context>);
 
 impl Writer {
-    /// A writer for the cluster of a client.
+    /// A writer with the cluster and the timeout of a client.
     pub fn new(client: &Client, cluster: ClusterId) -> Self {
         let config =
             Config { cluster, max_request_bytes: MAX_REQUEST_BYTES, max_txn_operations: 1, ..Config::default() };
@@ -74,6 +74,11 @@ pub fn stored_pair((key, value): (Bytes, Bytes)) -> Result<(Bytes, Bytes), Error
         return Err(Error::Invalid("these pairs have the stored form of the etcd port: leave --etcd out".to_owned()));
     }
     check::length(key.len())?;
+    if key.len() + value.len() > MAX_REQUEST_BYTES {
+        return Err(Error::Invalid(format!(
+            "the pair is above the etcd port's {MAX_REQUEST_BYTES} bytes: store the value in parts, or move it by a backup"
+        )));
+    }
     if key.is_empty() {
         return Err(Error::EmptyKey);
     }

@@ -86,6 +86,8 @@ kinds! {
     StoresCutOff = "stores-cut-off",
     /// A store answers and does not serve.
     StoreNotServing = "store-not-serving",
+    /// A store's program does not know the cluster's level.
+    StoreTooOld = "store-too-old",
     /// The voters of the hosted coordinator have no leader that serves.
     CoordinatorLeaderless = "coordinator-leaderless",
     /// The coordinator answers people, and a new client's calls fail.

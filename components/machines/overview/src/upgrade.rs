@@ -29,14 +29,14 @@ pub struct StoreLevels {
 }
 
 impl Upgrade {
+    /// The stores whose program is below the cluster's level. Such a store went back before its first heartbeat.
+    pub fn too_old(&self) -> impl Iterator<Item = u64> {
+        let is_old = |store: &&StoreLevels| store.program_level.is_some_and(|own| own < self.level);
+        self.stores.iter().filter(is_old).map(|store| store.store_id)
+    }
+
     /// The next step of an upgrade that is not finished.
     pub fn reminder(&self) -> Option<String> {
-        if let Some(old) = self.stores.iter().find(|store| store.program_level.is_some_and(|own| own < self.level)) {
-            return Some(format!(
-                "Store {} runs a release that is too old for this cluster: upgrade it now.",
-                old.store_id
-            ));
-        }
         let step = match self.stores.iter().find(|store| store.program_level < Some(self.newest_level)) {
             Some(StoreLevels { store_id, program_level: None, .. }) => {
                 format!("Wait for store {store_id} to report, and then run")

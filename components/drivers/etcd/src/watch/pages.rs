@@ -193,10 +193,11 @@ impl Pages {
         cache.truncate(MAX_PAGES);
         let (mut bytes, mut has_large) = (0, false);
         cache.retain(|page| {
-            if page.bytes() > max_bytes / 2 {
+            let own = page.bytes();
+            if own > max_bytes / 2 {
                 return !std::mem::replace(&mut has_large, true);
             }
-            bytes += page.bytes();
+            bytes += own;
             bytes <= max_bytes
         });
     }

@@ -46,7 +46,7 @@ pub struct WatchOptions {
     /// behind the batches by a minute, or by a quarter of its time if that is less, so save each cursor within that
     /// time.
     pub hold: Option<Hold>,
-    /// For tests: the watch asks each region in each round, and no store (W11).
+    /// The watch asks each region in each round, and no store (W11).
     #[doc(hidden)]
     pub slow: bool,
     #[doc(hidden)]

@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use types::level;
 
 use super::calls::call;
-use crate::data_dir::role::demand_level;
+use crate::data_dir::role::{demand_level, demanded_level};
 
 pub(crate) struct DataLevel {
     data_dir: PathBuf,
@@ -21,7 +21,7 @@ pub(crate) struct DataLevel {
 
 impl DataLevel {
     pub(crate) fn new(data_dir: PathBuf, logger: Logger) -> Self {
-        Self { data_dir, written: AtomicU32::new(0), logger }
+        Self { written: demanded_level(&data_dir).into(), data_dir, logger }
     }
 
     /// Makes any call of the agent.

@@ -101,11 +101,15 @@ pub(crate) fn is_claimed(data_dir: &Path, wanted: NodeRole) -> Result<bool, Role
     }
 }
 
-/// Has a store's directory demand a level. Only a new level is written, so a full disk keeps its old one.
+/// The level that a store's directory demands; 0 if the file cannot be read.
+pub(crate) fn demanded_level(data_dir: &Path) -> u32 {
+    let found = fs::read_to_string(data_dir.join(NAME)).unwrap_or_default();
+    (0..=level::NEWEST).find(|level| found == line(NodeRole::Store, *level)).unwrap_or_default()
+}
+
+/// Has a store's directory demand a level.
 pub(crate) fn demand_level(data_dir: &Path, level: u32) -> io::Result<()> {
-    let path = data_dir.join(NAME);
-    let line = line(NodeRole::Store, level);
-    if fs::read(&path)? == line.as_bytes() { Ok(()) } else { replace(data_dir, &path, line.as_bytes()) }
+    replace(data_dir, &data_dir.join(NAME), line(NodeRole::Store, level).as_bytes())
 }
 
 /// A program that does not know the level shows the line in its refusal.
@@ -145,7 +149,9 @@ mod tests {
     fn a_directory_of_a_newer_level_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         claim(dir.path(), NodeRole::Store, false).unwrap();
+        assert_eq!(demanded_level(dir.path()), 0);
         demand_level(dir.path(), level::NEWEST).unwrap();
+        assert_eq!(demanded_level(dir.path()), level::NEWEST);
         claim(dir.path(), NodeRole::Store, true).unwrap();
         demand_level(dir.path(), level::NEWEST + 1).unwrap();
         assert!(claim(dir.path(), NodeRole::Store, true).unwrap_err().to_string().contains("use a newer build"));

@@ -101,6 +101,7 @@ impl Outbox {
             // the others.
             let lacking = share.renew(has_grant && (!stream.is_behind() || Instant::now() >= grant_end));
             if lacking > 0 {
+                // A stream that counts as waiting, even for a moment, may end a slow one.
                 share.permit = self.try_share(lacking);
                 if share.permit.is_none() {
                     share.permit = Some(self.wait_for_share(lacking).await);

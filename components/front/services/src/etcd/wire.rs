@@ -22,6 +22,7 @@ use crate::kv::{Held, gunzip};
 
 /// A message of gRPC begins with a flag and its length.
 const HEAD_BYTES: usize = 5;
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// How long a client may stop in the middle of a message.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -151,6 +152,9 @@ impl Wire {
         let message = buffer.split_to(length).freeze();
         if is_packed == 0 {
             return Ok(Some(message));
+        }
+        if !message.starts_with(GZIP_MAGIC) {
+            return Err(Status::unimplemented("raftyard: the etcd port takes no compression but gzip"));
         }
         let mut plain = Vec::new();
         gunzip(&message, &mut plain, max_bytes as u64 + 1, held)?;
@@ -299,6 +303,7 @@ mod tests {
         };
         assert_eq!(read(Wire::Grpc, &packed(4096), 9).await, (vec![vec![7; 4096].into()], None));
         assert_eq!(read(Wire::Grpc, &packed(4097), 9).await.1, Some(Code::ResourceExhausted));
-        assert_eq!(read(Wire::Grpc, &[1, 0, 0, 0, 1, 0], 9).await.1, Some(Code::InvalidArgument));
+        assert_eq!(read(Wire::Grpc, &[1, 0, 0, 0, 1, 0], 9).await.1, Some(Code::Unimplemented));
+        assert_eq!(read(Wire::Grpc, &[1, 0, 0, 0, 2, 0x1f, 0x8b], 9).await.1, Some(Code::InvalidArgument));
     }
 }

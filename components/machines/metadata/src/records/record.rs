@@ -445,13 +445,12 @@ mod tests {
     use super::*;
 
     fn samples() -> Vec<Record> {
-        [
-            first_samples(),
-            scheduling_samples(),
-            hosting_samples(),
-            vec![Record::Level(Level { demanded: 1, reached: 0 })],
-        ]
-        .concat()
+        [first_samples(), scheduling_samples(), hosting_samples(), level_samples()].concat()
+    }
+
+    fn level_samples() -> Vec<Record> {
+        let points = SafePoints { gc: Timestamp(2), txn: Timestamp(3), history: Some(Timestamp(1)) };
+        vec![Record::Level(Level { demanded: 1, reached: 0 }), Record::SafePoints(points)]
     }
 
     fn hosting_samples() -> Vec<Record> {
@@ -533,7 +532,10 @@ mod tests {
         for record in samples() {
             let (key, value) = (record.key(), record.encode());
             assert_eq!(Record::decode(&key, &value), Ok(record.clone()));
-            let others = samples().into_iter().filter(|other| *other != record);
+            // Both versions of the safe points have one key.
+            let others = samples().into_iter().filter(|other| {
+                *other != record && !matches!((other, &record), (Record::SafePoints(_), Record::SafePoints(_)))
+            });
             assert!(others.map(|other| other.key()).all(|key| Record::decode(&key, &value).is_err()), "{record:?}");
         }
     }
@@ -573,6 +575,7 @@ mod tests {
             (first_samples(), include_str!("../../tests/golden/records.v1.txt")),
             (scheduling_samples(), include_str!("../../tests/golden/scheduling.v1.txt")),
             (hosting_samples(), include_str!("../../tests/golden/hosting.v1.txt")),
+            (level_samples(), include_str!("../../tests/golden/level.v1.txt")),
         ] {
             let actual: Vec<String> =
                 samples.iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();

@@ -31,6 +31,10 @@ const DAY_SECONDS: u64 = 86_400;
 pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
     let mut problems: Vec<Problem> = poll.stores.iter().flat_map(|store| of_store(poll, store, unix_ms)).collect();
     problems.extend(cuts(poll));
+    problems.extend(poll.upgrade.iter().flat_map(|upgrade| upgrade.too_old()).map(|store| {
+        let text = format!("Store {store} runs a release that is too old for this cluster: upgrade it now.");
+        Problem::of_store(Kind::StoreTooOld, StoreId(store), text)
+    }));
     let expiry = certificate("the coordinator", poll.coordinator.certificate_expires_at, unix_ms);
     problems.extend(expiry.map(|text| Problem::new(Kind::CertificateExpires, text)));
     if poll.coordinator.disk_full {

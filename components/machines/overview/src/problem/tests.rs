@@ -7,6 +7,7 @@ use crate::collection::{Barrier, Collection, GcState, StaleLocks};
 use crate::findings::GRACE;
 use crate::heat::Measure;
 use crate::hosting::{Address, Clock, Hosting, Mode, Serving};
+use crate::upgrade::{StoreLevels, Upgrade};
 use crate::watches::{HoldRow, StalledWatch, Watches};
 use crate::{Overview, PendingFindings, RegionCondition, Selection};
 use types::Timestamp;
@@ -594,6 +595,16 @@ fn gc_passes_that_fail_are_a_problem_while_the_safe_point_moves() {
     let found = find(&collecting(|store, now| now.last_gc_error = (store == 2).then(|| "damage".to_owned())));
     let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
     assert_eq!(found, [(Kind::SweepsFail, "Store 2 cannot delete old versions: damage.")]);
+}
+
+#[test]
+fn a_store_below_the_level_of_its_cluster_is_a_problem() {
+    let store = |store_id, program_level| StoreLevels { store_id, program_level, ..Default::default() };
+    let upgrade =
+        Upgrade { level: 1, newest_level: 1, stores: vec![store(1, Some(1)), store(2, Some(0)), store(3, None)] };
+    let found = find(&Poll { upgrade: Some(upgrade), ..collecting(|_, _| ()) });
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.store_ids[..])).collect();
+    assert_eq!(found, [(Kind::StoreTooOld, &[2][..])]);
 }
 
 #[test]

@@ -79,6 +79,9 @@ fn await_collection(simulation: &mut Simulation) -> Result<(), Wrong> {
     let barrier = if simulation.world.shape.feature == Some(Feature::Backups) { BARRIER_TIME } else { Duration::ZERO };
     let deadline = simulation.world.now + barrier + life_time * COLLECTION_LIFE_TIMES + Duration::from_secs(30);
     while simulation.world.now < deadline && garbage::left(simulation.world.stores_watch.ledger()).is_some() {
+        if simulation.world.shape.feature == Some(Feature::Etcd) {
+            require(simulation, [Job::EndHistory])?;
+        }
         simulation.pass(life_time / 4)?;
     }
     Ok(())

@@ -24,9 +24,6 @@ pub(super) fn check(ledger: &Ledger) -> Result<(), Violation> {
 pub(super) fn left_in(content: &BTreeMap<(Family, Bytes), Bytes>) -> Option<String> {
     let pairs = |family: ColumnFamily| {
         let all = content.iter().filter(move |((of, _), _)| *of == Family::User(family));
-        // These versions wait for a Compact (E15).
-        let all = all
-            .filter(move |((_, stored), _)| family == ColumnFamily::Lock || !stored.starts_with(mvcc::history::PREFIX));
         all.filter_map(|((_, stored), value)| Some((plain(stored)?, stored, value)))
     };
     if let Some((key, _, lock)) = pairs(ColumnFamily::Lock).next() {

@@ -128,6 +128,9 @@ impl User {
             Job::ReadFuture => return self.read_future().await.map(|()| false),
             Job::ReadStale => return self.read_stale().await.map(|()| false),
             Job::ReadBack => Body::ReadBack,
+            Job::EndHistory => {
+                return self.client.advance_history(self.client.timestamp().await?).await.map(|()| false);
+            }
         };
         self.transaction(body).await
     }

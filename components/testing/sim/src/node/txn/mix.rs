@@ -37,6 +37,8 @@ pub(crate) enum Job {
     ReadStale,
     /// Reads the keys of all other jobs. Only at the end of a run.
     ReadBack,
+    /// Gives up the history of the etcd port, as a Compact does (E15). Only at the end of a run.
+    EndHistory,
 }
 
 impl Job {
