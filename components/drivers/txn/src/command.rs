@@ -7,7 +7,7 @@ use layer::{Retry, Target, WireError};
 use mvcc::{fits_group, key};
 use proto::txn::command_response::{Done, Outcome};
 use proto::txn::{CommandRequest, RetireRequest};
-use types::{RegionDescriptor, RequestError, Timestamp, planted};
+use types::{Instant, RegionDescriptor, RequestError, Timestamp, planted};
 
 use crate::cluster::{ClusterSession, Direction, response};
 use crate::error::Error;
@@ -37,12 +37,12 @@ impl ClusterSession {
         self.old_store_until.store((self.host().now() + OLD_STORE_PAUSE).0, Ordering::Relaxed);
     }
 
-    /// The only error is `Undetermined`.
-    pub async fn try_command(&self, command: &CommandRequest, retry: &Retry<'_>) -> Result<Tried, Error> {
+    /// Waits for the answer until `end`. The only error is `Undetermined`.
+    pub async fn try_command(&self, command: &CommandRequest, end: Instant, retry: &Retry<'_>) -> Result<Tried, Error> {
         let rows = key::span(command).filter(|_| fits_group(command) && !self.has_met_old_store());
         let Some(rows) = rows else { return Ok(Tried::Unfit) };
         let build = |region: &RegionDescriptor| region.range.encloses(&rows).then(|| command.clone().into());
-        let tried = match self.host().call(Target::at(rows.start.clone(), self.end_of_try(retry)), &build).await {
+        let tried = match self.host().call(Target::at(rows.start.clone(), end), &build).await {
             Ok((_, None)) => Tried::Unfit,
             Ok((_, answer)) => response::<CommandRequest>(answer)
                 .map_err(Error::undetermined)?

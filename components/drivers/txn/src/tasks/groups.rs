@@ -18,12 +18,20 @@ use crate::cluster::ClusterSession;
 const GROUP_BYTES: usize = 1 << 20;
 /// A range counts as so many bytes: its command may read a thousand pairs, while the group holds its latches.
 const RANGE_BYTES: usize = 4 << 10;
-/// The most commands that wait for one region.
+/// The most commands that wait in one queue.
 const MAX_QUEUED: usize = 16 << 10;
 /// The next wave waits so long for a slow group of another region.
 const WAVE_PATIENCE: Duration = Duration::from_millis(5);
 /// The longest wait for a command.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A region, and whether the queue is that of its renewals on credit. Most of those write nothing, so they must not
+/// wait for a slow disk behind other commands (X13).
+type QueueId = (RegionId, bool);
+
+fn queue_of(queued: &QueuedCommand) -> QueueId {
+    (queued.header.region_id, queued.command.has_credit)
+}
 
 /// A command with its deadline.
 type Waiting = (Box<QueuedCommand>, Instant);
@@ -36,7 +44,7 @@ pub(super) struct Groups {
 
 #[derive(Default)]
 struct State {
-    queues: BTreeMap<RegionId, Queue>,
+    queues: BTreeMap<QueueId, Queue>,
     /// Whether a task starts the waves.
     is_driven: bool,
 }
@@ -73,7 +81,7 @@ impl Groups {
     pub(super) fn add(self: &Arc<Self>, queued: Box<QueuedCommand>) {
         let deadline = self.cluster.host().now() + queued.timeout.unwrap_or(LONGEST_TIMEOUT).min(LONGEST_TIMEOUT);
         let mut refused = None;
-        self.change(queued.header.region_id, |queue| {
+        self.change(queue_of(&queued), |queue| {
             if queue.commands.len() < MAX_QUEUED {
                 queue.commands.push_back((queued, deadline));
             } else {
@@ -86,15 +94,15 @@ impl Groups {
     }
 
     /// Changes a queue, and starts the task of the waves if the queue needs it.
-    fn change(self: &Arc<Self>, region: RegionId, change: impl FnOnce(&mut Queue)) {
+    fn change(self: &Arc<Self>, id: QueueId, change: impl FnOnce(&mut Queue)) {
         let mut state = self.state.lock();
-        let queue = state.queues.entry(region).or_default();
+        let queue = state.queues.entry(id).or_default();
         change(queue);
         if queue.has_group {
             return;
         }
         if queue.commands.is_empty() {
-            state.queues.remove(&region);
+            state.queues.remove(&id);
         } else if !state.is_driven {
             state.is_driven = true;
             drop(state);
@@ -119,8 +127,9 @@ impl Groups {
                 let (running, ended) = oneshot::channel::<()>();
                 let groups = Arc::clone(&self);
                 host.spawn(async move {
+                    let id = queue_of(&commands[0].0);
                     groups.serve(header, commands).await;
-                    groups.change(header.region_id, |queue| queue.has_group = false);
+                    groups.change(id, |queue| queue.has_group = false);
                     drop(running);
                 });
                 ended

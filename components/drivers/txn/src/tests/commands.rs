@@ -70,6 +70,25 @@ fn a_lost_answer_is_made_anew_also_after_a_split_and_later_writes() {
 }
 
 #[test]
+fn after_a_late_answer_a_command_waits_for_the_rest_of_its_time() {
+    let (mut world, leases) = warm_world();
+    world.rule(|request| if matches!(request, Request::Command(_)) { Fate::Slow } else { Fate::Serve });
+    assert_eq!(world.run(append(&leases, "k")).unwrap().unwrap().answer, "xx");
+    assert_eq!(world.count(|request| matches!(request, Request::Command(_))), 2);
+}
+
+#[test]
+fn a_renewal_on_credit_shares_no_group_with_other_writes() {
+    let (mut world, leases) = world();
+    let lease = world.run(leases.clone().with_credit().grant(60 * SECOND)).unwrap();
+    world.run(lease.keep_alive()).unwrap();
+    world.shared.sent.lock().clear();
+    let (granted, renewed) = world.run(join(leases.grant_as(LeaseId(1), SECOND), lease.keep_alive()));
+    assert!(granted.is_ok() && renewed.is_ok());
+    assert_eq!(world.count(|request| matches!(request, Request::Group(_))), 2);
+}
+
+#[test]
 fn a_retired_command_runs_in_no_tenure() {
     let (mut world, leases) = warm_world();
     strike_first_command(&world, Fate::Delay);

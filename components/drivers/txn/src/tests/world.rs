@@ -39,6 +39,8 @@ pub enum Fate {
     Refuse,
     TooLarge,
     LoseAnswer,
+    /// Only a caller that would wait for four seconds is served.
+    Slow,
     /// The caller hears of an unknown outcome, and the request waits in `WorldState::delayed`.
     Delay,
 }
@@ -294,7 +296,8 @@ impl WorldState {
                 let current = regions.iter().map(|region| region.region().clone()).collect();
                 RequestError::EpochNotMatch { region: call.header.region_id, current }
             }
-            Fate::Serve => return serve(region, call.request, call.is_background),
+            Fate::Slow if call.deadline < Some(self.now() + 4 * SECOND) => unknown,
+            Fate::Serve | Fate::Slow => return serve(region, call.request, call.is_background),
             Fate::Refuse => RequestError::ServerIsBusy { reason: "the region has no quorum" },
             Fate::TooLarge => RequestError::Invalid { reason: "the answer would be too large".to_owned() },
             Fate::LoseAnswer => return serve(region, call.request, call.is_background).map(|_| Err(unknown)).boxed(),

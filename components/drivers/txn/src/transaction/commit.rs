@@ -90,7 +90,8 @@ impl Commit {
     /// After `None` the command has had no effect, and never will. Two phases then find the cause.
     async fn commit_at_leader(&self, command: CommandRequest) -> Result<Option<Timestamp>, Error> {
         let cluster = &self.owner.cluster;
-        let commit_ts = match cluster.try_command(&command, &cluster.retry()).await? {
+        let retry = cluster.retry();
+        let commit_ts = match cluster.try_command(&command, cluster.end_of_try(&retry), &retry).await? {
             Tried::Answered(command_response::Outcome::Done(done)) => Timestamp(done.commit_ts),
             Tried::Found(commit_ts) => commit_ts,
             Tried::Answered(_) | Tried::Unfit | Tried::Failed(_) => return Ok(None),

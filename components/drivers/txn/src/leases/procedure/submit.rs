@@ -50,11 +50,17 @@ impl Leases {
         let mut obstacles = 0;
         let mut last_holder = 0;
         let mut turn = None;
+        let mut is_slow = false;
         while obstacles < MAX_OBSTACLES {
             command.start_ts = cluster.oracle().name(fence, cluster.host().now() + retry.left()).await?.0;
-            match cluster.try_command(&command, &retry).await? {
+            let end = if is_slow { cluster.host().now() + retry.left() } else { cluster.end_of_try(&retry) };
+            match cluster.try_command(&command, end, &retry).await? {
                 Tried::Unfit => break,
-                Tried::Failed(error) => pause_after(error, &mut retry).await?,
+                Tried::Failed(error) => {
+                    // A leader has answered the `Retire`, so it lives. On a slow disk, each short try would fail again.
+                    is_slow |= matches!(error, RequestError::Undetermined { .. });
+                    pause_after(error, &mut retry).await?;
+                }
                 Tried::Found(at) => return self.replay(procedure, command.argument, at).await.map(Some),
                 Tried::Answered(Outcome::Done(done)) => {
                     let at = Timestamp(done.commit_ts);
