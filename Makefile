@@ -106,7 +106,7 @@ picture: setup ## make the README's picture of the status page anew, from twelve
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
 # Stores come and go, and the other tests with a seed or a large load run once.
-BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: overload:: recovery::) regions_split_and_move \
+BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: jobs:: overload:: recovery::) regions_split_and_move \
   while_stores_are_killed a_transaction_of_100_mb $(addprefix library::,recovery:: backups:: log_backups::) thirty_members
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
@@ -220,7 +220,7 @@ dist-test: $(if $(BUILT),,setup) ## make that archive, and follow docs/install.m
 	@$(ARCHIVE); tests/dist.sh "$$archive"
 
 install-test: setup ## install the program and embed the library as docs/install.md tells, each from an empty directory
-	PROFILE=dev tests/install.sh $(or $(ARGS),rocksdb path git embed)
+	PROFILE=dev tests/install.sh $(or $(ARGS),rocksdb path git embed client)
 
 deb: DEB_DIR ?= target
 deb: $(if $(BUILT),,setup) ## make a Debian package of the program for production in DEB_DIR=target

@@ -67,7 +67,7 @@ async fn open_accounts(store: &Store) -> Result<(), TxnError> {
         }
         Ok(())
     };
-    store.transact(open).await
+    store.database().transact(open).await
 }
 
 /// An order to move money from an account of one customer to the same kind of account of another one.
@@ -97,14 +97,14 @@ impl Payment<'_> {
             txn.put(receipt, amount.to_string());
             Ok("paid")
         };
-        store.transact_with(TxnOptions { isolation, ..Default::default() }, pay).await
+        store.database().transact_with(TxnOptions { isolation, ..Default::default() }, pay).await
     }
 }
 
 /// Reads all accounts at one moment, and returns the breach of the bank's rules that it finds.
 async fn audit(store: &Store) -> Fallible<Option<String>> {
     let all = KeyRange::new("account/", "account0");
-    let pairs = store.begin(TxnOptions::default()).await?.scan(all, usize::MAX).await?;
+    let pairs = store.database().range(all).all().await?;
     let balances = pairs.iter().map(|(_, value)| number(value)).collect::<Fallible<Vec<i64>>>()?;
     let (sum, expected) = (balances.iter().sum::<i64>(), FIRST_BALANCE * keys().count() as i64);
     if sum != expected {
@@ -233,7 +233,7 @@ mod tests {
         cluster.serve()?;
         let receipts: Vec<String> = seen.borrow().receipts.iter().map(|receipt| format!("receipt/{receipt}")).collect();
         let (found, breach) = cluster.on(cluster.living()[0], |node| async move {
-            let found = node.store().begin(TxnOptions::default()).await?.batch_get(receipts).await?;
+            let found = node.store().database().get_many(receipts).await?;
             Fallible::Ok((found, audit(node.store()).await?))
         })?;
         match breach.or(seen.borrow().breaches.first().cloned()) {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use raftyard::testing::{Cluster, Failure, Node, Profile, Scenario};
 use raftyard::watch::{Cursor, Start, WatchError, WatchOptions};
-use raftyard::{Bytes, KeyRange, Store, StoreId, Transaction, TxnError, TxnOptions};
+use raftyard::{Bytes, KeyRange, Store, StoreId, Transaction, TxnError};
 
 const PREFIX: &str = "stock/";
 const PAUSE: Duration = Duration::from_millis(100);
@@ -60,7 +60,7 @@ impl Cache {
             Some(_) if self.is_careless => (Start::Now, pairs),
             Some(cursor) => (Start::Resume(Cursor::from_bytes(&cursor)?), pairs),
         };
-        let mut watch = store.watch(KeyRange::prefix(PREFIX), start, WatchOptions::default()).await?;
+        let mut watch = store.database().watch(KeyRange::prefix(PREFIX), start, WatchOptions::default()).await?;
         loop {
             let batch = watch.next().await.expect("a watch ends only after an error")?;
             for change in batch.changes {
@@ -115,7 +115,7 @@ impl Warehouse {
             let from = node.random();
             let to = node.random();
             // Requests fail while the cluster is disturbed. Only wrong states count.
-            _ = node.store().transact(|txn| move_box(txn, from, to)).await;
+            _ = node.store().database().transact(|txn| move_box(txn, from, to)).await;
             let pairs = self.caches[&node.id()].stored.borrow().pairs.clone();
             if ![0, BOXES].contains(&(pairs.len() as u64)) {
                 self.wrong.replace(Some(format!("the cache of store {} has {pairs:?}", node.id())));
@@ -125,7 +125,7 @@ impl Warehouse {
     }
 
     fn open(cluster: &mut Cluster<'_, '_>, is_careless: bool) -> Result<Rc<Self>, String> {
-        cluster.on(StoreId(1), |node| async move { node.store().transact(fill).await })?;
+        cluster.on(StoreId(1), |node| async move { node.store().database().transact(fill).await })?;
         let caches = cluster.stores().into_iter().map(|store| (store, Cache { is_careless, ..Cache::default() }));
         let warehouse = Rc::new(Self { caches: caches.collect(), is_open: Cell::new(true), wrong: RefCell::default() });
         let shared = Rc::clone(&warehouse);
@@ -146,7 +146,7 @@ impl Warehouse {
         // The last moves end within the timeout of the stores.
         cluster.run_for(Duration::from_secs(15))?;
         let scanned = cluster.on(cluster.living()[0], |node| async move {
-            node.store().begin(TxnOptions::default()).await?.scan(KeyRange::prefix(PREFIX), usize::MAX).await
+            node.store().database().range(KeyRange::prefix(PREFIX)).all().await
         })?;
         if let Some(wrong) = self.wrong.take() {
             return Err(wrong);

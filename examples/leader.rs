@@ -33,12 +33,12 @@ pub async fn write(store: &Store, token: Token, text: &str) -> Result<(), TxnErr
         txn.put(format!("journal/{length:020}"), format!("{token}:{text}"));
         Ok(())
     };
-    store.transact(append).await
+    store.database().transact(append).await
 }
 
 /// All lines of the journal. Their tokens never go down.
 pub async fn journal(store: &Store) -> Result<Vec<String>, TxnError> {
-    let lines = store.transact(|txn| async move { txn.scan(KeyRange::prefix("journal/"), usize::MAX).await }).await?;
+    let lines = store.database().range(KeyRange::prefix("journal/")).all().await?;
     Ok(lines.iter().map(|(_, line)| String::from_utf8_lossy(line).into_owned()).collect())
 }
 
@@ -51,7 +51,7 @@ struct Member {
 
 impl Member {
     async fn serve(&self, request: &str) -> Result<String, Box<dyn Error>> {
-        let election = self.store.election(ELECTION)?;
+        let election = self.store.database().election(ELECTION)?;
         Ok(match request.split_once(' ').unwrap_or((request, "")) {
             ("campaign", "") => {
                 // A lock is not reentrant: the campaign would wait behind this process's own leadership.

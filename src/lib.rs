@@ -1,48 +1,27 @@
-//! Raftyard: a multi-raft sharded storage engine.
-//!
-//! A program that embeds a replicated store stands on this crate: [`Store`] opens one member of a cluster that needs no
-//! other process; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`]
-//! between several. `docs/embedding.md` is the guide.
+//! Raftyard: a replicated store with transactions, tables, watches, leases, locks and queues.
 //!
 //! ```
 //! use std::sync::Arc;
 //! use raftyard::{Config, LocalNetwork, Store, StoreId, Table};
 //!
-//! const STOCK: Table<(String, u32), u64> = Table::new("stock");
+//! const STOCK: Table<String, u64> = Table::json("stock");
 //!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let data = tempfile::tempdir()?;
-//! let network = Arc::new(LocalNetwork::new());
-//! let members = [1, 2, 3].map(StoreId);
-//! // True for a new cluster alone: let the person who makes it say so, for instance by an argument.
-//! let open = |id: StoreId, first: bool| {
-//!     let config = Config::new(id, data.path().join(id.to_string()), network.clone());
-//!     Store::open(config.members(members).transactions().first_start(first))
-//! };
-//! let stores = [open(members[0], true)?, open(members[1], true)?, open(members[2], true)?];
-//!
-//! let deliver = stores[0].transact(async |txn| {
-//!     STOCK.add(&txn, ("tea", 250), 12);
-//!     txn.put("last delivery", "Monday");
-//!     Ok(())
-//! });
-//! deliver.wait()?; // or .await
-//! assert_eq!(STOCK.get(&stores[1], ("tea", 250)).wait()?, Some(12));
-//! assert_eq!(stores[2].kv().range(STOCK.prefix(("tea",))).all().wait()?.len(), 1);
+//! # fn main() -> Result<(), raftyard::Error> {
+//! # let directory = tempfile::tempdir().expect("a directory");
+//! # let (data, is_new) = (directory.path(), true);
+//! let config = Config::new(StoreId(1), data, Arc::new(LocalNetwork::new())).transactions().first_start(is_new);
+//! let db = Store::open(config)?.database(); // at servers: raftyard::connect(["10.0.0.1:20160"]).wait()?
+//! db.transact(async |txn| Ok(STOCK.add(&txn, "tea", 12))).wait()?; // or .await
+//! assert_eq!(STOCK.get(&db, "tea").wait()?, Some(12));
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Begin with [`Store::transact`], [`Store::kv`], [`Table`] and [`Store::watch`]. Members join and leave, and the
-//! cluster balances itself. A cluster without [`Config::transactions`] has [raw keys](Store::raw), or a
-//! [layer](mod@layer) of your own.
+//! Begin with [`Database`], [`Table`] and [`Error::kind`]. A database comes from a [`Store`] or a [`Server`] inside the
+//! program, or from [`connect`]. [`testing`] runs the same program from a seed. `docs/embedding.md` is the guide.
 //!
-//! Later versions may add variants to enums and fields to structs of options: match with `_ =>`, and fill the rest from
-//! `..Default::default()`. Data that a released version wrote opens in every later one.
-//!
-//! [`parts`] has the names of everything below the facade, without that promise.
-//!
-//! `ARCHITECTURE.md` is the map of the crates behind it.
+//! Later versions may add variants to enums and fields to options: match with `_ =>`, and fill the rest from
+//! `..Default::default()`. The data of a release open in every later one. Only [`parts`] promises nothing.
 
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -59,6 +38,10 @@ struct Tour;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/backup.md")]
 struct Backup;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/database.md")]
+struct RustPrograms;
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/embedding.md")]
@@ -89,7 +72,8 @@ struct ReplicaReads;
 struct EmbeddedLayers;
 
 // By way of `embed`: a program without the default features has no other crate than `embed` and `types`.
-pub use embed::parts::bytes::Bytes;
+#[cfg(feature = "client")]
+pub use client::database::{ConnectOptions, connect, connect_with};
 pub use embed::parts::engine::EngineError;
 pub use embed::parts::engine_rocks::{Compression, LogEngineConfig, StateEngineConfig};
 pub use embed::parts::observe::{Registry, closure_logger};
@@ -99,8 +83,10 @@ pub use embed::parts::store::{
     RegionEvent, RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState,
 };
 pub use embed::*;
-#[cfg(feature = "tcp")]
+#[cfg(any(feature = "tcp", feature = "client"))]
 pub use net::{CertificateFiles, Security, SecurityError};
+#[cfg(feature = "server")]
+pub use server::embedded::{Server, ServerConfig};
 /// A member of a cluster of three processes:
 ///
 /// ```no_run
@@ -120,6 +106,5 @@ pub use transport::TcpNetwork;
 #[cfg(feature = "tcp")]
 pub use transport::TcpOptions;
 pub use types::{
-    ClusterId, ColumnFamily, ErrorCode, KeyRange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId,
-    RequestError, StoreId, Term, Ttl,
+    ClusterId, ColumnFamily, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term,
 };

@@ -2,7 +2,7 @@
 # Installs Raftyard in each way that docs/install.md tells, out of an empty directory, and has each result do its main
 # job.
 #
-#   tests/install.sh [rocksdb] [path] [git] [deb] [embed]      all of them when none is named
+#   tests/install.sh [rocksdb] [path] [git] [deb] [embed] [client]      all of them when none is named
 #
 # By hand alone. `rocksdb` is the manual's step that takes a built RocksDB, for the ways behind it; `deb` always
 # compiles RocksDB. PROFILE=dev is quicker than the release profile, which `deb` always uses.
@@ -76,7 +76,23 @@ try_embed() {
     cd ..
 }
 
-[ $# -gt 0 ] || set -- rocksdb path git deb embed
+# The first page of the client, at a server of the program RAFTYARD.
+try_client() (
+    cargo new --quiet --name client client
+    cd client
+    local address=127.0.0.1:${PORT:-28160} crate=$repository/components/front/raftyard_db from=$SECONDS
+    sed -n '/```no_run/,/```$/{/```/d; s|^//!||; s|\["10.*"\]|["'"$address"'"]|; p}' "$crate/src/lib.rs" >src/main.rs
+    cargo add --quiet --path "$crate"
+    export CXX=false LIBCLANG_PATH=/none
+    cargo build --profile "$profile" "${flags[@]}"
+    echo "the build took $((SECONDS - from)) s"
+    "${RAFTYARD:-$work/path/bin/raftyard}" server --single --api txn --addr "$address" --status-addr 127.0.0.1:0 \
+        --data-dir data >server.log 2>&1 &
+    trap 'kill $!; wait' EXIT
+    cargo run --quiet --profile "$profile" "${flags[@]}" | grep -x 'Some(12)'
+)
+
+[ $# -gt 0 ] || set -- rocksdb path git deb embed client
 for way in "$@"; do
     echo "== $way"
     "try_$way"

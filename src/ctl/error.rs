@@ -38,6 +38,9 @@ pub enum CtlError {
     /// The key, which is given in quotes, does not exist.
     #[error("there is no key {0}")]
     Missing(String),
+    /// A condition of a transaction does not hold for this key.
+    #[error("key {0} is not as the transaction expects: nothing was written")]
+    Unexpected(String),
     /// The value on standard input is too large.
     #[error("the value on standard input is longer than {MAX_VALUE_BYTES} bytes: store it in parts under several keys")]
     TooLong,
@@ -168,6 +171,7 @@ impl CtlError {
             Self::Recover(error) => return error.code(),
             Self::Missing(_) => "RY-DATA-001",
             Self::TooLong => "RY-DATA-002",
+            Self::Unexpected(_) => "RY-DATA-003",
             Self::Key(_) => "RY-CTL-001",
             Self::Usage(_) => "RY-CTL-002",
             Self::Io(_) => "RY-CTL-013",
@@ -205,6 +209,7 @@ impl CtlError {
             Self::Key(_) | Self::Usage(_) | Self::RuleFile(_) | Self::TooLong => STATUS_USAGE,
             Self::NotReady { .. } | Self::Unfinished(_) | Self::Outage { .. } => STATUS_UNREACHABLE,
             Self::Declined
+            | Self::Unexpected(_)
             | Self::NoKindChosen
             | Self::OtherKind { .. }
             | Self::NotFounded
@@ -230,7 +235,7 @@ impl CtlError {
             },
             Self::Txn(txn::Error::Request(RequestError::DiskFull { .. })) => STATUS_REFUSED,
             Self::Txn(txn::Error::Request(error)) if error.is_retryable() => STATUS_UNREACHABLE,
-            Self::Txn(txn::Error::Undetermined { .. }) => STATUS_UNREACHABLE,
+            Self::Txn(txn::Error::Undetermined { .. } | txn::Error::Unreachable { .. }) => STATUS_UNREACHABLE,
             Self::Feed(FeedError::Interrupted { .. }) => STATUS_UNREACHABLE,
             Self::Txn(_) | Self::Feed(_) => STATUS_REFUSED,
             Self::Backup(error) => match error {

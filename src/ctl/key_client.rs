@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClientConfig, PdClient, RawClient, ScanOptions};
-use txn::{Snapshot, Transaction};
-use types::{ClusterKind, KeyRange};
+use client::{ClientConfig, PdClient, RawClient, ScanOptions, database};
+use txn::{Database, Snapshot, Transaction};
+use types::{ClusterKind, KeyRange, Ttl};
 
 use super::error::CtlError;
+
+/// The keys in one page of a raw count.
+const COUNTED_AT_ONCE: usize = 1024;
 
 /// A client of the cluster's kind; cheap to clone.
 #[derive(Clone)]
@@ -15,7 +18,7 @@ pub enum KeyClient {
     /// Each call is a raw request.
     Raw(RawClient),
     /// Each call is a transaction.
-    Txn(txn::Client),
+    Txn(Database),
     /// Keys and values are those of etcd's clients.
     Etcd(txn::Client, etcd::Writer),
 }
@@ -25,7 +28,7 @@ impl KeyClient {
     /// the client.
     pub fn new(kind: ClusterKind, pd: PdClient, config: ClientConfig) -> Self {
         if kind == ClusterKind::TXN {
-            Self::Txn(client::layer::transactions(pd).with_timeout(config.request_timeout))
+            Self::Txn(database::of_tool(pd, None, config.request_timeout))
         } else {
             Self::Raw(RawClient::new(pd, config))
         }
@@ -39,21 +42,60 @@ impl KeyClient {
         Self::Etcd(client, writer)
     }
 
-    /// The raw client, for keys that expire.
-    pub fn for_ttl(&self) -> Result<&RawClient, CtlError> {
+    /// For a transactional cluster whose servers know leases.
+    pub async fn with_leases(pd: PdClient, timeout: Duration) -> Result<Self, CtlError> {
+        let hello = database::check(database::hello(&pd).await?)?;
+        Ok(Self::Txn(database::of_tool(pd, Some(&hello), timeout)))
+    }
+
+    /// The database of a transactional cluster.
+    pub fn database(&self) -> Option<&Database> {
+        if let Self::Txn(db) = self { Some(db) } else { None }
+    }
+
+    /// Sets a key for so many seconds.
+    pub async fn put_for(&self, key: Bytes, value: Bytes, seconds: u64) -> Result<(), CtlError> {
         match self {
-            Self::Raw(client) => Ok(client),
-            Self::Txn(_) | Self::Etcd(..) => {
-                Err(CtlError::Usage("only raw keys have a TTL, and this cluster serves transactions".to_owned()))
-            }
+            Self::Raw(client) => Ok(client.put_for(key, value, seconds).await?),
+            Self::Txn(db) => Ok(db.put_for(key, value, Duration::from_secs(seconds)).await?),
+            Self::Etcd(..) => Err(use_etcdctl()),
         }
+    }
+
+    /// How long a key still lives.
+    pub async fn ttl(&self, key: Bytes) -> Result<Ttl, CtlError> {
+        match self {
+            Self::Raw(client) => Ok(client.ttl(key).await?),
+            Self::Txn(db) => Ok(db.ttl(key).await?),
+            Self::Etcd(..) => Err(use_etcdctl()),
+        }
+    }
+
+    /// The number of the keys in a range.
+    pub async fn count(&self, mut range: KeyRange) -> Result<u64, CtlError> {
+        let client = match self {
+            Self::Raw(client) => client,
+            Self::Txn(db) => return Ok(db.range(range).count().await?),
+            Self::Etcd(client, _) => {
+                return Ok(client.snapshot(client.timestamp().await?).count(etcd::stored_range(&range)).await?);
+            }
+        };
+        let mut count = 0;
+        while !range.is_empty() {
+            let keys =
+                client.scan(range.clone(), COUNTED_AT_ONCE, ScanOptions { reverse: false, key_only: true }).await?;
+            let Some((last, _)) = keys.last() else { break };
+            count += keys.len() as u64;
+            range.start = types::successor(last);
+        }
+        Ok(count)
     }
 
     /// The value of a key; `None` when the key does not exist.
     pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>, CtlError> {
         Ok(match self {
             Self::Raw(client) => client.get(key).await?,
-            Self::Txn(client) => client.snapshot(client.timestamp().await?).get(key).await?,
+            Self::Txn(db) => db.get(key).await?,
             Self::Etcd(client, _) => {
                 let key = etcd::stored_key(&key);
                 let value = client.snapshot(client.timestamp().await?).get(key.clone()).await?;
@@ -77,7 +119,7 @@ impl KeyClient {
                 }
                 Ok(values)
             }
-            Self::Txn(client) => Ok(client.snapshot(client.timestamp().await?).batch_get(keys).await?),
+            Self::Txn(db) => Ok(db.get_many(keys).await?),
         }
     }
 
@@ -97,7 +139,7 @@ impl KeyClient {
                     writer.write(key, value).await.map_err(of_etcd)?;
                 }
             }
-            Self::Txn(client) => {
+            Self::Txn(db) => {
                 let write = move |txn: Transaction| {
                     for (key, value) in writes.clone() {
                         match value {
@@ -107,7 +149,7 @@ impl KeyClient {
                     }
                     std::future::ready(Ok::<_, txn::Error>(()))
                 };
-                client.transact(write).await?;
+                db.transact(write).await?;
             }
         }
         Ok(())
@@ -122,7 +164,7 @@ impl KeyClient {
                 client.region_range(range.start.clone()).await?;
                 client.delete_range(range).await?;
             }
-            Self::Txn(client) => client.delete_range(range).await?,
+            Self::Txn(db) => db.delete_range(range).await?,
             Self::Etcd(_, writer) => writer.delete_range(range).await.map_err(of_etcd)?,
         }
         Ok(())
@@ -132,10 +174,17 @@ impl KeyClient {
     pub async fn scanner(&self) -> Result<Scanner, CtlError> {
         Ok(match self {
             Self::Raw(client) => Scanner::Raw(client.clone()),
-            Self::Txn(client) => Scanner::Txn(client.snapshot(client.timestamp().await?)),
+            Self::Txn(db) => {
+                let client = db.client()?;
+                Scanner::Txn(client.snapshot(client.timestamp().await?))
+            }
             Self::Etcd(client, _) => Scanner::Etcd(client.snapshot(client.timestamp().await?)),
         })
     }
+}
+
+pub fn use_etcdctl() -> CtlError {
+    CtlError::Usage("--etcd has no leases and no transactions: use etcdctl for those".to_owned())
 }
 
 fn of_etcd(error: etcd::Error) -> CtlError {

@@ -32,11 +32,8 @@ enum Question {
 /// `None` for a command that decides nothing, or that names the kind.
 fn question(command: &CtlCommand) -> Option<Question> {
     match command {
-        CtlCommand::Kv(KvCommand::Keys(KeyCommand::Put { expiry, .. }))
-        | CtlCommand::Escaped(EscapedCommand::Put { expiry, .. })
-            if expiry.ttl.is_some() =>
-        {
-            Some(Question::Whether("A key with a TTL makes this cluster raw for life: it will serve no transactions."))
+        CtlCommand::Kv(KvCommand::Keys(KeyCommand::Txn(_))) => {
+            Some(Question::Whether("A transaction makes this cluster transactional for life."))
         }
         CtlCommand::Bulk(BulkCommand::Restore(_) | BulkCommand::Backup(BackupCommand::Restore(_))) => {
             Some(Question::Whether("This cluster has no kind yet. It takes the kind of the backup, for life."))

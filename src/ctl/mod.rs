@@ -176,6 +176,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         at_prompt: false,
         is_kv,
         is_etcd: args.etcd,
+        shows_tables: false,
     };
     match &args.command {
         CtlCommand::Init { replicas, api } => {

@@ -34,9 +34,16 @@ pub struct Output {
     pub is_kv: bool,
     /// Whether the keys in arguments are those of etcd's clients.
     pub is_etcd: bool,
+    /// Whether lists show a table's keys by their parts. Scripts get the stored keys, unless they name a table.
+    pub shows_tables: bool,
 }
 
 impl Output {
+    /// A key in a list.
+    pub fn listed_key(self, key: &[u8]) -> String {
+        txn::TableKey::of(key).filter(|_| self.shows_tables).map_or_else(|| self.keys.show(key), |key| key.to_string())
+    }
+
     /// The key in the cluster for a key in an argument.
     pub fn stored_key(self, key: Bytes) -> Bytes {
         if self.is_etcd { etcd::stored_key(&key) } else { key }
@@ -62,6 +69,11 @@ impl Output {
             if self.is_kv {
                 object.insert(name.to_owned(), std::str::from_utf8(bytes).ok().into());
                 object.insert(format!("{name}_hex"), hex);
+                if name == "key"
+                    && let Some(key) = txn::TableKey::of(bytes)
+                {
+                    object.extend([("table".to_owned(), key.table.into()), ("table_key".to_owned(), key.parts.into())]);
+                }
             } else {
                 object.insert(name.to_owned(), hex);
             }

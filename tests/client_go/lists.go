@@ -116,7 +116,7 @@ func parseList(key string, value []byte) (list []int, _ error) {
 
 // settle reads the last values, and judges the history. All workers have ended.
 func (l *lists) settle(txn *txn) error {
-	keys, values, err := drain(txn.Iter([]byte("list/"), nil))
+	keys, values, err := drain(txn.Iter([]byte("list/"), []byte("list0")))
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ use raftyard::{Consumer, StoreId, Table, TxnError};
 
 use crate::jobs::{finish, submit, take, work};
 
-const READY: Table<u64, String> = Table::new("ready");
-const DONE: Table<u64, String> = Table::new("done");
+const READY: Table<u64, String> = Table::json("ready");
+const DONE: Table<u64, String> = Table::json("done");
 const SECOND: Duration = Duration::from_secs(1);
 
 type Queues = Rc<RefCell<Vec<Consumer<u64, String>>>>;
@@ -28,7 +28,7 @@ fn start_workers(cluster: &Cluster<'_, '_>) -> Queues {
         let queue = node.store().consumer(READY).unwrap();
         started.borrow_mut().push(queue.clone());
         let worker = move |node: Node, queue: Consumer<u64, String>| async move {
-            while work(node.store().clone(), queue.clone()).await.is_err() {
+            while work(node.store().database(), queue.clone()).await.is_err() {
                 node.sleep(SECOND / 10).await;
             }
         };

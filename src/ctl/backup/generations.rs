@@ -31,7 +31,7 @@ impl Bulk<'_> {
         let mut base = self.backup_options(&args.copy)?;
         // A bar would stay on the screen between two bases.
         base.progress = Some(progress::waits());
-        let Connected { cluster, output, was_open } =
+        let Connected { cluster, output, was_open, .. } =
             if args.once { self.connect(ClusterKind::TXN).await? } else { self.await_cluster().await? };
         if was_open {
             return Err(CtlError::Usage(NO_KIND.to_owned()));

@@ -34,7 +34,6 @@ use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;
 use super::error::CtlError;
-use super::key_client::KeyClient;
 use super::output::{Output, bytes, card, duration, tell_decision};
 use super::range::RangeArgs;
 
@@ -55,6 +54,7 @@ struct Connected {
     /// Names the cluster.
     output: Output,
     was_open: bool,
+    pd: client::PdClient,
 }
 
 pub async fn run(
@@ -126,7 +126,7 @@ async fn tell_if_empty(cluster: &ClusterAccess, range: &KeyRange, contents: Cont
 
 async fn tell_of_etcd_keys(cluster: &ClusterAccess, range: &KeyRange) {
     if let Some(client) = cluster.client().ok().filter(|_| !etcd_port::has_keys_in(range)) {
-        data::etcd_keys::tell(KeyClient::Txn(client.clone())).await;
+        data::etcd_keys::tell(client.clone()).await;
     }
 }
 
@@ -215,7 +215,7 @@ impl Bulk<'_> {
         }
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
-        let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
+        let Connected { cluster, output, pd, .. } = self.connect(backup.header().kind).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             progress::tell(&warning);
         }
@@ -230,7 +230,9 @@ impl Bulk<'_> {
                 &format!("The backup replaces all data of cluster {id} in the range {keys}{moment}."),
             )?;
         }
+        let hello = if cluster.kind() == ClusterKind::TXN { client::database::hello(&pd).await? } else { None };
         let options = RestoreOptions {
+            leases: hello.map(|hello| hello.lease_prefix),
             is_leased: etcd_client.and_then(|_| etcd_port::leased_keys(&range)),
             range: range.clone(),
             replace,
@@ -273,7 +275,7 @@ impl Bulk<'_> {
         if self.args.etcd && wanted != Some(ClusterKind::TXN) {
             return Err(CtlError::Usage("the etcd port needs a transactional cluster: leave --api out".to_owned()));
         }
-        let Connected { cluster, output, was_open } = self.connect(wanted.unwrap_or_default()).await?;
+        let Connected { cluster, output, was_open, .. } = self.connect(wanted.unwrap_or_default()).await?;
         if wanted.is_some_and(|wanted| wanted != cluster.kind()) {
             return Err(CtlError::Usage(format!("the cluster is of the kind {}: leave --api out", cluster.kind())));
         }
@@ -372,8 +374,8 @@ impl Bulk<'_> {
         let transactions =
             (kind == ClusterKind::TXN).then(|| client::layer::transactions(pd.clone()).with_timeout(timeout));
         let output = self.output.of(pd.cluster_id().0);
-        let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd, timeout)), transactions);
-        Ok(Connected { cluster, output, was_open })
+        let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd.clone(), timeout)), transactions);
+        Ok(Connected { cluster, output, was_open, pd })
     }
 
     fn notation(&self) -> backup::Notation {

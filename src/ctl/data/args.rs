@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use types::limits::MAX_SCAN_PAIRS;
 
 use super::scan::Columns;
+use super::transaction::TxnArgs;
 use crate::ctl::range::RangeArgs;
 use crate::ctl::watch::WatchArgs;
 
@@ -18,6 +19,8 @@ pub const KV_NOTES: &str = r#"Examples:
   raftyard ctl kv get config | jq .path
   raftyard ctl kv put photo < photo.jpg
   raftyard ctl kv scan --prefix user/
+  raftyard ctl kv scan --table orders
+  raftyard ctl kv txn --if owner ann --put owner bob --del offer
 
 Lists and terminals show text as it is, and other bytes in a shell's quotes: $'a\x1b'. With --json, "key" and "value" are text, or null for bytes that are not UTF-8; "key_hex" and "value_hex" are hex.
 
@@ -62,13 +65,27 @@ pub enum KeyCommand {
     },
     /// List keys and values in the order of the keys. A pipe or a file gets lines of a key, a tab and the whole value.
     Scan(ScanArgs),
+    /// Print the number of the keys in a range.
+    Count(KeysArgs),
+    /// Check, read and write several keys in one transaction. Needs a transactional cluster.
+    Txn(TxnArgs),
     /// Delete all keys of a range. Cannot be undone, and is not atomic: repeat the command after a failure.
     DeleteRange(DeleteRangeArgs),
-    /// Show when a key of a raw cluster expires. Ends with status 5 when the key does not exist.
+    /// Show when a key expires. Ends with status 5 when the key does not exist.
     Ttl {
         /// The key.
         key: OsString,
     },
+}
+
+impl KeyCommand {
+    /// The argument of `--table`.
+    pub fn table(&self) -> Option<&str> {
+        match self {
+            Self::Scan(ScanArgs { keys, .. }) | Self::Count(keys) => keys.table.as_deref(),
+            _ => None,
+        }
+    }
 }
 
 /// The same commands with escaped text, as in TiKV's tools.
@@ -125,7 +142,7 @@ impl From<EscapedCommand> for KeyCommand {
 /// The life time of a key.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ExpiryArgs {
-    /// Let the key expire after this time, such as 90s or 1h30m. Needs a raw cluster with `storage.enable-ttl`.
+    /// Let the key expire after this time, such as 90s or 1h30m. A raw cluster needs `storage.enable-ttl`.
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub ttl: Option<u64>,
 }
@@ -145,11 +162,21 @@ pub struct DeleteRangeArgs {
     pub all: bool,
 }
 
+/// The keys to read.
+#[derive(Clone, Debug, Args)]
+pub struct KeysArgs {
+    #[command(flatten)]
+    pub range: RangeArgs,
+    /// Only the rows of this table of a Rust program.
+    #[arg(long, value_name = "NAME")]
+    pub table: Option<String>,
+}
+
 /// The keys to list.
 #[derive(Clone, Debug, Args)]
 pub struct ScanArgs {
     #[command(flatten)]
-    pub range: RangeArgs,
+    pub keys: KeysArgs,
     /// The maximum number of keys, up to 10240. A list also ends after 64 MiB. A last line says how to continue;
     /// `export` has no limit.
     #[arg(long, value_name = "N", default_value_t = SCAN_LIMIT,

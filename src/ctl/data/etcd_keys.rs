@@ -8,15 +8,14 @@ use types::{ClusterKind, KeyRange};
 use super::KvCommand;
 use crate::ctl::args::CtlCommand;
 use crate::ctl::error::CtlError;
-use crate::ctl::key_client::KeyClient;
 
 /// Whether a server of the cluster has ever had an etcd port.
-async fn has_port(client: &KeyClient) -> Result<bool, CtlError> {
-    Ok(matches!(client, KeyClient::Txn(_)) && client.get(etcd::OWNER).await?.is_some())
+async fn has_port(client: &txn::Client) -> Result<bool, CtlError> {
+    Ok(client.snapshot(client.timestamp().await?).get(etcd::OWNER).await?.is_some())
 }
 
 /// Says where etcd's keys are, if the cluster has any. The command does not depend on the answer.
-pub async fn tell(client: KeyClient) {
+pub async fn tell(client: txn::Client) {
     let found = timeout(STATUS_TIMEOUT, has_port(&client)).await;
     if matches!(found, Ok(Ok(true))) {
         eprintln!(
@@ -27,7 +26,7 @@ pub async fn tell(client: KeyClient) {
 }
 
 /// Refuses a write that would damage the records of the etcd port.
-pub async fn protect(client: &KeyClient, written: &KeyRange) -> Result<(), CtlError> {
+pub async fn protect(client: &txn::Client, written: &KeyRange) -> Result<(), CtlError> {
     if written.intersect(&KeyRange::prefix(etcd::PREFIX)).is_empty() || !has_port(client).await? {
         return Ok(());
     }

@@ -7,6 +7,7 @@ mod args;
 pub mod etcd_keys;
 mod request;
 mod scan;
+mod transaction;
 mod value;
 
 use std::io::{self, IsTerminal};
@@ -15,6 +16,7 @@ use std::time::{Duration, Instant};
 use client::admin::{AdminClient, Borders};
 use client::{ClientConfig, PdClient, PdConfig};
 use tokio::runtime::Handle;
+use types::ClusterKind;
 
 use self::args::DeleteRangeArgs;
 pub use self::args::{EscapedCommand, KV_NOTES, KeyCommand, KvCommand};
@@ -34,9 +36,9 @@ const KIND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads or writes keys. All of it ends by the timeout of the flags.
 pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command: &KeyCommand) -> Result<(), CtlError> {
-    let request = request(args, output.keys, command)?;
+    let mut request = request(args, output.keys, command)?;
     let written = request.written();
-    let is_write = written.is_some();
+    let is_write = !written.is_empty();
     let begin = Instant::now();
     let waiting = Waiting::begin(&Handle::current(), format!("the coordinator at {}", args.pd.join(", ")));
     let pd = connect(args, args.timeout()).await?;
@@ -48,15 +50,30 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
     let timeout = args.timeout().saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
     // Of two writes that people give one after the other, the first must not take effect behind the second.
     let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
-    let client = if args.etcd { KeyClient::of_etcd(pd, timeout) } else { KeyClient::new(kind, pd, config) };
+    let client = match (&request, kind) {
+        _ if args.etcd => KeyClient::of_etcd(pd, timeout),
+        (KeyRequest::PutFor { .. } | KeyRequest::Ttl { .. }, ClusterKind::TXN) => {
+            KeyClient::with_leases(pd, timeout).await?
+        }
+        (KeyRequest::Txn(_), ClusterKind::Open) => KeyClient::new(ClusterKind::TXN, pd, config),
+        _ => KeyClient::new(kind, pd, config),
+    };
+    let transactions = client.database().map(txn::Database::client).transpose()?;
+    let is_for_people = output.keys == Notation::Literal && io::stdout().is_terminal();
+    let output = Output { shows_tables: is_for_people || command.table().is_some(), ..output };
     let key = request.first_key();
     let leader = format!("the store that leads the region of key {}", output.keys.quote(key));
     let waiting = Waiting::begin(&Handle::current(), leader);
     let border = Borders::of(kind).stored(output.stored_key(key.clone()));
     let is_scan = matches!(request, KeyRequest::Scan { .. });
     let work = async {
-        if let Some(written) = written.filter(|_| output.is_kv) {
-            etcd_keys::protect(&client, &written).await?;
+        if let Some(transactions) = transactions.as_ref().filter(|_| output.is_kv) {
+            for range in &written {
+                etcd_keys::protect(transactions, range).await?;
+            }
+        }
+        if let Some(name) = command.table() {
+            request.keep_to_table(name, &client).await?;
         }
         request.run(&client, kind, output).await
     };
@@ -69,8 +86,11 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
         Ok(()) => is_scan || is_write && io::stderr().is_terminal(),
         Err(error) => matches!(error, CtlError::Missing(_)),
     };
-    if may_surprise {
-        etcd_keys::tell(client).await;
+    if let Some(transactions) = transactions.filter(|_| may_surprise) {
+        etcd_keys::tell(transactions).await;
+    }
+    if let KeyClient::Txn(db) = client {
+        db.close().await;
     }
     outcome
 }
@@ -103,8 +123,10 @@ fn request(args: &CtlArgs, keys: Notation, command: &KeyCommand) -> Result<KeyRe
             )?;
             KeyRequest::DeleteRange(range)
         }
+        KeyCommand::Count(count) => KeyRequest::Count(count.range.parse(keys)?),
+        KeyCommand::Txn(steps) => KeyRequest::Txn(steps.parse(keys)?),
         KeyCommand::Scan(scan) => KeyRequest::Scan {
-            range: scan.range.parse(keys)?,
+            range: scan.keys.range.parse(keys)?,
             limit: scan.limit as usize,
             reverse: scan.reverse,
             columns: scan.columns(),

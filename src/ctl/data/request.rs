@@ -5,9 +5,11 @@ use serde_json::json;
 use types::{ClusterKind, KeyRange, Ttl};
 
 use super::scan::{self, Columns};
+use super::transaction::Steps;
 use super::value;
 use crate::ctl::error::CtlError;
-use crate::ctl::key_client::KeyClient;
+use crate::ctl::key_client::{KeyClient, use_etcdctl};
+use crate::ctl::kind::STILL_OPEN;
 use crate::ctl::output::{Output, tell_decision};
 use crate::stdout;
 
@@ -18,12 +20,16 @@ pub enum KeyRequest {
     Get { key: Bytes, raw: bool },
     /// Sets a key, or removes it if there is no value.
     Write { key: Bytes, value: Option<Bytes> },
-    /// Sets a raw key for so many seconds.
+    /// Sets a key for so many seconds.
     PutFor { key: Bytes, value: Bytes, seconds: u64 },
-    /// Shows how long a raw key still lives.
+    /// Shows how long a key still lives.
     Ttl { key: Bytes },
     /// Removes the keys of a range.
     DeleteRange(KeyRange),
+    /// Shows the number of the keys in a range.
+    Count(KeyRange),
+    /// Runs a transaction.
+    Txn(Steps),
     /// Lists pairs.
     Scan { range: KeyRange, limit: usize, reverse: bool, columns: Columns },
 }
@@ -33,19 +39,29 @@ impl KeyRequest {
     pub fn first_key(&self) -> &Bytes {
         match self {
             Self::Get { key, .. } | Self::Ttl { key } | Self::Write { key, .. } | Self::PutFor { key, .. } => key,
-            Self::DeleteRange(range) | Self::Scan { range, .. } => &range.start,
+            Self::DeleteRange(range) | Self::Count(range) | Self::Scan { range, .. } => &range.start,
+            Self::Txn(steps) => steps.first_key(),
         }
     }
 
-    /// The keys that the request changes; `None` for a read.
-    pub fn written(&self) -> Option<KeyRange> {
+    /// The keys that the request changes.
+    pub fn written(&self) -> Vec<KeyRange> {
+        let only = |key: &Bytes| KeyRange::new(key.clone(), types::successor(key));
         match self {
-            Self::Write { key, .. } | Self::PutFor { key, .. } => {
-                Some(KeyRange::new(key.clone(), types::successor(key)))
-            }
-            Self::DeleteRange(range) => Some(range.clone()),
-            Self::Get { .. } | Self::Ttl { .. } | Self::Scan { .. } => None,
+            Self::Write { key, .. } | Self::PutFor { key, .. } => vec![only(key)],
+            Self::Txn(steps) => steps.writes.keys().map(only).collect(),
+            Self::DeleteRange(range) => vec![range.clone()],
+            Self::Get { .. } | Self::Ttl { .. } | Self::Count(_) | Self::Scan { .. } => Vec::new(),
         }
+    }
+
+    /// Narrows a scan or a count to the JSON table with this name, or to the other one if that has no row.
+    pub async fn keep_to_table(&mut self, name: &str, client: &KeyClient) -> Result<(), CtlError> {
+        let (Self::Scan { range, .. } | Self::Count(range)) = self else { return Ok(()) };
+        let [json, postcard] = txn::table::ranges(name);
+        let is_json = !client.scanner().await?.page(json.clone(), 1, false).await?.is_empty();
+        *range = range.intersect(if is_json { &json } else { &postcard });
+        Ok(())
     }
 
     /// Sends the request to a cluster of this kind, and shows the answer.
@@ -71,13 +87,17 @@ impl KeyRequest {
                 output.show(&answer, || format!("{shown} is {done}"))
             }
             Self::PutFor { key, value, seconds } => {
-                client.for_ttl()?.put_for(key, value, seconds).await?;
+                if kind == ClusterKind::Open {
+                    // First a read: even a refused put would make the cluster raw for life.
+                    client.ttl(key.clone()).await.inspect_err(|_| eprintln!("{STILL_OPEN}"))?;
+                }
+                client.put_for(key, value, seconds).await?;
                 tell_decision(kind);
                 answer["ttl_seconds"] = json!(seconds);
                 output.show(&answer, || format!("{shown} is set for {seconds} s"))
             }
             Self::Ttl { key } => {
-                let seconds = match client.for_ttl()?.ttl(key).await? {
+                let seconds = match client.ttl(key).await? {
                     Ttl::Absent => return Err(CtlError::Missing(shown)),
                     Ttl::Forever => None,
                     Ttl::Left(left) => Some(left.as_secs()),
@@ -94,6 +114,15 @@ impl KeyRequest {
                 let answer = output.object(&[("start_key", &range.start[..]), ("end_key", &range.end[..])]);
                 output.show(&answer, || format!("the keys from {} are deleted", keys.range(&range)))
             }
+            Self::Count(range) => {
+                let count = client.count(range).await?;
+                output.show(&json!({ "count": count }), || count.to_string())
+            }
+            Self::Txn(steps) => match client {
+                KeyClient::Txn(db) => steps.run(db, output).await,
+                KeyClient::Raw(_) => Err(CtlError::NoTransactions(kind)),
+                KeyClient::Etcd(..) => Err(use_etcdctl()),
+            },
             Self::Scan { range, limit, reverse, columns } => {
                 scan::show(&scan::read(client, range, limit, reverse).await?, reverse, columns, output)
             }

@@ -9,7 +9,6 @@ use types::KeyRange;
 use super::value;
 use crate::ctl::error::CtlError;
 use crate::ctl::key_client::KeyClient;
-use crate::ctl::keys::Notation;
 use crate::ctl::output::{Output, left, table};
 use crate::stdout;
 
@@ -80,7 +79,7 @@ pub fn show(Found { pairs, next }: &Found, reverse: bool, columns: Columns, outp
     if columns == Columns::Both && (!output.is_kv || io::stdout().is_terminal()) {
         return output.show(&Value::Null, || list(pairs, next, end, output));
     }
-    let lines: Vec<u8> = pairs.iter().flat_map(|(key, value)| line(key, value, columns, output.keys)).collect();
+    let lines: Vec<u8> = pairs.iter().flat_map(|(key, value)| line(key, value, columns, output)).collect();
     stdout::write(&lines)?;
     if let Some(next) = next {
         eprintln!("{}", output.keys.go_on(end, next));
@@ -96,16 +95,18 @@ fn object(key: &[u8], value: &[u8], columns: Columns, output: Output) -> Value {
     }
 }
 
-fn line(key: &[u8], value: &[u8], columns: Columns, notation: Notation) -> Vec<u8> {
+pub fn line(key: &[u8], value: &[u8], columns: Columns, output: Output) -> Vec<u8> {
+    let notation = output.keys;
     match columns {
-        Columns::Both => format!("{}\t{}\n", notation.show(key), notation.show(value)).into(),
-        Columns::Keys => format!("{}\n", notation.show(key)).into(),
+        Columns::Both => format!("{}\t{}\n", output.listed_key(key), notation.show(value)).into(),
+        Columns::Keys => format!("{}\n", output.listed_key(key)).into(),
         Columns::Values if value::is_exact(notation) => [value, &b"\n"[..]].concat(),
         Columns::Values => value::lines(value, notation).into(),
     }
 }
 
-fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, Output { keys, at_prompt, .. }: Output) -> String {
+fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, output: Output) -> String {
+    let Output { keys, at_prompt, .. } = output;
     let row = |(key, value): &(Bytes, Bytes)| {
         // Half a letter would turn the others into escapes.
         let longest = value.len().min(SCAN_VALUE_BYTES);
@@ -113,7 +114,7 @@ fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, Output { keys,
         let cut = cut.unwrap_or(longest);
         let shown = keys.show(&value[..cut]);
         let shown = if value.len() > cut { format!("{shown}… ({} bytes)", value.len()) } else { shown };
-        [left("key", keys.show(key)), left("value", shown)]
+        [left("key", output.listed_key(key)), left("value", shown)]
     };
     let Some(next) = next else { return table(pairs.iter().map(row), "there is no key in this range") };
     let hint = if at_prompt { format!("… and more, from '{}' on", keys.show(next)) } else { keys.go_on(end, next) };

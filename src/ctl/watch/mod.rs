@@ -32,7 +32,6 @@ use types::{ClusterKind, KeyRange, Timestamp};
 pub use self::args::WatchArgs;
 use self::cursor_file::CursorFile;
 use self::lines::Lines;
-use super::key_client::KeyClient;
 use super::output::{Output, printable};
 use super::{AdminClient, CtlArgs, CtlError, data};
 
@@ -63,7 +62,7 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
         return raw::run(args, pd, output, wanted, range).await;
     }
     let client = client::layer::transactions(pd.clone());
-    tokio::spawn(data::etcd_keys::tell(KeyClient::Txn(client.clone())));
+    tokio::spawn(data::etcd_keys::tell(client.clone()));
     let lines = Lines::new(output.keys, wanted.marks)?;
     let written = Arc::default();
     tokio::spawn(keep_history(client, Arc::clone(&written), Arc::clone(&lines.has_moved)));

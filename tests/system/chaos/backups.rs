@@ -90,7 +90,9 @@ pub async fn round(seed: u64, network: Box<dyn Network>) {
 
 /// Restores a backup into a new cluster, at the times of some snapshots.
 pub async fn check_restores(folder: &str, key: &str, mut snapshots: Vec<(Timestamp, Pairs)>, mut rng: Rng) {
-    let target = Cluster::start(ClusterShape { stores: 1, ..ClusterShape::default() }.transactional()).await;
+    let shape = ClusterShape { stores: 1, ..ClusterShape::default() }.transactional();
+    // With the same prefix, restored keys could expire before the comparison.
+    let target = Cluster::start(shape.setting("TXN__LEASE_PREFIX", "other/leases/")).await;
     let reader = client::layer::transactions(target.pd().await);
     target.ctl(&["backup", "verify", folder, "--key-file", key]).unwrap();
     let sampled = snapshots.len();

@@ -1,5 +1,6 @@
-//! All features at once: a bank, etcd's Go client with its locks and watches, a watcher, a follower, blob files and a
-//! short life of old versions. One mild fault after the other lasts until all of them have been served.
+//! All features at once: a bank, etcd's Go client with its locks and watches, a connected `Database`, a watcher, a
+//! follower, blob files and a short life of old versions. One mild fault after the other lasts until all of them have
+//! been served.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use txn::{Client, Transaction};
 use types::seed::Rng;
 
+use super::connected::Connected;
 use super::network::Network;
 use super::plan::Party;
 use super::{STORES, backups};
@@ -104,6 +106,7 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_
     follower.wait_for("saved up to");
     let mut watcher = Watcher::start("steady", &cluster.endpoints());
     watcher.catch_up(&client).await;
+    let connected = Connected::open(&cluster).await;
 
     let [linked, hanging, full] = [(); 3].map(|()| rng.below(STORES as u64) as usize);
     let slow = Duration::from_millis(200 + rng.below(200));
@@ -119,7 +122,7 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_
             let began = Instant::now();
             machines.set(fault, true);
             tokio::time::sleep(ONSET).await;
-            write_everywhere(&client, &ports, fault, rng.next_u64()).await;
+            tokio::join!(write_everywhere(&client, &ports, fault, rng.next_u64()), connected.progress());
             watcher.catch_up(&client).await;
             println!("all are served after {:.1?}", began.elapsed());
             machines.set(fault, false);
@@ -131,9 +134,11 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_
     command.args(["-endpoints", &ports.join(","), "-seed", &seed.to_string(), "-short-history"]);
     tokio::select! {
         _ = async { tokio::join!(backups::teller(&client, seed), backups::sample(&client, &snapshots)) } => {}
+        () = connected.work(seed) => {}
         () = foreign::under_load(command, disturb) => {}
     }
 
+    connected.finish().await;
     watcher.finish(&client).await;
     follower.terminate();
     let (status, said) = follower.end();

@@ -20,6 +20,7 @@
 
 mod backups;
 mod clocks;
+mod connected;
 mod disturber;
 mod etcd;
 mod everything;

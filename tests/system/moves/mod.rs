@@ -33,6 +33,7 @@ use crate::support::{ClusterShape, run_within};
 const BOUND: Duration = Duration::from_secs(480);
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn three_stores_become_five_and_then_three_others() {
     let first = seed();
     let length = Duration::from_secs(minutes() * 60 / 3);
@@ -49,6 +50,7 @@ fn three_stores_become_five_and_then_three_others() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn one_region_becomes_many() {
     run_within(BOUND, growth::of_one_region());
 }
@@ -60,6 +62,7 @@ fn a_hundred_regions_become_a_few() {
 }
 
 #[test]
+#[ignore = "make chaos runs it"]
 fn a_queue_has_a_bounded_number_of_regions() {
     run_within(BOUND, shrinking::of_a_queue());
 }

@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use raftyard::{Database, Table, Transaction, TxnError};
 use types::seed::Rng;
 
 use super::ending::{Clients, check_logs};
@@ -22,12 +23,14 @@ use crate::support::{Cluster, ClusterShape, foreign};
 
 /// Leaderships that are handed over, and peers that are moved, at each step.
 const MOVES: usize = 4;
+/// Counters that expire.
+const VISITS: Table<u64, u64> = Table::json("visits");
 
 pub async fn raw(seed: u64, released: &Path) {
     let mut cluster = start(restless(), released).await;
     let clients = Clients::start(&cluster).await;
     clients.progress().await;
-    upgrade(&mut cluster, seed, released).await;
+    upgrade(&mut cluster, seed, released, async |_, _| {}).await;
     until("a store has blob files", async || {
         for store in 0..cluster.stores.len() {
             if cluster.metric(store, "raftyard_engine_state_blob_bytes").await > 0.0 {
@@ -78,14 +81,72 @@ async fn turn_ttl_on(cluster: &mut Cluster, seed: u64) {
 }
 
 /// client-go runs a bank and lists, and judges their history. Old versions live for seconds, so both versions collect
-/// them.
+/// them. A connected client works from the first upgraded server on.
 pub async fn transactional(seed: u64, released: &Path, client: &Program) {
     let split_keys = ["account/08", "account/16", "list/", "list/06"].map(String::from).to_vec();
     let shape = ClusterShape { split_keys, ..restless().transactional() }.setting("GC__LIFE_TIME", "3s");
     let mut cluster = start(shape, released).await;
     let load = client.command(&cluster.endpoints(), "disturbed");
-    foreign::under_load(load, upgrade(&mut cluster, seed, released)).await;
+    // A store that is down must not hide the release of the others.
+    cluster.stores[0].stop_in_order().await;
+    check_connect_is_refused(&cluster).await;
+    cluster.stores[0].start_as(released).await;
+    let mut db = None;
+    let after_step = async |cluster: &Cluster, step: u64| {
+        let old = cluster.stores.iter().filter(|store| store.program.as_path() == released).count();
+        if old > 0 && is_of_version(released, "0.2") {
+            // Leases need watches, which that version lacks.
+            return;
+        }
+        if db.is_none() {
+            db = Some(raftyard::connect(cluster.endpoints()).await.unwrap());
+        }
+        let db = db.as_ref().unwrap();
+        until("a counter is raised before its end", async || match count_under_lock(db, step).await {
+            Ok(true) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await;
+        if old == cluster.stores.len() {
+            // No server reaps now, so this counter expires in the next step.
+            return check_connect_is_refused(cluster).await;
+        }
+        until("the counters expire", async || match db.range(VISITS).all().await {
+            Ok(left) if left.is_empty() => Ok(()),
+            left => Err(format!("{left:?}")),
+        })
+        .await;
+        println!("step {step}: the keys of a connected client expire beside {old} released servers");
+    };
+    foreign::under_load(load, upgrade(&mut cluster, seed, released, after_step)).await;
     check_logs(&cluster);
+}
+
+async fn check_connect_is_refused(cluster: &Cluster) {
+    let refusal = raftyard::connect(cluster.endpoints()).await.unwrap_err().to_string();
+    assert!(refusal.contains("earlier release"), "{refusal}");
+}
+
+/// Puts a counter for a time, and adds to it in another transaction. False if it has expired in between.
+async fn count_under_lock(db: &Database, key: u64) -> Result<bool, TxnError> {
+    let lock = db.lock("visits", Duration::from_secs(10)).await?;
+    let rival = db.try_lock("visits", Duration::from_secs(10)).await?;
+    let token = lock.token();
+    let put = |txn: Transaction| async move { VISITS.put_for(&txn, key, 1_u64, Duration::from_secs(1)).await };
+    db.transact(put).await?;
+    let add = |txn: Transaction| async move {
+        txn.guard(token).await?;
+        if VISITS.get_for_update(&txn, key).await?.is_some() {
+            VISITS.add(&txn, key, 2);
+        }
+        Ok(())
+    };
+    db.transact(add).await?;
+    assert!(rival.is_none(), "the lock had two holders");
+    let sum = VISITS.get(db, key).await?;
+    assert!(matches!(sum, None | Some(3)), "1 + 2 is {sum:?}");
+    lock.release().await?;
+    Ok(sum.is_some())
 }
 
 /// A watch begins when only the first server knows watches. It waits for the others, and then has all changes since its
@@ -155,7 +216,7 @@ async fn start(shape: ClusterShape, released: &Path) -> Cluster {
     Cluster::start_placed(shape.hosted(), |process, _| process.of_version(released)).await
 }
 
-async fn upgrade(cluster: &mut Cluster, seed: u64, released: &Path) {
+async fn upgrade(cluster: &mut Cluster, seed: u64, released: &Path, mut after_step: impl AsyncFnMut(&Cluster, u64)) {
     let mut rng = Rng::new(seed);
     let placement = Placement::of(cluster).await;
     let new = this_version();
@@ -179,6 +240,7 @@ async fn upgrade(cluster: &mut Cluster, seed: u64, released: &Path) {
         placement.merge_and_cut(&mut rng, 1).await;
         cluster.ctl(&["backup", "create", tempfile::tempdir().unwrap().path().to_str().unwrap()]).unwrap();
         println!("step {step}: store {store} runs {}, and the cluster is healthy", program.display());
+        after_step(cluster, step as u64).await;
     }
     end_upgrade(cluster, &placement, &mut rng).await;
 }

@@ -24,6 +24,7 @@ pub mod failpoint;
 pub mod id_counter;
 pub mod log;
 pub mod marker;
+#[cfg(feature = "log")]
 pub mod memory;
 pub mod meta;
 pub mod polling;
@@ -34,12 +35,12 @@ pub use change::{Change, ChangeKind, Child, HashTask};
 pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};
 pub use id_counter::{ClosedCounter, IdCounter};
-pub use log::{
-    Birth, Durability, HardState, HeartbeatAnswer, Invitation, Lifecycle, LogBatch, LogEngine, LogOp, LogStatistics,
-    RegionLog, RegionLogState, StoreIdent,
-};
+pub use log::{Birth, HardState, HeartbeatAnswer, Invitation, Lifecycle, RegionLogState, StoreIdent};
+#[cfg(feature = "log")]
+pub use log::{Durability, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog};
 pub use marker::SnapshotMarker;
 pub use meta::{ApplyState, Gone, WriterId};
+#[cfg(feature = "log")]
 pub use raft_proto::eraftpb::{Entry, EntryType};
 pub use state::{
     BlobGarbage, BlobObstacle, Family, FileReader, IngestFile, IterRange, RegionSnapshot, SavePoint, SstWriter,

@@ -57,6 +57,12 @@ impl Default for MonotonicClock {
     }
 }
 
+/// The clock that runs on while the machine sleeps. Only clients run on other systems than Linux.
+#[cfg(target_os = "linux")]
+const UPTIME_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+#[cfg(not(target_os = "linux"))]
+const UPTIME_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
+
 impl Clock for MonotonicClock {
     /// # Panics
     /// In a [simulation](simulate).
@@ -69,7 +75,7 @@ impl Clock for MonotonicClock {
         refuse_in_simulation("the monotonic clock");
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: the call writes only the struct that it is given.
-        let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
+        let status = unsafe { libc::clock_gettime(UPTIME_CLOCK, &raw mut time) };
         assert_eq!(status, 0, "the system has no CLOCK_BOOTTIME");
         Uptime(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
     }

@@ -129,7 +129,42 @@ pub enum RequestError {
     },
 }
 
+/// What a program should do after an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// Another writer came first. Read again, and then write again.
+    Conflict,
+    /// The cluster does not serve the call now. Repeat it later.
+    Unavailable,
+    /// The write may have happened, or may still happen. Read before you write again.
+    Undetermined,
+    /// The same call would fail again. The message says what to change.
+    Invalid,
+    /// The store in this process has ended, or could not start. Remove the cause, and open it again.
+    Stopped,
+}
+
 impl RequestError {
+    /// The reason of a refusal begins with these words after a close of the caller's own store.
+    #[doc(hidden)]
+    pub const CLOSED: &str = "the store is closed";
+    /// The same after a failure of that store.
+    #[doc(hidden)]
+    pub const STOPPED: &str = "the store has stopped";
+
+    /// What the caller should do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Undetermined { .. } => ErrorKind::Undetermined,
+            Self::Invalid { reason } if reason.starts_with(Self::CLOSED) || reason.starts_with(Self::STOPPED) => {
+                ErrorKind::Stopped
+            }
+            _ if self.is_retryable() => ErrorKind::Unavailable,
+            _ => ErrorKind::Invalid,
+        }
+    }
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {

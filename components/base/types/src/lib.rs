@@ -48,7 +48,7 @@ pub use capacities::Capacities;
 pub use column_family::ColumnFamily;
 pub use descriptor::{Peer, PeerRole, RegionDescriptor};
 pub use epoch::{CommandKind, RegionEpoch};
-pub use error::{ErrorCode, RequestError};
+pub use error::{ErrorCode, ErrorKind, RequestError};
 pub use groups::KeyGroups;
 pub use id::{ClusterId, Generation, InstanceId, LogIndex, PeerId, ReadyNumber, RegionId, Round, StoreId, Term};
 pub use key_set::KeySet;

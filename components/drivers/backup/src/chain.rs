@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use txn::Client;
-use txn::watch::{Batch, Hold, Order, Start, Watch, WatchError, WatchOptions};
+use txn::watch::{Batch, ByteWatch, Hold, Order, Start, WatchError, WatchOptions};
 use types::{ClusterId, Instant, Timestamp};
 
 use crate::chunk::ChunkWriter;
@@ -70,13 +70,13 @@ pub(crate) struct Followed<'a> {
 }
 
 impl Followed<'_> {
-    pub(crate) async fn watch(&self, start: Start) -> Result<Watch, Stop> {
+    pub(crate) async fn watch(&self, start: Start) -> Result<ByteWatch, Stop> {
         let options = WatchOptions::default().order(Order::Cheapest);
         Ok(self.client.watch(self.id, self.options.base.range.clone(), start, options).await?)
     }
 
     /// The next batch of a watch that is not stuck.
-    pub(crate) async fn next(&self, watch: &mut Watch) -> Result<Batch, Stop> {
+    pub(crate) async fn next(&self, watch: &mut ByteWatch) -> Result<Batch, Stop> {
         let began = self.now();
         let mut told = None;
         loop {
@@ -120,7 +120,7 @@ pub(crate) struct Chain<'a> {
     pub(crate) number: u32,
     pub(crate) folder: Box<dyn Folder>,
     /// It gives the changes behind the last segment.
-    pub(crate) watch: Watch,
+    pub(crate) watch: ByteWatch,
     pub(crate) last: Segment,
     /// The timestamp of the base, once the base is whole.
     pub(crate) base: Option<Timestamp>,

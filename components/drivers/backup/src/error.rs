@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use types::range::ReadableKey;
-use types::{ClusterKind, ColumnFamily, ErrorCode, Timestamp};
+use types::{ClusterKind, ColumnFamily, ErrorCode, ErrorKind, Timestamp};
 
 /// Why a backup, a restore, an import or an export has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -140,6 +140,15 @@ fn spans_text(spans: &[RangeInclusive<Timestamp>]) -> String {
 }
 
 impl BackupError {
+    /// What the program should do. A restore or an import may have written a part of its keys before any error.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotServed(_) | Self::Io { .. } => ErrorKind::Unavailable,
+            Self::Differs { .. } | Self::OtherFollower(_) => ErrorKind::Conflict,
+            _ => ErrorKind::Invalid,
+        }
+    }
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {

@@ -32,7 +32,7 @@ pub(crate) async fn by_records(
     let ownerships = pairs_in(backup, &records.ownerships(range), at, SET_BYTES).await?;
     let has_any = !ownerships.is_empty();
     let is_leased = move |key: &[u8], value: &Bytes| {
-        ownerships.get(&records.ownership(key)).is_some_and(|ownership| LeaseRecords::owns(ownership, value))
+        ownerships.get(&records.ownership(key)).is_some_and(|ownership| LeaseRecords::owner(ownership, value).is_some())
     };
     Ok(has_any.then(|| Arc::new(is_leased) as IsLeased))
 }
@@ -42,12 +42,15 @@ pub(crate) async fn put_living(client: &Client, prefix: &Bytes, pairs: &[(Bytes,
     let records = &LeaseRecords::new(prefix.clone());
     for pairs in pairs.chunks(PAIRS_AT_ONCE) {
         let put = |txn: Transaction| async move {
-            for (key, value) in pairs {
+            for (key, value) in pairs.iter().filter(|(key, _)| key.len() <= records.longest_key()) {
                 let record = records.ownership(key);
-                if let Some(ownership) = txn.get(record.clone()).await?.filter(|found| LeaseRecords::owns(found, value))
+                if let Some(ownership) = txn.get(&record).await?
+                    && let Some(lease) = LeaseRecords::owner(&ownership, value)
                 {
                     // This write conflicts with a revoke, which then runs again and sees the pair.
                     txn.put(record, ownership);
+                    // The old entry names another write of the key (X14).
+                    txn.put(records.listed(lease, key), []);
                     txn.put(key.clone(), value.clone());
                 }
             }

@@ -1,12 +1,14 @@
 //! Writes a backup into a cluster, and compares the result (K6 to K8, K15).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
 use futures::TryStreamExt;
 use futures::lock::Mutex;
 use layer::in_parallel;
+use txn::LeaseRecords;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
@@ -17,7 +19,7 @@ use crate::loader::{Loader, size};
 use crate::manifest::{Contents, Entry};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::reader::{Backup, user_bytes};
-use crate::replay::{ChangeSet, Replay, SET_BYTES};
+use crate::replay::{ChangeSet, Replay, SET_BYTES, pairs_in};
 
 /// A new region is made for about so many bytes. That is below the size at which stores split by default.
 const REGION_BYTES: u64 = 48 << 20;
@@ -83,23 +85,42 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
     backup.check(&entries, progress).await?;
     let leases = options.leases.as_ref().or(cluster.transactions.as_ref().and_then(txn::Client::lease_prefix));
-    let is_leased = match leases {
+    let by_records = match leases {
         Some(prefix) => leased::by_records(backup, prefix, &range, at).await?,
-        None => options.is_leased.clone(),
+        None => None,
     };
+    let either = |one: IsLeased, other: IsLeased| -> IsLeased {
+        Arc::new(move |key, value| one(key, value) || other(key, value))
+    };
+    let is_leased = by_records.into_iter().chain(options.is_leased.clone()).reduce(either);
     let mut restore = Restore { replace: options.replace, is_leased, leases, ..Restore::new(cluster, backup, pace) };
     let set_bytes = options.set_bytes.unwrap_or(SET_BYTES);
-    if first_key.is_some() || restore.is_leased.is_some() {
-        return restore.by_parts(range, at, set_bytes, progress).await;
+    let has_data = first_key.is_some();
+    let countdowns = leases.map(|prefix| LeaseRecords::new(prefix.clone()).all_countdowns());
+    let Some((client, countdowns)) = cluster.transactions.as_ref().zip(countdowns.filter(|all| range.encloses(all)))
+    else {
+        return restore.range(range, has_data, at, set_bytes, progress).await;
+    };
+    // No lease may end before its keys are back, so the reapers get its countdown last (X15).
+    let pairs = pairs_in(backup, &countdowns, at, set_bytes).await?;
+    if has_data {
+        retry(|| client.delete_range(countdowns.clone())).await?;
     }
-    // No client needs an empty range, so it may pass through earlier states. That reads the segments only once (K15).
-    let mut replay = Replay::new(backup, range.clone(), at, set_bytes);
-    let mut contents = restore.part(range, replay.next().await?, progress).await?;
-    restore.loader.meter = Meter::begin(Stage::Writing, 0, progress.filter(|_| replay.has_more()));
-    while replay.has_more() {
-        contents = replay.next().await?.write(&restore.loader, contents).await?;
+    let mut all = Contents {
+        pairs: pairs.len() as u64,
+        bytes: pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum(),
+    };
+    let around =
+        [KeyRange::new(range.start.clone(), countdowns.start), KeyRange::new(countdowns.end, range.end.clone())];
+    let parts = if pairs.is_empty() { vec![range] } else { around.to_vec() };
+    for part in parts.into_iter().filter(|part| !part.is_empty()) {
+        let contents = restore.range(part, has_data, at, set_bytes, progress).await?;
+        all = Contents { pairs: all.pairs + contents.pairs, bytes: all.bytes + contents.bytes };
     }
-    Ok(contents)
+    // Without a comparison, because a reaper may change them at once.
+    restore.loader.meter = Meter::begin(Stage::Writing, 0, None);
+    restore.loader.write(ColumnFamily::Default, &mut pairs.into_iter(), false).await?;
+    Ok(all)
 }
 
 /// Compares the pairs that a restore would give with those that the backup's own cluster had at that timestamp, which
@@ -217,6 +238,27 @@ impl<'a> Restore<'a> {
             fenced,
             now_ms,
         }
+    }
+
+    async fn range(
+        &mut self,
+        range: KeyRange,
+        has_data: bool,
+        at: Option<Timestamp>,
+        set_bytes: usize,
+        progress: Option<&OnProgress>,
+    ) -> Result<Contents> {
+        if has_data || self.is_leased.is_some() {
+            return self.by_parts(range, at, set_bytes, progress).await;
+        }
+        // No client needs an empty range, so it may pass through earlier states. That reads the segments once (K15).
+        let mut replay = Replay::new(self.backup, range.clone(), at, set_bytes);
+        let mut contents = self.part(range, replay.next().await?, progress).await?;
+        self.loader.meter = Meter::begin(Stage::Writing, 0, progress.filter(|_| replay.has_more()));
+        while replay.has_more() {
+            contents = replay.next().await?.write(&self.loader, contents).await?;
+        }
+        Ok(contents)
     }
 
     /// Takes each key straight to its last value. Each part reads all segments (K15).

@@ -164,7 +164,7 @@ impl Run<'_, '_> {
             self.unlease(old.as_slice()).await?;
             self.txn.put(stored, records::encode(&pair));
         } else {
-            self.txn.put_leased(stored, records::encode(&pair), LeaseId(pair.lease as u64)).await?;
+            self.txn.put_listed(&stored, &records::encode(&pair), LeaseId(pair.lease as u64)).await?;
         }
         self.view.write(request.key.clone(), Some(pair));
         Ok(PutResponse { header: self.header(), prev_kv: old.filter(|_| request.prev_kv) })

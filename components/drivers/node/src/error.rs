@@ -1,13 +1,16 @@
 //! Why an operation of an embedded store failed.
 
+use backup::BackupError;
 use bytes::Bytes;
 use engine::EngineError;
 use store::StoreError;
-use types::{ErrorCode, RequestError, StoreId};
+use txn::watch::WatchError;
+use types::{ErrorCode, ErrorKind, RequestError, StoreId};
 
 use crate::failure::StoreFailure;
 
-/// Why an operation failed.
+/// Why an operation failed. `?` turns the errors of transactions, watches and backups into this one, and
+/// [`kind`](Self::kind) says what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -108,9 +111,47 @@ pub enum Error {
         /// The last refusal.
         last: String,
     },
+    /// A transaction or a watch has failed. An unknown outcome is [`Undetermined`](Self::Undetermined) instead.
+    #[error(transparent)]
+    Txn(txn::Error),
+    /// A backup, a restore or an import has failed.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// A server inside the program cannot start, or cannot stop in order.
+    #[error("{0}")]
+    Server(StoreFailure),
 }
 
 impl Error {
+    /// What the program should do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::GuardFailed { .. } => ErrorKind::Conflict,
+            Self::TimedOut { .. } | Self::DiskFull { .. } | Self::NeedsUpgrade { .. } => ErrorKind::Unavailable,
+            Self::Undetermined(_) => ErrorKind::Undetermined,
+            Self::Config(_) | Self::NotBootstrapped(_) | Self::AcrossRegions { .. } => ErrorKind::Invalid,
+            Self::OtherDisk { .. }
+            | Self::Disagreement { .. }
+            | Self::Store(_)
+            | Self::Engine(_)
+            | Self::Stopped(_)
+            | Self::Server(_) => ErrorKind::Stopped,
+            Self::Refused(error) => error.kind(),
+            Self::Txn(error) => error.kind(),
+            Self::Backup(error) => error.kind(),
+        }
+    }
+
+    /// Whether a new try may succeed: after a conflict, or while the cluster is unavailable.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Conflict | ErrorKind::Unavailable)
+    }
+
+    /// Whether the write may have happened in spite of the error.
+    pub fn is_undetermined(&self) -> bool {
+        self.kind() == ErrorKind::Undetermined
+    }
+
     /// The error's stable code; `raftyard::error_codes` explains each.
     pub const fn code(&self) -> ErrorCode {
         match self {
@@ -118,7 +159,9 @@ impl Error {
             Self::NotBootstrapped(_) => ErrorCode("RY-EMBED-002"),
             Self::Store(error) => error.code(),
             Self::Engine(error) => error.code(),
-            Self::Stopped(failure) => failure.code(),
+            Self::Stopped(failure) | Self::Server(failure) => failure.code(),
+            Self::Txn(error) => error.code(),
+            Self::Backup(error) => error.code(),
             Self::AcrossRegions { .. } => ErrorCode("RY-EMBED-003"),
             Self::Refused(error) => error.code(),
             Self::Undetermined(_) => ErrorCode("RY-EMBED-004"),
@@ -135,5 +178,20 @@ impl Error {
 impl From<&Error> for StoreFailure {
     fn from(error: &Error) -> Self {
         Self::new(error.code(), error)
+    }
+}
+
+impl From<txn::Error> for Error {
+    fn from(error: txn::Error) -> Self {
+        match error {
+            txn::Error::Undetermined { reason } => Self::Undetermined(reason),
+            other => Self::Txn(other),
+        }
+    }
+}
+
+impl From<WatchError> for Error {
+    fn from(error: WatchError) -> Self {
+        txn::Error::from(error).into()
     }
 }

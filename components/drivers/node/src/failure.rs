@@ -14,7 +14,8 @@ pub struct StoreFailure {
 }
 
 impl StoreFailure {
-    pub(crate) fn new(code: ErrorCode, cause: impl fmt::Display) -> Self {
+    #[doc(hidden)]
+    pub fn new(code: ErrorCode, cause: impl fmt::Display) -> Self {
         Self { code, cause: cause.to_string().into() }
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use layer::{BoxFuture, Host, Retry, Target, in_parallel};
 use mvcc::{Answer, Command, Mvcc, Request, key};
 use types::range::HexKey;
@@ -64,6 +64,10 @@ impl Direction {
     }
 }
 
+/// Each piece of work that ends locks holds a clone of the field.
+#[derive(Default)]
+struct UnfinishedWork(Arc<()>);
+
 /// The regions and the oracle, with a caller's conditions.
 #[derive(Clone)]
 pub struct ClusterSession {
@@ -82,6 +86,7 @@ pub struct ClusterSession {
     /// With unique commits: the newest timestamp that the client has got, from the oracle or with a command's answer.
     pub newest: Arc<AtomicU64>,
     lease_records: Option<Arc<Records>>,
+    unfinished: Arc<UnfinishedWork>,
 }
 
 impl ClusterSession {
@@ -97,6 +102,7 @@ impl ClusterSession {
             short_pages_until: Arc::default(),
             newest: Arc::default(),
             lease_records: None,
+            unfinished: Arc::default(),
         }
     }
 
@@ -120,6 +126,21 @@ impl ClusterSession {
     pub fn lease_records(&self) -> Result<&Arc<Records>, Error> {
         let missing = || Error::invalid("the store has no leases: open it with Config::leases");
         self.lease_records.as_ref().ok_or_else(missing)
+    }
+
+    /// While the result lives, [`has_unfinished_work`](Self::has_unfinished_work) says yes.
+    pub fn unfinished(&self) -> Arc<()> {
+        Arc::clone(&self.unfinished.0)
+    }
+
+    pub fn has_unfinished_work(&self) -> bool {
+        Arc::strong_count(&self.unfinished.0) > 1
+    }
+
+    /// Runs a task that ends locks. A program should wait for it before its exit, or others wait for those locks.
+    pub fn clean_up(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let unfinished = self.unfinished();
+        self.host.spawn(task.map(move |()| drop(unfinished)));
     }
 
     pub fn host(&self) -> &Host<Mvcc> {

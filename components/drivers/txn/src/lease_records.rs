@@ -16,7 +16,7 @@ pub const MIN_LEASE_TTL: Duration = Duration::from_secs(1);
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(9_000_000_000);
 /// The most leases of `put_for` that a process remembers.
 const MAX_SHARED_LEASES: usize = 256;
-/// The most keys of `put_for` in one lease, so that its revoke is short.
+/// No transaction joins a lease of `put_for` with so many keys, so that its revoke is short.
 const MAX_SHARED_KEYS: usize = 1000;
 /// The first byte of each value that has fields.
 const VERSION: u8 = 1;
@@ -35,7 +35,7 @@ impl fmt::Display for LeaseId {
 #[doc(hidden)]
 pub struct Records {
     prefix: Bytes,
-    /// How many leases the reaper of this process counts.
+    /// How many leases a reaper counts: that of this process, or a server's.
     pub counted: AtomicUsize,
     /// The committed leases of `put_for`, the newest first.
     shared: Mutex<VecDeque<SharedLease>>,
@@ -76,9 +76,14 @@ impl Records {
         KeyRange::prefix(self.key(&[b"r/"]))
     }
 
-    /// `k/id/key` lists a key of the lease. It is empty, or has a [`Reserved`] value.
+    /// `k/id/key` lists a key of the lease. It is empty, or has a [`Writer`] or a [`Reserved`] value.
     pub fn listed(&self, id: LeaseId, key: &[u8]) -> Bytes {
         self.key(&[b"k/", &id.0.to_be_bytes(), key])
+    }
+
+    /// The longest key that can have a lease.
+    pub fn longest_key(&self) -> usize {
+        mvcc::MAX_KEY_BYTES.saturating_sub(self.listed(LeaseId(0), &[]).len())
     }
 
     /// `o/key` has the key's [`Ownership`].
@@ -92,9 +97,10 @@ impl Records {
         KeyRange::new(self.ownership(&keys.start), end)
     }
 
-    /// Whether such a record holds for a value of its key.
-    pub fn owns(record: &[u8], value: &[u8]) -> bool {
-        Ownership::decode(record).is_some_and(|ownership| ownership == Ownership::new(ownership.lease, value))
+    /// The lease of such a record, if the record holds for this value of its key.
+    pub fn owner(record: &[u8], value: &[u8]) -> Option<LeaseId> {
+        let ownership = Ownership::decode(record)?;
+        (ownership == Ownership::new(ownership.lease, value)).then_some(ownership.lease)
     }
 
     /// The queue of a lock. The length keeps the queues of `a` and of `ab` apart.
@@ -110,6 +116,11 @@ impl Records {
     /// Counts one more key in a shared lease that the snapshot at `at` has, and that ends within `ends`.
     pub fn join_shared(&self, ends: (Instant, Instant), at: Timestamp) -> Option<LeaseId> {
         SharedLease::join(self.shared.lock().iter_mut().filter(|lease| lease.committed <= at), ends)
+    }
+
+    /// Counts a further key of a transaction that has joined a lease.
+    pub fn count_shared(&self, id: LeaseId) {
+        SharedLease::count(self.shared.lock().iter_mut(), id);
     }
 
     /// Offers the leases of a committed transaction to later ones.
@@ -142,6 +153,11 @@ impl SharedLease {
     /// A lease with its first key, in a transaction that is still open.
     pub fn new(id: LeaseId, end: Instant) -> Self {
         Self { id, end, keys: 1, committed: Timestamp::MAX }
+    }
+
+    /// Counts one more key in a lease, also in a full one.
+    pub fn count<'a>(mut leases: impl Iterator<Item = &'a mut Self>, id: LeaseId) {
+        leases.find(|lease| lease.id == id).into_iter().for_each(|lease| lease.keys += 1);
     }
 
     /// Counts one more key in the first lease that has room, and that ends between the two moments.
@@ -222,6 +238,22 @@ impl Ownership {
     }
 }
 
+/// The value of `k/id/key` that ties the lease to one write of the key: the start timestamp of that transaction.
+/// Release 0.3 takes it for an empty value.
+pub struct Writer(pub Timestamp);
+
+impl Writer {
+    const TAG: u8 = 2;
+
+    pub fn encode(&self) -> Vec<u8> {
+        [&[Self::TAG][..], &self.0.get().to_be_bytes()].concat()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        Some(Self(Timestamp(u64::from_be_bytes(bytes.strip_prefix(&[Self::TAG])?.try_into().ok()?))))
+    }
+}
+
 /// The value of `k/id/key` for a key that comes back at the end of the lease (T35).
 pub struct Reserved(pub Bytes);
 
@@ -256,6 +288,7 @@ mod tests {
         assert_eq!(hex(countdown.encode()), "0100000000000003e8000000000000000200000000000000030000000000000004");
         assert_eq!(hex(Ownership::new(id, b"").encode()), "01000000000000010299aa06d3014798d86001c324468d497f");
         assert_eq!(hex(Reserved("a".into()).encode()), "0161");
+        assert_eq!(hex(Writer(Timestamp(5)).encode()), "020000000000000005");
     }
 
     #[test]
@@ -267,7 +300,10 @@ mod tests {
             let mut bytes: Vec<u8> = (0..length).map(|_| chance.next_u64() as u8).collect();
             bytes.iter_mut().take(1).for_each(|version| *version %= 3);
             let countdown = Countdown::decode(&bytes).map(|record| record.encode());
-            for again in countdown.into_iter().chain(Ownership::decode(&bytes).map(|record| record.encode())) {
+            let writer = Writer::decode(&bytes).map(|record| record.encode());
+            for again in
+                countdown.into_iter().chain(writer).chain(Ownership::decode(&bytes).map(|record| record.encode()))
+            {
                 assert_eq!(again, bytes);
                 accepted += 1;
             }

@@ -15,13 +15,17 @@
 //! This crate must never know the store, raft or a socket, read a clock or start a thread. A `layer::Host` gives it
 //! time, tasks and the way to the regions, so the same code runs in servers, in tools and in the simulator.
 //!
-//! Reading order: `client`, `transaction`, `snapshot`, `resolver`, `tasks`; then `scan`, `table`, `consumer`; below
+//! Programs use a [`Database`]. Reading order:
+//! `database`, `client`, `transaction`, `snapshot`, `resolver`, `tasks`; then `scan`, `table`, `consumer`; below
 //! them `cluster` and `oracle`.
 
+pub mod api;
+mod claims;
 mod client;
 mod cluster;
 mod command;
 mod consumer;
+mod database;
 mod error;
 mod gate;
 mod lease_records;
@@ -32,6 +36,7 @@ mod page;
 mod pending;
 mod range_lock;
 mod ranges;
+mod readable;
 mod resolve_locks;
 mod resolver;
 mod scan;
@@ -47,16 +52,18 @@ pub mod watch;
 
 pub use client::{Client, HeldLock};
 pub use consumer::Consumer;
+pub use database::{Database, DatabaseParts, LeaseRegistry, StaleSnapshot};
 pub use error::Error;
 pub use gate::{Gate, Refusal};
 pub use lease_records::{LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Records as LeaseRecords};
 pub use leases::{
-    Answering, Done, Election, Footprint, Keeper, Leader, Lease, Leases, Lock, Loss, Observer, Procedure, Reaper,
+    Answering, Done, Election, Footprint, Keeper, Leader, Lease, LeaseLoss, Leases, Lock, Observer, Procedure, Reaper,
     TimeToLive, Token, procedures,
 };
 pub use long_read::LongRead;
 pub use oracle::{LOGICAL_BOUND, Oracle};
 pub use pending::{Pending, TxnOperation};
+pub use readable::TableKey;
 pub use resolver::LockResolver;
 pub use scan::{Readable, Scan, ScanStream};
 pub use snapshot::{Snapshot, VersionScan, Versioned};

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use crate::error::Error;
+use crate::error::{Error, WatchError};
 
 /// Work of a transaction. It runs while it is awaited or [waited for](Self::wait).
 #[must_use = "nothing happens until this is awaited or waited for"]
@@ -11,6 +11,9 @@ pub struct Pending<F: ?Sized>(pub(crate) Pin<Box<F>>);
 
 /// One operation of a transaction.
 pub type TxnOperation<'a, T> = Pending<dyn Future<Output = Result<T, Error>> + Send + 'a>;
+
+/// The opening of a watch, or a change of a hold.
+pub type WatchOperation<T> = Pending<dyn Future<Output = Result<T, WatchError>> + Send>;
 
 impl<F: Future + ?Sized> Pending<F> {
     #[doc(hidden)]

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryFutureExt, TryStreamExt};
 
 use crate::client::Client;
 use crate::cluster::Direction;
@@ -15,7 +15,7 @@ use crate::snapshot::Snapshot;
 use crate::transaction::{Cursor, Isolation, Plan, Transaction, TxnOptions};
 use crate::typed::{Codec, IntoRange, TypedRange};
 
-/// Where a [table](crate::table::Table) can be read: in a transaction, in a snapshot, or in a store, which gives the
+/// Where a [table](crate::table::Table) can be read: in a transaction, in a snapshot, or in a database, which gives the
 /// newest data.
 pub trait Readable {
     #[doc(hidden)]
@@ -66,12 +66,21 @@ impl Transaction {
     pub fn range<R: IntoRange>(&self, range: R) -> Scan<R::Key, R::Value> {
         Scan::new(self, range)
     }
+
+    /// Deletes the keys of a range or a table, with this commit. It reads them first, so the range counts as read.
+    ///
+    /// # Errors
+    /// Those of a read. No key is deleted then.
+    pub fn delete_range(&self, range: impl IntoRange) -> TxnOperation<'_, ()> {
+        let keys = self.range(range.into_range().range).key_only().all();
+        Pending(keys.map_ok(|keys| keys.into_iter().for_each(|(key, ())| self.delete(key))).boxed())
+    }
 }
 
 /// The keys and values of a range, in the order of the keys. A scan reads page by page, for as long as its caller does.
 ///
 /// Its errors are those of a read, and [`Error::Undecodable`] in a table.
-#[must_use = "a scan does nothing without `stream`, `iter`, `first` or `all`"]
+#[must_use = "a scan does nothing without `stream`, `iter`, `first`, `all` or `count`"]
 pub struct Scan<K = Bytes, V = Bytes> {
     txn: Result<Transaction, Error>,
     can_lock: bool,
@@ -141,6 +150,21 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         let limit = self.plan.limit.min(1);
         let mut stream = self.limit(limit).stream();
         Pending(async move { stream.next().await.transpose() }.boxed())
+    }
+
+    /// The number of the keys. Outside of a transaction and without a limit the stores count, so no key travels.
+    pub fn count(self) -> TxnOperation<'static, u64> {
+        Pending(Box::pin(async move {
+            if !self.can_lock && self.plan.limit == usize::MAX {
+                return self.txn?.snapshot().await?.count(self.plan.range).await;
+            }
+            let mut cursor = Cursor::new(self.txn?, Plan { keys_only: true, ..self.plan });
+            let mut count = 0;
+            while cursor.next().await?.is_some() {
+                count += 1;
+            }
+            Ok(count)
+        }))
     }
 
     /// All keys and values at once.

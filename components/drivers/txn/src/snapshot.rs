@@ -208,7 +208,9 @@ impl Snapshot {
     /// The value of a key, with its commit timestamp.
     pub async fn get_versioned(&self, key: Bytes) -> Result<Option<Versioned>, Error> {
         let found = self.read_key(key.clone(), true).await?;
-        found.map(|(value, commit_ts)| Versioned::of(KvPair { key, value, commit_ts, error: None })).transpose()
+        found
+            .map(|(value, commit_ts)| Versioned::of(KvPair { key, value, commit_ts, ..Default::default() }))
+            .transpose()
     }
 
     /// The first pairs of a range with their commit timestamps, as a rule a few megabytes of them at most, and the rest
@@ -250,7 +252,17 @@ impl Snapshot {
     }
 
     /// The keys that have a value.
-    pub(crate) fn read_all(&self, mut keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
+    pub(crate) fn read_all(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
+        self.read_keys(keys, false, |value, _| value)
+    }
+
+    /// The same, on request with the start timestamps of the writers. A store of release 0.3 gives zeros.
+    pub(crate) fn read_keys<T: Send + 'static>(
+        &self,
+        mut keys: Vec<Bytes>,
+        need_start_ts: bool,
+        make: fn(Bytes, Timestamp) -> T,
+    ) -> BoxFuture<'_, Result<BTreeMap<Bytes, T>, Error>> {
         Box::pin(async move {
             let mut resolver = self.lock_resolver();
             let version = self.timestamp.get();
@@ -263,6 +275,7 @@ impl Snapshot {
                     context: self.context(&resolver),
                     keys,
                     version,
+                    need_start_ts,
                     ..Default::default()
                 };
                 let asked = page.at_most(keys.len());
@@ -273,7 +286,7 @@ impl Snapshot {
                     Error::check(response.error)?;
                     for pair in response.pairs {
                         match pair.error {
-                            None => drop(found.insert(pair.key, pair.value)),
+                            None => drop(found.insert(pair.key, make(pair.value, Timestamp(pair.start_ts)))),
                             Some(error) => locks.push(Error::lock_in(*error)?),
                         }
                     }

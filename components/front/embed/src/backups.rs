@@ -35,8 +35,9 @@ impl Store {
     /// acknowledged before the call.
     ///
     /// ```no_run
-    /// # fn example(store: &embed::Store, other: &embed::Store) -> Result<(), embed::backup::BackupError> {
-    /// let folder = embed::backup::Directory::new("backups/monday");
+    /// # use embed as raftyard;
+    /// # fn example(store: &raftyard::Store, other: &raftyard::Store) -> Result<(), raftyard::backup::BackupError> {
+    /// let folder = raftyard::backup::Directory::new("backups/monday");
     /// store.backup(&folder, Default::default()).wait()?;
     /// other.restore(&folder, Default::default()).wait()?;
     /// # Ok(())
@@ -55,8 +56,9 @@ impl Store {
     /// [`once`](FollowOptions::once) the operation ends, and gives the timestamp up to which the backup reaches.
     ///
     /// ```no_run
-    /// use embed::backup::{Directory, Encrypted, FollowOptions, Key, RestoreOptions};
-    /// # fn example(store: &embed::Store, other: &embed::Store) -> Result<(), embed::backup::BackupError> {
+    /// # use embed as raftyard;
+    /// use raftyard::backup::{Directory, Encrypted, FollowOptions, Key, RestoreOptions};
+    /// # fn example(store: &raftyard::Store, other: &raftyard::Store) -> Result<(), raftyard::backup::BackupError> {
     /// let folder = Encrypted::new(Box::new(Directory::new("backups")), Key::from_file("backup.key")?);
     /// let until = store.follow_backup(&folder, FollowOptions { once: true, ..Default::default() }).wait()?;
     /// other.restore(&folder, RestoreOptions { at: Some(until), ..Default::default() }).wait()?;
@@ -129,7 +131,7 @@ impl Store {
             )));
         }
         let regions = Arc::new(MemberRegions(self.0.node.one_region(), self.handle().groups().clone()));
-        Ok(ClusterAccess::new(regions, transactions.map(|transactions| transactions.client.clone())))
+        Ok(ClusterAccess::new(regions, transactions.map(|transactions| transactions.parts.client.clone())))
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! With [`Config::replicas`], the members also host a coordinator. Each region then lies on some of the members,
 //! members join and leave, and the cluster balances itself. With [`Config::transactions`] such a cluster serves
-//! [`Store::transact`] and [`Store::kv`], for bytes and for [tables](Table).
+//! a [`Database`], for bytes and for [tables](Table).
 //!
 //! In other clusters, [`Store::raw`] reads and writes keys. Every operation is an [`Operation`]: a future, with
 //! [`Operation::wait`] for blocking callers.
@@ -30,31 +30,31 @@
 //! Reading order: [`config`] with [`settings`], [`store`], [`RawKv`], [`network`], [`layer`](mod@crate::layer).
 
 mod backups;
+#[doc(hidden)]
 pub mod config;
+mod database;
 #[doc(hidden)]
 pub mod engines;
 pub mod error_codes;
+mod forwarded_calls;
 mod job_thread;
-mod kv;
 pub mod layer;
-pub mod leases;
 pub mod network;
 mod older_calls;
 mod owned_thread;
 pub mod parts;
 mod raw;
 pub mod recovery;
+#[doc(hidden)]
 pub mod settings;
 mod snapshot_sender;
-mod stale;
+#[doc(hidden)]
 pub mod store;
 mod task_thread;
 mod timer_thread;
-mod transact;
 #[doc(hidden)]
 pub mod transactions;
 mod upgraded;
-pub mod watch;
 
 /// The folders, options and errors of [`Store::backup`], [`Store::follow_backup`], [`Store::restore`] and
 /// [`Store::import`].
@@ -80,21 +80,23 @@ pub mod request {
 
 pub use config::Config;
 pub use coordinator::member::{ClusterHandle, MemberInfo, MemberState, RouteInfo};
-pub use kv::Kv;
 pub use network::{LocalNetwork, Network};
-pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
+pub use node::members::{IdAllocator, Member, Sealed};
 pub use node::notices::Notice;
-pub use node::route::{Feed, Operation, Reader, ScanPage, Snapshot, Timers, operation, snapshot};
-pub use node::{Error, StoreFailure, error, failure};
+pub use node::route::{Feed, Operation, Reader, ScanPage, Snapshot, Timers};
+pub use node::{Error, StoreFailure};
+#[doc(hidden)]
+pub use node::{
+    error, failure,
+    members::{agreement, ids, member, sealed},
+    route::{operation, snapshot},
+};
 pub use raw::{RawBatch, RawKv, RawScan};
 pub use settings::Settings;
-pub use stale::StaleSnapshot;
 pub use store::{Attached, ScanOptions, Store};
 #[doc(hidden)]
 pub use store::{Swap, WriteBatch};
-pub use txn::table::{self, Table};
-pub use txn::{
-    Consumer, Error as TxnError, GcStatus, IntoRange, Isolation, Pending, Readable, SafePoints, Scan, ScanStream,
-    Transaction, TxnOperation, TxnOptions, TypedRange,
-};
-pub use types::Timestamp;
+#[doc(hidden)]
+pub use txn::Database as Kv;
+pub use txn::api::*;
+pub use txn::{GcStatus, SafePoints};

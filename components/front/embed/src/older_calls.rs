@@ -1,5 +1,5 @@
 //! The calls of version 0.1, for owned keys. Released programs use them, so they stay; the documentation teaches
-//! `raw()` and `kv()`. At a transactional store, `get`, `put`, `delete` and `scan` are transactions.
+//! `raw()` and `database()`. At a transactional store, `get`, `put`, `delete` and `scan` are transactions.
 
 use bytes::Bytes;
 use node::Error;

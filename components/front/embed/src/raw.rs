@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use apply::build;
 use bytes::Bytes;
+use futures::TryStreamExt;
 use node::Error;
 use node::notices::Notice;
 use node::route::{Feed, Operation, Reader, ScanOptions, ScanPage};
@@ -65,12 +66,17 @@ impl RawKv {
     }
 
     /// A scan of `"a".."b"`, `"a"..`, `..` or a [`KeyRange`], such as [`KeyRange::prefix`].
-    pub fn scan(&self, range: impl Into<KeyRange>) -> RawScan {
+    pub fn range(&self, range: impl Into<KeyRange>) -> RawScan {
         RawScan {
             kv: self.clone(),
             range: range.into(),
             options: ScanOptions { family: self.family, ..ScanOptions::default() },
         }
+    }
+
+    #[doc(hidden)]
+    pub fn scan(&self, range: impl Into<KeyRange>) -> RawScan {
+        self.range(range)
     }
 
     /// Sets a key's value. The key has no end afterwards.
@@ -153,7 +159,7 @@ impl RawKv {
 /// A scan across regions. It reads piece by piece, and each piece is linearizable by itself. A key that exists during
 /// the whole scan comes exactly once, also while regions split and merge.
 #[derive(Clone, Debug)]
-#[must_use = "a scan does nothing without `iter`, `stream` or `page`"]
+#[must_use = "a scan does nothing without `iter`, `stream`, `first`, `all`, `count` or `page`"]
 pub struct RawScan {
     kv: RawKv,
     range: KeyRange,
@@ -182,6 +188,22 @@ impl RawScan {
     /// [timeout](crate::Config::timeout).
     pub fn stream(&self) -> Feed<Result<Pair, Error>> {
         self.kv.reader().stream(self.range.clone(), self.options)
+    }
+
+    /// The first pair.
+    pub fn first(&self) -> Operation<Option<Pair>> {
+        let mut pairs = self.stream();
+        Operation::new(async move { pairs.try_next().await })
+    }
+
+    /// All pairs at once.
+    pub fn all(&self) -> Operation<Vec<Pair>> {
+        Operation::new(self.stream().try_collect())
+    }
+
+    /// The number of the keys. It reads them all.
+    pub fn count(&self) -> Operation<u64> {
+        Operation::new(self.clone().key_only().stream().try_fold(0, |count, _| std::future::ready(Ok(count + 1))))
     }
 
     /// The first `limit` pairs, and the rest of the range if it has more. A limit of 0 is refused.

@@ -27,10 +27,11 @@ impl Store {
     /// loses nothing.
     ///
     /// ```no_run
-    /// # fn example(store: &embed::Store) -> Result<(), embed::recovery::RecoverError> {
+    /// # use embed as raftyard;
+    /// # fn example(store: &raftyard::Store) -> Result<(), raftyard::recovery::RecoverError> {
     /// let failed = [2.into(), 3.into()];
     /// println!("{:?}", store.recovery_plan(failed).wait()?.lost);
-    /// store.recover(failed, embed::recovery::Loss::Newest).wait()?;
+    /// store.recover(failed, raftyard::recovery::Loss::Newest).wait()?;
     /// # Ok(())
     /// # }
     /// ```

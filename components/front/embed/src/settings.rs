@@ -12,7 +12,8 @@ const MIB: u64 = 1 << 20;
 /// Later versions may add fields, so fill the rest from the default:
 ///
 /// ```
-/// use embed::Settings;
+/// # use embed as raftyard;
+/// use raftyard::Settings;
 ///
 /// let settings = Settings { cache_bytes: 1 << 30, ..Default::default() };
 /// ```

@@ -38,14 +38,15 @@ const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
 /// One member of a cluster. Clones are the same member. Dropping the last one stops the member as a crash would, which
 /// loses nothing that was acknowledged.
 ///
-/// With [transactions](Config::transactions), [`transact`](Self::transact) and [`kv`](Self::kv) read and write keys. A
+/// With [transactions](Config::transactions), its [`database`](Self::database) reads and writes keys. A
 /// cluster without them has [`raw`](Self::raw) instead.
 ///
 /// ```
+/// # use embed as raftyard;
 /// use std::path::Path;
 /// use std::sync::Arc;
-/// use embed::{Config, Error, LocalNetwork, Store};
-/// use types::StoreId;
+/// use raftyard::{Config, Error, LocalNetwork, Store};
+/// # use types::StoreId;
 ///
 /// /// Opens all members. The person who makes the cluster says `first` once; the program does not say it by itself.
 /// fn open(data: &Path, first: bool) -> Result<Vec<Store>, Error> {

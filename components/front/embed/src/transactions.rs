@@ -4,6 +4,7 @@
 //! Invariants: a program gives plain keys, and borders are encoded here (T7). A transaction does not keep its store
 //! open.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use node::{Error, StaticNode};
 use observe::{LeaseMetrics, Registry, TxnMetrics};
 use placement::config::MAX_REPLICAS;
 use slog::Logger;
-use txn::{Client, GcConfig, Leases, Reaper};
+use txn::{Client, DatabaseParts, GcConfig, Leases};
 use types::StoreId;
 
 use crate::config::Config;
@@ -33,10 +34,8 @@ pub struct Unstarted {
 
 /// The transactions of a store that is open.
 pub struct Transactions {
-    pub(crate) client: Client,
+    pub(crate) parts: Arc<DatabaseParts>,
     pub(crate) tasks: txn::Tasks,
-    pub(crate) life_time: Duration,
-    pub(crate) leases: Option<(Leases, Reaper)>,
 }
 
 /// Refuses a prefix for the records of leases that is empty or too long.
@@ -106,11 +105,13 @@ impl Unstarted {
         let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
         let life_time = self.gc.life_time;
         let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, &[], logger);
-        let leases = self.leases.map(|(prefix, metrics)| {
-            let leases = Leases::new(&client, node.store().ident().cluster, prefix);
+        let cluster = node.store().ident().cluster;
+        let start_leases = |(prefix, metrics)| {
+            let leases = Leases::new(&client, cluster, prefix);
             (leases.with_timeout(timeout), leases.start_reaper(metrics, logger))
-        });
-        let client = leases.as_ref().map_or(&client, |(leases, _)| leases.client()).with_timeout(timeout);
-        Transactions { client, tasks, life_time, leases }
+        };
+        let (leases, reaper) = self.leases.map(start_leases).unzip();
+        let client = leases.as_ref().map_or(&client, Leases::client).with_timeout(timeout);
+        Transactions { parts: Arc::new(DatabaseParts { client, cluster, life_time, leases, reaper }), tasks }
     }
 }

@@ -20,6 +20,7 @@
 //! | `error` | [`NodeError`]: why a process cannot start or go on |
 //! | [`cluster`] | how a process founds, joins and finds its cluster |
 //! | [`process`] | puts the parts together: [`StoreNode`] and [`CoordinatorNode`] |
+//! | [`embedded`] | a store inside a program |
 
 #[macro_use(fail_point)]
 extern crate engine;
@@ -27,6 +28,7 @@ extern crate engine;
 pub mod cluster;
 pub mod config;
 pub mod data_dir;
+pub mod embedded;
 mod error;
 pub mod http;
 pub mod process;

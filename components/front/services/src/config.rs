@@ -34,13 +34,15 @@ impl Default for KvConfig {
 }
 
 /// The service of transactions and watches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct TxnConfig {
     /// What a client's range delete does.
     pub range_deletes: RangeDeletes,
     /// Most streams of watches at this server.
     pub max_watches: usize,
+    /// The prefix of the records of our clients' leases.
+    pub lease_prefix: String,
 }
 
 /// What a client's range delete does (W16).
@@ -57,6 +59,6 @@ pub enum RangeDeletes {
 
 impl Default for TxnConfig {
     fn default() -> Self {
-        Self { range_deletes: RangeDeletes::Auto, max_watches: 1024 }
+        Self { range_deletes: RangeDeletes::Auto, max_watches: 1024, lease_prefix: "raftyard/leases/".to_owned() }
     }
 }

@@ -24,7 +24,7 @@ const CALLS: &[(&str, &[&str])] = &[
         "RawGet", "RawBatchGet", "RawScan", "RawBatchScan", "RawGetKeyTTL", "RawChecksum",
         "KvGet", "KvBatchGet", "KvScan", "KvScanLock", "GetStoreSafeTS", "GetHealthFeedback", "BatchCommands",
     ]),
-    ("raftyard.txn.Layers", &["Call"]),
+    ("raftyard.txn.Layers", &["Call", "Hello"]),
     ("raftyard.backup.Exports", &["Export"]),
     ("raftyard.feed.Feed", &["Watch"]),
     ("raftyard.feed.Notices", &["Watch"]),

@@ -1,5 +1,6 @@
 //! Clients of a Raftyard cluster over its public protocol.
 //!
+//! - [`database`] connects programs.
 //! - [`RawClient`] reads and writes keys. It finds the region of each key, asks the region's leader, and retries when
 //!   an answer allows it. Load generators, benches, tests and tools use it.
 //! - [`layer`](mod@crate::layer) carries the calls of a layer, and gives tools a client of transactions.
@@ -21,7 +22,9 @@
 //! Reading order: [`pd`], then [`raw`] and [`layer`](mod@crate::layer); [`http`] and [`survey`] are independent.
 
 pub mod admin;
+pub mod database;
 pub mod feed;
+pub mod forwarding;
 pub mod http;
 pub mod layer;
 pub mod pd;

@@ -31,7 +31,7 @@ pub async fn connect(address: &str, limit: Duration, security: &Security) -> Res
 }
 
 /// The connector's own error, which the channel wraps in its.
-fn dial_error(error: &(dyn Error + 'static)) -> Option<DialError> {
+pub fn dial_error(error: &(dyn Error + 'static)) -> Option<DialError> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref::<DialError>() {

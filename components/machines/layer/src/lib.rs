@@ -26,6 +26,7 @@ mod host;
 pub mod latches;
 mod local;
 mod retry;
+#[cfg(feature = "sandbox")]
 mod sandbox;
 mod shared_cache;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use local::{Cover, CoverChanges, Local, Room, Tap};
 pub use retry::{Pauses, Retry};
 #[doc(hidden)]
 pub use routes::Seek;
+#[cfg(feature = "sandbox")]
 pub use sandbox::Sandbox;
 pub use shared_cache::{Awaiting, LOCATE_TIMEOUT, SharedRegionCache};
 pub use turn::{Alarm, Caller, Cursor, ReadError, Turn, Waker};

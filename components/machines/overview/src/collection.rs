@@ -30,6 +30,9 @@ pub struct Collection {
     /// Why key leases do not expire, if the store has a reaper that is behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_trouble: Option<String>,
+    /// The store's `txn.lease-prefix`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_prefix: Option<String>,
     /// Why the store's etcd port does not serve, or its watches stand still.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_trouble: Option<String>,

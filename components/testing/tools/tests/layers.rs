@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ),
     ("drivers", &[&["snapshot", "txn"], &["store", "backup", "etcd"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
-    ("front", &[&["embed", "services"], &["server"]]),
+    ("front", &[&["embed", "services", "raftyard_db"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
     (ROOT, &[&["raftyard"]]),
 ];
@@ -67,7 +67,7 @@ const RESERVED: &[Reserved] = &[
         dependencies: &["tokio", "tokio-stream", "tokio-util", "async-std", "smol", "rayon", "threadpool"],
         only: &["runtime", "net", "client", "transport", "services", "server", "folders", "raftyard", "testkit"],
         in_tests: false,
-        why: "these start threads; `client` runs on its caller's runtime",
+        why: "these start threads",
     },
     Reserved {
         dependencies: &["slog-async"],
@@ -83,7 +83,7 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["client", "transport"],
-        only: &["services", "server", "raftyard"],
+        only: &["services", "server", "raftyard_db", "raftyard"],
         in_tests: false,
         why: "a store's data path needs neither",
     },
@@ -383,6 +383,20 @@ fn the_workspace_keeps_its_layers() {
     assert!(graph.edges.len() > positions().count(), "cargo metadata reported almost no dependencies");
     let faults = faults(&graph);
     assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
+}
+
+/// Cargo's own view, because features decide it.
+#[test]
+fn the_client_builds_without_raft_and_rocksdb() {
+    let words = "tree --offline --package raftyard-db --edges normal,build --prefix none".split(' ');
+    let output =
+        std::process::Command::new(env!("CARGO")).args(words).current_dir(root()).output().expect("cargo runs");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    let names = BTreeSet::from_iter(tree.lines().filter_map(|line| line.split(' ').next()));
+    assert!(names.contains("raftyard-txn"), "{output:?}");
+    for unwanted in ["raft", "raft-proto", "protobuf", "librocksdb-sys", "bindgen"] {
+        assert!(!names.contains(unwanted), "the client needs {unwanted}");
+    }
 }
 
 #[test]

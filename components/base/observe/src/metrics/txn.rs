@@ -146,4 +146,9 @@ impl LeaseMetrics {
     pub fn new(registry: &Registry, store: StoreId) -> Self {
         Self::register(&registry.scope("key_leases", &[("store", store.to_string())]))
     }
+
+    /// The same for a server's second reaper, which has the leases of our own clients.
+    pub fn of_database(registry: &Registry, store: StoreId) -> Self {
+        Self::register(&registry.scope("key_leases", &[("store", store.to_string()), ("api", "database".to_owned())]))
+    }
 }

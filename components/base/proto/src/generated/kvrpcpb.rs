@@ -78,6 +78,9 @@ pub struct KvPair {
     pub value: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub commit_ts: u64,
+    /// Ours alone: see BatchGetRequest.
+    #[prost(uint64, tag = "1001")]
+    pub start_ts: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyRange {
@@ -396,6 +399,9 @@ pub struct BatchGetRequest {
     pub version: u64,
     #[prost(bool, tag = "4")]
     pub need_commit_ts: bool,
+    /// Ours alone: each pair names the start timestamp of its transaction. Stores of release 0.3 answer 0.
+    #[prost(bool, tag = "1001")]
+    pub need_start_ts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchGetResponse {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use txn::watch::{Limits, Start, Watch, WatchError, WatchOptions};
+use txn::watch::{ByteWatch, Limits, Start, WatchError, WatchOptions};
 use types::{Instant, KeyRange};
 
 use super::ring::{Assembly, Ring};
@@ -50,7 +50,7 @@ struct Page {
 }
 
 struct Reader {
-    watch: Watch,
+    watch: ByteWatch,
     assembly: Assembly,
     bytes: usize,
 }

@@ -15,7 +15,7 @@ use types::{ClusterId, Instant, KeyRange, Timestamp};
 use crate::client::Client;
 use crate::error::Error;
 use crate::transaction::{Cursor, MAX_SKIPPED, Plan, Transaction, TxnOptions};
-use crate::watch::{Start, Watch, WatchError, WatchOptions};
+use crate::watch::{ByteWatch, Start, WatchError, WatchOptions};
 
 /// No watch shows the end of a lock. So a key that was locked, and has not been deleted since, gets a look after this
 /// time.
@@ -58,7 +58,7 @@ pub struct Lookout {
 }
 
 struct Watched {
-    watch: Watch,
+    watch: ByteWatch,
     due: BTreeMap<Bytes, Due>,
 }
 

@@ -32,7 +32,7 @@ pub struct Keeper {
 /// Why the owner of a lease must stop relying on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Loss {
+pub enum LeaseLoss {
     /// The lease was revoked, or has expired.
     Ended,
     /// No renewal was confirmed in time, so the lease may end at any moment. It survives if the whole cluster had an
@@ -75,17 +75,19 @@ impl Keeper {
     }
 
     /// What [`lost`](Self::lost) would give now, if anything.
-    pub fn loss(&self) -> Option<Loss> {
+    pub fn loss(&self) -> Option<LeaseLoss> {
         match self.stopped.clone().now_or_never() {
-            Some(Ok(Error::LeaseEnded { .. })) => Some(Loss::Ended),
-            Some(_) => Some(Loss::Unconfirmed),
-            None => (self.lease.leases.client.host().now() >= *self.safe_until.lock()).then_some(Loss::Unconfirmed),
+            Some(Ok(Error::LeaseEnded { .. })) => Some(LeaseLoss::Ended),
+            Some(_) => Some(LeaseLoss::Unconfirmed),
+            None => {
+                (self.lease.leases.client.host().now() >= *self.safe_until.lock()).then_some(LeaseLoss::Unconfirmed)
+            }
         }
     }
 
     /// Completes when the lease may have ended. That is before it expires, unless this process is paused. A revoke by
     /// another process shows at the next renewal.
-    pub fn lost(&self) -> Pending<dyn Future<Output = Loss> + Send + '_> {
+    pub fn lost(&self) -> Pending<dyn Future<Output = LeaseLoss> + Send + '_> {
         let lost = async move {
             loop {
                 if let Some(loss) = self.loss() {

@@ -8,7 +8,7 @@ use layer::{BoxFuture, Pauses, Retry, unless};
 use parking_lot::Mutex;
 use types::range::copied;
 
-use super::keeper::{Keeper, Loss};
+use super::keeper::{Keeper, LeaseLoss};
 use super::lease::Lease;
 use super::queue::{Queue, Token};
 use super::registry::{Leases, options};
@@ -136,12 +136,12 @@ impl Lock {
     }
 
     /// What [`lost`](Self::lost) would give now, if anything.
-    pub fn loss(&self) -> Option<Loss> {
+    pub fn loss(&self) -> Option<LeaseLoss> {
         self.keeper.loss()
     }
 
     /// Completes when another contender may get the lock: see [`Keeper::lost`]. Then stop the work, and drop the lock.
-    pub fn lost(&self) -> Pending<dyn Future<Output = Loss> + Send + '_> {
+    pub fn lost(&self) -> Pending<dyn Future<Output = LeaseLoss> + Send + '_> {
         self.keeper.lost()
     }
 
@@ -200,7 +200,7 @@ impl Drop for Place {
         let Some(token) = self.token.get_mut().take() else { return };
         let leases = self.leases.clone();
         let deadline = leases.client.host().now() + self.ttl;
-        self.leases.client.host().spawn(async move {
+        self.leases.client.cluster().clean_up(async move {
             // If all tries fail, the lease expires.
             let mut retry = Retry::until(&**leases.client.host().executor(), RELEASE_PAUSES, deadline);
             loop {

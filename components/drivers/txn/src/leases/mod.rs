@@ -19,7 +19,7 @@ mod registry;
 mod revoke;
 
 pub use self::election::{Election, Observer};
-pub use self::keeper::{Keeper, Loss};
+pub use self::keeper::{Keeper, LeaseLoss};
 pub use self::lease::Lease;
 pub use self::lock::Lock;
 pub use self::procedure::{Answering, Done, Footprint, Procedure, procedures};

@@ -10,14 +10,12 @@ use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, planted, successor};
 
 use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
+use crate::claims::{Claim, claims};
 use crate::client::Client;
 use crate::error::Error;
-use crate::lease_records::{Countdown, LeaseId, Ownership, Records, Reserved, id_in};
+use crate::lease_records::{Countdown, LeaseId, Records, id_in};
 use crate::snapshot::Snapshot;
 use crate::transaction::{Transaction, TxnOptions};
-
-/// How many values of leased keys are in memory at a time.
-const VALUES_AT_A_TIME: usize = 64;
 
 /// The key leases whose records lie below one prefix. Cheap to clone.
 #[derive(Clone)]
@@ -44,19 +42,6 @@ pub(super) struct Unwritten {
     pub(super) left: Duration,
     /// By one that an earlier leader may have answered on credit (X13).
     pub(super) unknown: Duration,
-}
-
-/// What a lease's list says of a key.
-#[derive(PartialEq, Eq)]
-pub(super) enum Claim {
-    /// The key has the value that it has got with this lease.
-    Holds,
-    /// A plain write has replaced or deleted that value.
-    Overwritten,
-    /// The key has another lease, or none.
-    Moved,
-    /// The lease has reserved the key, and the key has no newer value. This value comes back.
-    Reserves(Bytes),
 }
 
 impl Leases {
@@ -159,7 +144,7 @@ impl Leases {
         let mut keys = Vec::new();
         while let Some(range) = rest.filter(|_| keys.len() < limit) {
             let (listed, beyond) = snapshot.scan_page(range).await?;
-            let claims = self.claims(&snapshot, id, &listed).await?;
+            let claims = claims(&snapshot, id, &listed).await?;
             keys.extend(claims.into_iter().filter(|(_, claim)| *claim == Claim::Holds).map(|(key, _)| key));
             rest = beyond;
         }
@@ -189,33 +174,6 @@ impl Leases {
         let key = self.records.countdown(id);
         let Some(value) = txn.get(&key).await? else { return Ok(None) };
         Countdown::decode(&value).map(Some).ok_or_else(|| foreign(&key))
-    }
-
-    /// The keys in some pairs of a lease's list, and whether the lease still has them.
-    pub(super) async fn claims(
-        &self,
-        snapshot: &Snapshot,
-        id: LeaseId,
-        listed: &[(Bytes, Bytes)],
-    ) -> Result<Vec<(Bytes, Claim)>, Error> {
-        let head = self.records.listed(id, &[]).len();
-        let mut claims = Vec::new();
-        for part in listed.chunks(VALUES_AT_A_TIME) {
-            let keys: Vec<Bytes> = part.iter().map(|(entry, _)| entry.slice(head..)).collect();
-            let wanted = keys.iter().flat_map(|key| [key.clone(), self.records.ownership(key)]).collect();
-            let found = snapshot.read_all(wanted).await?;
-            claims.extend(keys.into_iter().zip(part).map(|(key, (_, entry))| {
-                let ownership = found.get(&self.records.ownership(&key)).and_then(|value| Ownership::decode(value));
-                let claim = match ownership.filter(|ownership| ownership.lease == id) {
-                    None if found.contains_key(&key) => Claim::Moved,
-                    None => Reserved::decode(entry).map_or(Claim::Moved, |reserved| Claim::Reserves(reserved.0)),
-                    own if own == found.get(&key).map(|value| Ownership::new(id, value)) => Claim::Holds,
-                    Some(_) => Claim::Overwritten,
-                };
-                (key, claim)
-            }));
-        }
-        Ok(claims)
     }
 }
 

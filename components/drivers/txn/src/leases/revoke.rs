@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use types::{KeyRange, Timestamp, planted};
 
 use super::procedure::{Footprint, REVOKE, decode, encode};
-use super::registry::{Claim, Leases, options};
+use super::registry::{Leases, options};
+use crate::claims::{Claim, claims};
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId};
 use crate::transaction::{Transaction, TxnOptions};
@@ -119,7 +120,7 @@ impl Leases {
         };
         // These reads need no validation: the prewrite checks each key that is written. A key that stays may change all
         // the time.
-        for (key, claim) in self.claims(&snapshot, id, &listed).await? {
+        for (key, claim) in claims(&snapshot, id, &listed).await? {
             txn.delete(records.listed(id, &key));
             if let Claim::Reserves(value) = claim {
                 txn.put(key, value);

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use foundationdb_tuple::{TuplePack, TupleUnpack};
 use types::KeyRange;
 
+use super::value::Format;
 use crate::error::Error;
+use crate::readable::TableKey;
 
 /// No part of a tuple begins with this byte. Behind the end of a string it would mean that the string goes on.
 const ABOVE_ALL_PARTS: u8 = 0xff;
@@ -63,39 +65,40 @@ tuple_keys!([A GivenA] [B GivenB, C GivenC, D GivenD]);
 tuple_keys!([A GivenA] [B GivenB, C GivenC, D GivenD, E GivenE]);
 tuple_keys!([A GivenA] [B GivenB, C GivenC, D GivenD, E GivenE, F GivenF]);
 
-/// The tuple of a table's name and some parts.
-pub fn encode(table: &str, parts: &impl TuplePack) -> Vec<u8> {
-    let mut bytes = table.pack_to_vec();
+/// The tuple of a table's name and some parts. The name of a JSON table is a string of bytes. So the two formats share
+/// no key, and no value is ever read in the wrong one.
+pub fn encode(table: &str, format: Format, parts: &impl TuplePack) -> Vec<u8> {
+    let mut bytes = if format == Format::Json { table.as_bytes().pack_to_vec() } else { table.pack_to_vec() };
     parts.pack_into_vec(&mut bytes);
     bytes
 }
 
 /// The key of `stored`, which lies in the table's range.
 pub fn decode<K: Key>(table: &'static str, stored: &Bytes) -> Result<K, Error> {
-    let parts = &stored[encode(table, &()).len()..];
+    let parts = &stored[table.pack_to_vec().len()..];
     let cause = match K::unpack_root(parts) {
         Ok(key) if key.pack_to_vec() == parts => return Ok(key),
         // An integer with leading zeros, for example. A delete of the decoded key would hit another stored key.
         Ok(key) => format!("{key:?} is stored with other bytes"),
         Err(cause) => cause.to_string(),
     };
-    let key = format!("\"{}\"", stored.escape_ascii()).into();
+    let key = TableKey::of(stored).map_or_else(|| format!("\"{}\"", stored.escape_ascii()), |key| key.parts).into();
     let reason = format!("the key is no {}: {cause}", std::any::type_name::<K>()).into();
     Err(Error::Undecodable { table, key, reason })
 }
 
 /// The keys between two bounds. A bound with fewer parts than a key stands for all keys that begin with these parts.
-pub fn range<P: TuplePack>(table: &str, start: Bound<&P>, end: Bound<&P>) -> KeyRange {
+pub fn range<P: TuplePack>(table: &str, format: Format, start: Bound<&P>, end: Bound<&P>) -> KeyRange {
     let above = |bytes: Vec<u8>| [bytes, vec![ABOVE_ALL_PARTS]].concat();
     let start = match start {
-        Bound::Included(parts) => encode(table, parts),
-        Bound::Excluded(parts) => above(encode(table, parts)),
-        Bound::Unbounded => encode(table, &()),
+        Bound::Included(parts) => encode(table, format, parts),
+        Bound::Excluded(parts) => above(encode(table, format, parts)),
+        Bound::Unbounded => encode(table, format, &()),
     };
     let end = match end {
-        Bound::Included(parts) => above(encode(table, parts)),
-        Bound::Excluded(parts) => encode(table, parts),
-        Bound::Unbounded => above(encode(table, &())),
+        Bound::Included(parts) => above(encode(table, format, parts)),
+        Bound::Excluded(parts) => encode(table, format, parts),
+        Bound::Unbounded => above(encode(table, format, &())),
     };
     KeyRange::new(start, end)
 }

@@ -1,9 +1,10 @@
 //! Tables: keys and values with types.
 //!
 //! A stored key is a [tuple of FoundationDB](https://github.com/apple/foundationdb/blob/main/design/tuple.md): the
-//! table's name, and then the parts of the key. A stored value is in [postcard's
-//! format](https://postcard.jamesmunns.com/wire-format). Neither will change.
+//! table's name, and then the parts of the key. A stored value is JSON, or is in [postcard's
+//! format](https://postcard.jamesmunns.com/wire-format). None will change.
 
+mod finite;
 mod key;
 mod value;
 
@@ -19,6 +20,7 @@ use futures::FutureExt;
 use futures::future::ready;
 
 pub use self::key::{AsKey, Key, Leading};
+use self::value::Format;
 pub use self::value::{AsValue, Value};
 use crate::error::Error;
 use crate::lease_records::LeaseId;
@@ -30,27 +32,35 @@ use crate::typed::{Codec, IntoRange, TypedRange};
 /// The name of a table, with the types of its [keys](Key) and [values](Value). A table needs no creation, so this is a
 /// constant.
 ///
-/// Tables with different names share no key. All their stored keys begin with the byte 2, so keep plain keys away from
-/// that byte. Each method does what the method of [`Transaction`] with the same name does. A read fails with
+/// Tables with different names or formats share no key. Their stored keys begin with the byte 1 or 2, so keep plain
+/// keys away from these bytes.
+///
+/// Each method does what the method of [`Transaction`] with the same name does. A read fails with
 /// [`Error::Undecodable`] if the stored bytes are not of the table's types. A value that could not be read again ends
 /// the transaction.
 ///
 /// To scan or watch a table, give it, its [`prefix`](Self::prefix) or its [`range`](Self::range) to
-/// [`Transaction::range`] or to the store.
+/// [`Transaction::range`] or to the database.
 pub struct Table<K, V> {
     name: &'static str,
+    format: Format,
     types: PhantomData<fn() -> (K, V)>,
 }
 
 impl<K: Key, V: Value> Table<K, V> {
-    /// The table with this name.
+    /// The table with this name whose values are JSON. Their structs can [grow](Value), and any tool can read them.
+    pub const fn json(name: &'static str) -> Self {
+        Self { name, format: Format::Json, types: PhantomData }
+    }
+
+    /// The table with this name whose values are in postcard's format. They are smaller, but their types cannot change.
     pub const fn new(name: &'static str) -> Self {
-        Self { name, types: PhantomData }
+        Self { name, format: Format::Postcard, types: PhantomData }
     }
 
     /// The stored form of a key, for calls that take bytes, such as a split.
     pub fn key(&self, key: impl AsKey<K>) -> Bytes {
-        key::encode(self.name, &key).into()
+        key::encode(self.name, self.format, &key).into()
     }
 
     /// The keys that begin with these parts: `ORDERS.prefix(("ann",))`. A string matches only as a whole.
@@ -67,6 +77,20 @@ impl<K: Key, V: Value> Table<K, V> {
     /// The value of a key.
     pub fn get(&self, from: &impl Readable, key: impl AsKey<K>) -> TxnOperation<'static, Option<V>> {
         self.read(from.reader(), self.key(key), |txn, key| txn.get(key))
+    }
+
+    /// The values of keys at one moment, in the order of the keys.
+    pub fn get_many(
+        &self,
+        from: &impl Readable,
+        keys: impl IntoIterator<Item = impl AsKey<K>>,
+    ) -> TxnOperation<'static, Vec<Option<V>>> {
+        let (txn, codec) = (from.reader(), self.codec());
+        let keys: Vec<Bytes> = keys.into_iter().map(|key| self.key(key)).collect();
+        Pending(Box::pin(async move {
+            let values = txn?.get_many(&keys).await?;
+            keys.iter().zip(values).map(|(key, value)| value.map(|value| codec.value(key, value)).transpose()).collect()
+        }))
     }
 
     /// Locks a key until the transaction ends, and reads its newest value.
@@ -152,11 +176,18 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 
     fn codec(&self) -> Codec<K, V> {
-        Codec { table: self.name, key: key::decode::<K>, value: value::decode::<K, V> }
+        Codec {
+            table: self.name,
+            key: key::decode::<K>,
+            value: match self.format {
+                Format::Json => |table, key, value| value::decode::<K, V>(table, Format::Json, key, &value),
+                Format::Postcard => |table, key, value| value::decode::<K, V>(table, Format::Postcard, key, &value),
+            },
+        }
     }
 
     fn between<P: TuplePack>(&self, start: Bound<&P>, end: Bound<&P>) -> TypedRange<K, V> {
-        TypedRange { range: key::range(self.name, start, end), codec: self.codec() }
+        TypedRange { range: key::range(self.name, self.format, start, end), codec: self.codec() }
     }
 
     fn read(
@@ -174,7 +205,7 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 
     fn encode(&self, txn: &Transaction, value: &impl AsValue<V>) -> Result<Vec<u8>, Error> {
-        value::encode::<V>(self.name, value).inspect_err(|error| txn.fail(error.clone()))
+        value::encode::<V>(self.name, self.format, value).inspect_err(|error| txn.fail(error.clone()))
     }
 
     fn sum(&self, key: &Bytes, old: Option<Bytes>, delta: i64) -> Result<Bytes, Error>
@@ -183,13 +214,19 @@ impl<K: Key, V: Value> Table<K, V> {
     {
         let old: i128 = old.map(|old| self.codec().value(key, old)).transpose()?.map_or(0, V::into);
         match old.checked_add(delta.into()).and_then(|sum| V::try_from(sum).ok()) {
-            Some(sum) => value::encode::<V>(self.name, &sum).map(Bytes::from),
+            Some(sum) => value::encode::<V>(self.name, self.format, &sum).map(Bytes::from),
             None => Err(Error::CannotAdd {
                 key: format!("{:?} of table {:?}", self.codec().key(key)?, self.name),
                 reason: format!("{old} + {delta} does not fit {}", type_name::<V>()),
             }),
         }
     }
+}
+
+/// For tools: the keys of the JSON table with this name, and those of the other one.
+#[doc(hidden)]
+pub fn ranges(name: &str) -> [types::KeyRange; 2] {
+    [Format::Json, Format::Postcard].map(|format| key::range::<()>(name, format, Bound::Unbounded, Bound::Unbounded))
 }
 
 fn failed<'a>(error: Error) -> TxnOperation<'a, ()> {

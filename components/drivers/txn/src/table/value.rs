@@ -1,4 +1,4 @@
-//! The values of tables, in postcard's format.
+//! The values of tables, as JSON or in postcard's format.
 
 use std::any::type_name;
 
@@ -6,12 +6,18 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::finite::Finite;
 use super::key::{self, Key};
 use crate::error::Error;
 
 /// The type of a table's values: a type with serde's `Serialize` and `Deserialize`.
 ///
-/// The format has no names of fields. So keep the fields of a stored struct, and their order. To change a type later,
+/// In a [JSON table](super::Table::json) a struct can grow: make a new field an `Option`, or give it
+/// `#[serde(default)]`. A program that does not know a field drops it when it writes the row. JSON has no NaN and no
+/// infinity, so such a put ends its transaction. `Some(())` and `Some(None)` come back as `None`.
+///
+/// [Postcard's format](super::Table::new) has no names of fields.
+/// So keep the fields of a stored struct, and their order. To change a type later,
 /// store an enum, and add variants at its end. serde's `flatten`, `untagged`, `tag` and `skip_serializing_if` do not
 /// work: a value that could not be read again ends its transaction. Nor has the format types, so a `u64` that is read
 /// as an `i64` becomes another number.
@@ -27,31 +33,59 @@ impl<V: Serialize> AsValue<V> for &V {}
 impl AsValue<String> for &str {}
 impl<T: Serialize> AsValue<Vec<T>> for &[T] {}
 
-/// Refuses a value that no read could give back.
-pub fn encode<V: Value>(table: &str, value: &impl AsValue<V>) -> Result<Vec<u8>, Error> {
-    let encoded = postcard::to_extend(value, Vec::new()).map_err(|cause| format!("cannot be encoded: {cause}"));
-    let checked = encoded.and_then(|bytes| match read::<V>(&bytes) {
-        Ok(_) => Ok(bytes),
-        Err(cause) => Err(format!("could not be read again: {cause}")),
-    });
-    checked.map_err(|fault| {
-        Error::invalid(format!(
-            "a value of table {table:?} {fault}; use plain structs and enums, without serde's flatten, tag, untagged \
-             and skip_serializing_if"
-        ))
-    })
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Json,
+    Postcard,
 }
 
-fn read<V: Value>(bytes: &[u8]) -> Result<V, String> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(format!("{} bytes are left over", rest.len())),
-        Err(cause) => Err(cause.to_string()),
+impl Format {
+    fn write(self, value: &impl Serialize) -> Result<Vec<u8>, String> {
+        match self {
+            Self::Json => {
+                value.serialize(Finite).and_then(|()| serde_json::to_vec(value)).map_err(|cause| cause.to_string())
+            }
+            Self::Postcard => postcard::to_extend(value, Vec::new()).map_err(|cause| cause.to_string()),
+        }
+    }
+
+    fn read<V: Value>(self, bytes: &[u8]) -> Result<V, String> {
+        match self {
+            Self::Json => serde_json::from_slice(bytes).map_err(|cause| cause.to_string()),
+            Self::Postcard => match postcard::take_from_bytes(bytes) {
+                Ok((value, [])) => Ok(value),
+                Ok((_, rest)) => Err(format!("{} bytes are left over", rest.len())),
+                Err(cause) => Err(cause.to_string()),
+            },
+        }
+    }
+
+    fn advice(self) -> &'static str {
+        match self {
+            Self::Json => "use finite numbers, and maps whose keys are strings or integers",
+            Self::Postcard => {
+                "use Table::json, or plain structs and enums, without serde's flatten, tag, untagged and skip_serializing_if"
+            }
+        }
     }
 }
 
-pub fn decode<K: Key, V: Value>(table: &'static str, stored_key: &Bytes, value: Bytes) -> Result<V, Error> {
-    let cause = match read(&value) {
+/// Refuses a value that no read could give back.
+pub fn encode<V: Value>(table: &str, format: Format, value: &impl AsValue<V>) -> Result<Vec<u8>, Error> {
+    let refusal =
+        |fault, cause| Error::invalid(format!("a value of table {table:?} {fault}: {cause}; {}", format.advice()));
+    let bytes = format.write(value).map_err(|cause| refusal("cannot be encoded", cause))?;
+    format.read::<V>(&bytes).map_err(|cause| refusal("could not be read again", cause))?;
+    Ok(bytes)
+}
+
+pub fn decode<K: Key, V: Value>(
+    table: &'static str,
+    format: Format,
+    stored_key: &Bytes,
+    value: &[u8],
+) -> Result<V, Error> {
+    let cause = match format.read(value) {
         Ok(value) => return Ok(value),
         Err(cause) => cause,
     };

@@ -11,7 +11,7 @@ use mvcc::Request;
 
 use super::leases::{MOMENT, begin, outage, process, reaper, world};
 use super::world::{Fate, SECOND, World};
-use crate::{Error, Lock, Loss, Observer};
+use crate::{Error, LeaseLoss, Lock, Observer};
 
 const TTL: Duration = Duration::from_secs(6);
 
@@ -69,7 +69,7 @@ fn a_write_of_a_deposed_holder_is_refused_and_a_deposed_waiter_joins_again() {
     assert!(world.run(waiter).token().0 > ids[1].0);
     assert!(world.run(paused.commit()).unwrap_err().is_conflict());
     assert_eq!(world.run(holder.proclaim("late")), Err(Error::LeaseEnded { lease: ids[0] }));
-    assert_eq!(world.run(holder.lost()), Loss::Ended);
+    assert_eq!(world.run(holder.lost()), LeaseLoss::Ended);
     assert_eq!(world.run(holder.release()), Ok(false));
 }
 
@@ -114,7 +114,7 @@ fn a_holder_and_its_waiter_last_through_an_outage() {
     let holder = world.run(holder);
     let is_out = outage(&world);
     world.pass(5 * TTL);
-    assert_eq!(holder.loss(), Some(Loss::Unconfirmed));
+    assert_eq!(holder.loss(), Some(LeaseLoss::Unconfirmed));
     is_out.store(false, Ordering::Relaxed);
     world.pass(2 * TTL);
     assert!(holder.loss().is_none() && (&mut waiter).now_or_never().is_none());

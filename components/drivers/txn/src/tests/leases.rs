@@ -12,7 +12,9 @@ use observe::{LeaseMetrics, Registry};
 use types::{ClusterId, KeyRange, StoreId};
 
 use super::world::{Fate, SECOND, World, text};
-use crate::{Error, GcConfig, Isolation, Lease, LeaseId, Leases, Loss, MAX_LEASE_TTL, Reaper, Transaction, TxnOptions};
+use crate::{
+    Error, GcConfig, Isolation, Lease, LeaseId, LeaseLoss, Leases, MAX_LEASE_TTL, Reaper, Transaction, TxnOptions,
+};
 
 pub const MOMENT: Duration = Duration::from_millis(200);
 
@@ -39,14 +41,14 @@ pub fn begin(world: &mut World, leases: &Leases) -> Transaction {
     world.run(leases.client().begin(TxnOptions::default())).unwrap()
 }
 
-fn put(world: &mut World, key: &str, value: &str, lease: &Lease) {
+pub fn put(world: &mut World, key: &str, value: &str, lease: &Lease) {
     let txn = begin(world, &process(world));
     world.run(txn.put_leased(key, value, lease)).unwrap();
     world.run(txn.commit()).unwrap();
 }
 
 /// The pairs outside of the records.
-fn data(world: &mut World) -> String {
+pub fn data(world: &mut World) -> String {
     let txn = begin(world, &process(world));
     text(world.run(txn.scan(KeyRange::new("", "z"), usize::MAX)).unwrap())
 }
@@ -70,16 +72,16 @@ fn a_revoke_deletes_only_the_keys_that_the_lease_still_has() {
     let txn = begin(&mut world, &leases);
     world.run(txn.unlease("unleased")).unwrap();
     world.run(txn.commit()).unwrap();
-    assert_eq!(world.run(old.keys(9)).unwrap(), ["kept", "rewritten"]);
+    assert_eq!(world.run(old.keys(9)).unwrap(), ["kept"]);
     assert_eq!(world.run(leases.list(Some(old.id()), 9)).unwrap(), [new.id()]);
 
     assert_eq!(world.run(old.revoke()), Ok(true));
-    assert_eq!(data(&mut world), "moved=1 overwritten=2 unleased=1");
+    assert_eq!(data(&mut world), "moved=1 overwritten=2 rewritten=1 unleased=1");
     assert_eq!(world.run(old.revoke()), Ok(false));
     assert_eq!(world.run(old.keep_alive()), Err(Error::LeaseEnded { lease: old.id() }));
     assert_eq!(world.run(old.time_to_live()), Ok(None));
     assert_eq!(world.run(new.revoke()), Ok(true));
-    assert_eq!(world.data(), "overwritten=2 unleased=1", "no record stays");
+    assert_eq!(world.data(), "overwritten=2 rewritten=1 unleased=1", "no record stays");
 }
 
 #[test]
@@ -329,7 +331,7 @@ fn a_keeper_tells_of_a_doubt_and_keeps_its_lease_through_an_outage() {
 
     let began = world.shared.now();
     let is_out = outage(&world);
-    assert_eq!(world.run(keeper.lost()), Loss::Unconfirmed);
+    assert_eq!(world.run(keeper.lost()), LeaseLoss::Unconfirmed);
     assert!((5 * SECOND..6 * SECOND - MOMENT).contains(&world.shared.now().since(began)));
     world.pass(20 * SECOND);
     is_out.store(false, Ordering::Relaxed);
@@ -337,7 +339,7 @@ fn a_keeper_tells_of_a_doubt_and_keeps_its_lease_through_an_outage() {
     assert_eq!((keeper.loss(), keeper.ended().now_or_never()), (None, None));
 
     world.run(lease.revoke()).unwrap();
-    assert_eq!(world.run(keeper.lost()), Loss::Ended);
+    assert_eq!(world.run(keeper.lost()), LeaseLoss::Ended);
     assert_eq!(world.run(keeper.ended()), Error::LeaseEnded { lease: lease.id() });
 }
 

@@ -19,6 +19,7 @@ mod reads;
 mod scans;
 mod skip_locked;
 mod tables;
+mod ties;
 mod timestamps;
 mod watches;
 mod world;

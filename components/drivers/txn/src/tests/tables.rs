@@ -11,7 +11,7 @@ use types::seed::Rng;
 
 use super::world::World;
 use crate::table::{Key, Table};
-use crate::watch::{Start, TypedWatch, WatchError, WatchOptions};
+use crate::watch::{Start, Watch, WatchError, WatchOptions};
 use crate::{Error, IntoRange, Scan};
 
 const ORDERS: Table<(String, i64), String> = Table::new("orders");
@@ -129,7 +129,7 @@ fn a_value_of_another_type_is_an_error_that_names_table_and_key() {
     let client = world.client.clone();
     let range = ORDERS.prefix(("ann",));
     let watch = client.watch(ClusterId(1), range.bytes().clone(), Start::Now, WatchOptions::default().previous(true));
-    let mut watch = TypedWatch::new(world.run(watch).unwrap(), &range);
+    let mut watch = Watch::new(world.run(watch).unwrap(), &range);
     let mut changes = |world: &mut World| loop {
         match world.run(watch.next()) {
             Some(Ok(batch)) if batch.changes.is_empty() => {}
@@ -223,4 +223,22 @@ fn a_queue_names_a_bad_value_and_goes_on() {
     assert!(matches!(take(&mut world), Err(Error::Undecodable { .. })), "the key is named again");
     world.write(|txn| JOBS.put(txn, 1_u64, "mended")).unwrap();
     assert_eq!(take(&mut world).unwrap(), "mended");
+}
+
+#[test]
+fn a_json_table_has_keys_of_its_own_and_exact_numbers() {
+    const PRICES: Table<u32, Vec<Option<f64>>> = Table::json("t");
+    assert_eq!(HexKey(&PRICES.key(7)).to_string(), "0174001507");
+    let mut world = World::new(&[]);
+    let mut chance = Rng::new(3);
+    let numbers = (0..2000).map(|_| Some(f64::from_bits(chance.next_u64())).filter(|number| number.is_finite()));
+    let numbers = Vec::from_iter(numbers);
+    world.write(|txn| PRICES.put(txn, 7, &numbers)).unwrap();
+    let client = world.shared.client();
+    assert_eq!(world.run(PRICES.get(&client, 7)), Ok(Some(numbers)));
+    assert_eq!(world.run(Scan::new(&client, Table::<u32, u8>::new("t")).count()), Ok(0));
+    for number in [f64::NAN, f64::INFINITY] {
+        let refusal = world.write(|txn| PRICES.put(txn, 7, vec![Some(number)])).unwrap_err();
+        assert!(refusal.to_string().contains("JSON has no"), "{refusal}");
+    }
 }

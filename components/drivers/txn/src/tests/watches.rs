@@ -13,7 +13,9 @@ use types::{ClusterId, KeyRange, SafePoints, Timestamp};
 use super::polled::PolledStores;
 use super::world::{Fate, SECOND, World};
 use crate::Protocol;
-use crate::watch::{Batch, Change, Cursor, Hold, Limits, Order, Spare, Stall, Start, Watch, WatchError, WatchOptions};
+use crate::watch::{
+    Batch, ByteWatch, Change, Cursor, Hold, Limits, Order, Spare, Stall, Start, WatchError, WatchOptions,
+};
 
 const CLUSTER: ClusterId = ClusterId(7);
 /// Each batch has one change, and each round two.
@@ -33,12 +35,12 @@ fn text(changes: &[Change]) -> String {
 }
 
 impl World {
-    fn try_watch(&mut self, range: KeyRange, start: Start, options: WatchOptions) -> Result<Watch, WatchError> {
+    fn try_watch(&mut self, range: KeyRange, start: Start, options: WatchOptions) -> Result<ByteWatch, WatchError> {
         let client = self.client.clone();
         self.run(client.watch(CLUSTER, range, start, options))
     }
 
-    fn watch(&mut self, start: Start, options: WatchOptions) -> Watch {
+    fn watch(&mut self, start: Start, options: WatchOptions) -> ByteWatch {
         self.try_watch(KeyRange::all(), start, options).unwrap()
     }
 
@@ -47,12 +49,12 @@ impl World {
         self.run(client.timestamp()).unwrap()
     }
 
-    fn batch(&mut self, watch: &mut Watch) -> Batch {
+    fn batch(&mut self, watch: &mut ByteWatch) -> Batch {
         self.run(watch.next()).unwrap().unwrap()
     }
 
     /// The batches up to a mark at or after this moment.
-    fn batches(&mut self, watch: &mut Watch) -> Vec<Batch> {
+    fn batches(&mut self, watch: &mut ByteWatch) -> Vec<Batch> {
         let now = self.present();
         watch.handle().want(now);
         let mut batches = vec![self.batch(watch)];
@@ -63,11 +65,11 @@ impl World {
         batches
     }
 
-    fn changes(&mut self, watch: &mut Watch) -> Vec<Change> {
+    fn changes(&mut self, watch: &mut ByteWatch) -> Vec<Change> {
         self.batches(watch).into_iter().flat_map(|batch| batch.changes).collect()
     }
 
-    fn failure(&mut self, watch: &mut Watch) -> WatchError {
+    fn failure(&mut self, watch: &mut ByteWatch) -> WatchError {
         let error = (0..100).find_map(|_| self.run(watch.next()).unwrap().err()).unwrap();
         assert!(self.run(watch.next()).is_none());
         error
@@ -304,7 +306,7 @@ fn a_long_transaction_is_pushed_and_a_pessimistic_lock_holds_nothing() {
 #[test]
 fn many_watches_move_a_primary_once() {
     let mut world = World::new(&[]);
-    let watches: Vec<Watch> = (0..5).map(|_| world.watch(Start::Now, options())).collect();
+    let watches: Vec<ByteWatch> = (0..5).map(|_| world.watch(Start::Now, options())).collect();
     world.prewrite(&["a"], 60 * SECOND, true);
     let before = world.present();
     world.pass(SECOND);
@@ -516,7 +518,7 @@ fn pages_end_inside_many_locks_and_many_keys() {
 
 /// The time until a watch has given out a put, which begins while the reader waits. No wish for a mark hurries the
 /// reader.
-fn time_to_event(world: &mut World, watch: &mut Watch, key: &'static str) -> Duration {
+fn time_to_event(world: &mut World, watch: &mut ByteWatch, key: &'static str) -> Duration {
     let host = world.client.host().clone();
     let txn = world.begin(Protocol::OnePhase);
     txn.put(key, "v");
@@ -626,7 +628,7 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
     (0..12).for_each(|_| world.put(&["a"], "v"));
     let options = WatchOptions { limits: TINY, slow: true, spare: Some(Spare::new(0)), ..options() };
     let [mut first, mut second, mut third] = [(); 3].map(|()| world.watch(Start::After(start), options.clone()));
-    let rounds = |world: &mut World, watch: &mut Watch, changes: usize| {
+    let rounds = |world: &mut World, watch: &mut ByteWatch, changes: usize| {
         let so_far = |world: &World| {
             world.count(|request| matches!(request, Request::Changes(page) if page.start_key_done_ts == 0 && page.versions.is_empty()))
         };

@@ -40,12 +40,25 @@ struct Entry {
     locked: Option<Option<Bytes>>,
 }
 
+/// What a written key has to do with a lease (X14).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tie {
+    /// The transaction has only added to the stored value, so the key keeps any lease.
+    Stored,
+    /// The transaction has given the key a lease, and has at most added to it since.
+    Given,
+    /// A plain write has followed.
+    Cut,
+}
+
 /// What a transaction has done so far.
 #[derive(Default)]
 pub struct Buffer {
     entries: BTreeMap<Bytes, Entry>,
     /// Only for keys without an entry.
     adds: BTreeMap<Bytes, Vec<Add>>,
+    /// The commit brings the records of these keys up to date.
+    pub ties: BTreeMap<Bytes, Tie>,
     read_keys: BTreeSet<Bytes>,
     read_ranges: Vec<KeyRange>,
     bytes: usize,
@@ -105,8 +118,14 @@ impl Buffer {
 
     /// Adds at once if the key's value is known, and else when the key gets its lock.
     pub fn add(&mut self, key: Bytes, add: Add) -> Result<(), Error> {
-        if let Some(old) = self.get(&key) {
-            return self.write(key, Write::Put(add(old)?));
+        if let Some(entry) = self.entries.get(&key) {
+            let old = entry.value();
+            let tie =
+                if entry.write.is_none() && old.is_some() { Some(Tie::Stored) } else { self.ties.get(&key).copied() };
+            self.write(key.clone(), Write::Put(add(old)?))?;
+            // After the write, which cuts the tie.
+            self.ties.extend(tie.map(|tie| (key, tie)));
+            return Ok(());
         }
         check_size("key", key.len(), MAX_KEY_BYTES)?;
         self.bytes += key.len() + size_of::<i64>();
@@ -127,6 +146,7 @@ impl Buffer {
         let size = |write: &Write| key.len() + write.value().map_or(0, Bytes::len);
         check_size("key", key.len(), MAX_KEY_BYTES)?;
         check_size("value", write.value().map_or(0, Bytes::len), MAX_VALUE_BYTES)?;
+        self.ties.get_mut(&key).into_iter().for_each(|tie| *tie = Tie::Cut);
         let replaced_adds = self.adds.remove(&key);
         if replaced_adds.is_some() && matches!(write, Write::Insert(_)) {
             return Err(Error::AlreadyExists { key });

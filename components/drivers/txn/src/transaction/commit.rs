@@ -63,7 +63,7 @@ impl Commit {
             Err(error) => (!error.is_undetermined()).then_some(Outcome::RolledBack),
         };
         if let Some(outcome) = outcome.filter(|_| has_locks) {
-            owner.cluster.host().spawn(clean_up(owner.clone(), keys, protocol, outcome));
+            owner.cluster.clean_up(clean_up(owner.clone(), keys, protocol, outcome));
         }
         result.map(|commit_ts| (commit_ts, protocol))
     }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::try_join;
-use mvcc::MAX_KEY_BYTES;
 use types::range::{HexKey, copied};
 use types::{Timestamp, planted};
 
 use super::Transaction;
+use super::buffer::Tie;
 use crate::error::Error;
 use crate::lease_records::{
     Countdown, LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
@@ -25,8 +25,8 @@ const MAX_RESERVED_BYTES: usize = 64 << 10;
 
 impl Transaction {
     /// Sets the value of a key, and gives the key to a lease: when the lease ends, the key is deleted. The key leaves
-    /// its earlier lease. The lease spares a key that has another value at that moment. It deletes a key that has this
-    /// value, also if plain writes have deleted or changed the key in between: see [`unlease`](Self::unlease).
+    /// its earlier lease. Any later put or delete frees the key, also a put of the same value. An [`add`](Self::add)
+    /// keeps the lease.
     ///
     /// # Errors
     /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the
@@ -42,12 +42,25 @@ impl Transaction {
         let lease = lease.into();
         self.or_fail(async move {
             self.check_leased_key(&key)?;
-            self.attach(&key, &value, lease).await
+            self.tie(key, &value, lease).await
         })
+    }
+
+    /// [`put_leased`](Self::put_leased) for a caller whose later writes of the key all take it from its lease. The key
+    /// and its records are complete without a commit, so a procedure can do this.
+    #[doc(hidden)]
+    pub async fn put_listed(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
+        self.or_fail(async move {
+            self.check_leased_key(key)?;
+            self.attach(key, value, lease).await
+        })
+        .await
     }
 
     /// Sets the value of a key, and has the key deleted after `ttl`, counted from this call. Keys with similar ends
     /// share a lease, so the key may stay longer: by 1 % of `ttl`, or by one second if that is more.
+    ///
+    /// The keys that one transaction puts with one `ttl` end in one commit, and their time counts from the first call.
     ///
     /// # Errors
     /// `Request` if `ttl` is zero or too long, and those of a read. Each error ends the transaction.
@@ -57,8 +70,8 @@ impl Transaction {
         self.or_fail(async move {
             self.check_leased_key(&key)?;
             check_ttl(ttl, Duration::from_millis(1))?;
-            let lease = self.shared_lease(ttl).await?;
-            self.attach(&key, &value, lease).await
+            let lease = self.lease_for(ttl).await?;
+            self.tie(key, &value, lease).await
         })
     }
 
@@ -165,7 +178,7 @@ impl Transaction {
 
     fn check_leased_key(&self, key: &[u8]) -> Result<(), Error> {
         let records = self.records()?;
-        let longest = MAX_KEY_BYTES.saturating_sub(records.listed(LeaseId(0), &[]).len());
+        let longest = records.longest_key();
         if key.len() > longest {
             let bytes = key.len();
             return Err(Error::invalid(format!(
@@ -204,6 +217,11 @@ impl Transaction {
         Ok(())
     }
 
+    async fn tie(&self, key: Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
+        self.attach(&key, value, lease).await?;
+        self.0.with_open(|open| _ = open.buffer.ties.insert(key, Tie::Given))
+    }
+
     /// Writes only after its last read, so a dropped future leaves no part of the records.
     pub(crate) async fn attach(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
         let records = self.records()?;
@@ -231,6 +249,17 @@ impl Transaction {
         self.insert(records.living(id), []);
         self.insert(records.countdown(id), Countdown::full(ttl, start_ts).encode());
         Ok(())
+    }
+
+    async fn lease_for(&self, ttl: Duration) -> Result<LeaseId, Error> {
+        let Some(id) = self.0.with_open(|open| open.lease_by_ttl.get(&ttl).copied())? else {
+            let id = self.shared_lease(ttl).await?;
+            // A call that runs beside this one may have been quicker.
+            return self.0.with_open(|open| *open.lease_by_ttl.entry(ttl).or_insert(id));
+        };
+        self.records()?.count_shared(id);
+        self.0.with_open(|open| SharedLease::count(open.shared_leases.iter_mut(), id))?;
+        Ok(id)
     }
 
     /// A lease that ends soon after `ttl`. A new one is part of this transaction: the snapshot would not show a

@@ -15,6 +15,7 @@ mod owner;
 mod prewrite;
 mod runs;
 mod state;
+mod ties;
 mod validate;
 
 use std::ops::ControlFlow;
@@ -38,6 +39,7 @@ use self::state::{Open, Phase};
 use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
 use crate::pending::{Pending, TxnOperation};
+use crate::snapshot::Snapshot;
 
 /// Reads and writes that take effect together, or not at all.
 ///
@@ -65,8 +67,13 @@ impl Transaction {
     }
 
     /// The values of keys, in the order of the keys.
-    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+    pub fn get_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
         Pending(self.0.batch_get(keys.into_iter().map(copied).collect()))
+    }
+
+    #[doc(hidden)]
+    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+        self.get_many(keys)
     }
 
     /// The first `limit` pairs of a range. Released programs use this; the documentation teaches `range`.
@@ -123,7 +130,7 @@ impl Transaction {
     }
 
     /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. Adders of one key do not
-    /// conflict: each locks the key for its commit, or earlier if it reads the sum.
+    /// conflict: each locks the key for its commit, or earlier if it reads the sum. A leased counter keeps its lease.
     ///
     /// An overflow, or a value of another length, ends the transaction with [`Error::CannotAdd`].
     pub fn add(&self, key: impl AsRef<[u8]>, delta: i64) {
@@ -139,6 +146,10 @@ impl Transaction {
     pub(crate) fn take_mutations(&self) -> Option<Vec<Mutation>> {
         let open = self.0.state.lock().leave(Phase::Committing)?;
         Some(open.buffer.into_mutations().into_iter().map(|(mutation, _)| mutation).collect())
+    }
+
+    pub(crate) async fn snapshot(&self) -> Result<Snapshot, Error> {
+        self.0.snapshot().await
     }
 
     /// Ends the transaction with an error.

@@ -162,22 +162,29 @@ impl TxnCore {
 
     fn release(&self, open: Open) {
         if let Some(release) = open.release() {
-            self.cluster.host().executor().spawn(release);
+            self.cluster.clean_up(release);
         }
     }
 
     pub fn commit(self: Arc<Self>) -> BoxFuture<'static, Result<Timestamp, Error>> {
         Box::pin(async move {
+            let _unfinished = self.cluster.unfinished();
             let open = loop {
                 let added = {
                     let mut state = self.state.lock();
-                    match state.open().ok().and_then(|open| open.buffer.first_added(&KeyRange::all())) {
-                        Some(key) => key,
-                        None => break state.leave(Phase::Committing),
+                    let buffer = state.open().ok().map(|open| &open.buffer);
+                    let added = buffer.and_then(|buffer| buffer.first_added(&KeyRange::all()));
+                    if added.is_none() && buffer.is_none_or(|buffer| buffer.ties.is_empty()) {
+                        break state.leave(Phase::Committing);
                     }
+                    added
                 };
-                // In the order of the keys, so adders close no cycle (T33). A failure stands in the phase.
-                let _ = self.get_for_update(added).await;
+                // In the order of the keys, and records last, so adders close no cycle (T33).
+                let result = match added {
+                    Some(key) => self.get_for_update(key).await.map(drop),
+                    None => Box::pin(self.settle_ties()).await,
+                };
+                result.unwrap_or_else(|error| self.fail(error));
             };
             if let Some(open) = open {
                 self.note_footprint(&open);
@@ -200,7 +207,7 @@ impl TxnCore {
             self.release(open);
             return Err(error);
         }
-        let Open { buffer, locks, shared_leases } = open;
+        let Open { buffer, locks, shared_leases, .. } = open;
         let known = self.state.lock().start_ts;
         if buffer.is_empty() {
             return Ok(Phase::Committed(known.unwrap_or_default(), None));

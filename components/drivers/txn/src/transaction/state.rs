@@ -1,5 +1,8 @@
 //! The life of a transaction: open, committing, ended.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::channel::oneshot;
 use layer::BoxFuture;
@@ -9,7 +12,7 @@ use super::buffer::Buffer;
 use super::options::Protocol;
 use super::owner::Owner;
 use crate::error::Error;
-use crate::lease_records::SharedLease;
+use crate::lease_records::{LeaseId, SharedLease};
 
 pub struct State {
     /// `None` until the first read, lock or commit of a transaction from `transact`.
@@ -35,6 +38,8 @@ pub struct Open {
     pub locks: Option<Locks>,
     /// The leases that `put_for` has granted in this transaction.
     pub shared_leases: Vec<SharedLease>,
+    /// The lease of `put_for` for each time to live, so that such keys end together (X14).
+    pub lease_by_ttl: BTreeMap<Duration, LeaseId>,
 }
 
 /// The pessimistic locks of a transaction. The first key is the primary key, and stays so: a failed lock ends the

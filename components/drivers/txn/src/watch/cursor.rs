@@ -9,7 +9,7 @@ use types::codec::{DecodeError, Reader, Writer};
 use types::range::{HexKey, copied};
 use types::{ClusterId, KeyRange, Timestamp};
 
-use super::error::WatchError;
+use crate::error::WatchError;
 
 const VERSION: u8 = 1;
 /// The version of a cursor with a birth.

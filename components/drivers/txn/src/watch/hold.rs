@@ -11,10 +11,9 @@ use proto::kvrpcpb::ScanRequest;
 use types::{Instant, KeyRange, Timestamp, successor};
 
 use super::cursor::Cursor;
-use super::error::WatchError;
 use crate::client::Client;
 use crate::cluster::ClusterSession;
-use crate::error::Error;
+use crate::error::{Error, WatchError};
 
 /// The name of a hold's barrier is this text and the name of the hold.
 pub const HOLD_PREFIX: &str = "raftyard-hold-";

@@ -8,13 +8,12 @@
 //! - A watch that cannot show a change ends with an error. It never skips (W14).
 //! - Nothing runs while no caller reads the watch.
 //!
-//! Reading order: `error`, `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`,
+//! Reading order: `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`,
 //! `stores`, `polls`, `check`, `reader`, `stream`, `typed`.
 
 mod batch;
 mod check;
 mod cursor;
-mod error;
 mod handle;
 mod hold;
 mod locks;
@@ -30,10 +29,11 @@ mod typed;
 
 pub use self::batch::{Batch, Change, Previous, Stall};
 pub use self::cursor::Cursor;
-pub use self::error::{WatchError, WatchOperation};
 pub use self::handle::{WatchHandle, WatchStatus};
 pub use self::hold::{HOLD_PREFIX, Hold};
 pub use self::options::{Limits, Order, Start, WatchOptions};
 pub use self::spare::Spare;
-pub use self::stream::Watch;
-pub use self::typed::TypedWatch;
+pub use self::stream::ByteWatch;
+pub use self::typed::Watch;
+pub use crate::error::WatchError;
+pub use crate::pending::WatchOperation;

@@ -16,12 +16,11 @@ use types::{KeyRange, StoreId, Timestamp, successor};
 
 use super::batch::Stall;
 use super::cursor::Point;
-use super::error::WatchError;
 use super::handle::WatchHandle;
 use super::options::WatchOptions;
 use super::round::{Purpose, Round};
 use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
-use crate::error::Error;
+use crate::error::{Error, WatchError};
 
 /// The timeout of each request, with its repeats. A new request follows.
 const TIMEOUT: Duration = Duration::from_secs(10);

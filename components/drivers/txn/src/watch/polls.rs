@@ -14,12 +14,12 @@ use proto::txn::{PollRequest, PollResponse, Position, Pushed};
 use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 
 use super::cursor::{Keys, Point};
-use super::error::WatchError;
 use super::handle::WatchHandle;
 use super::options::WatchOptions;
 use super::pages::Pages;
 use super::round::Round;
 use super::stores::{Flying, Stores};
+use crate::error::WatchError;
 use crate::ranges::from_messages;
 
 /// A round waits so long for the stores before it asks the regions. Then it polls again after each such time.

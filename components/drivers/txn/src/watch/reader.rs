@@ -10,7 +10,6 @@ use types::{Instant, KeyRange, Timestamp, planted};
 use super::batch::{Batch, Change};
 use super::check::check_batch;
 use super::cursor::{Cursor, Point, Position, Scan};
-use super::error::WatchError;
 use super::handle::WatchHandle;
 use super::hold::keep_history;
 use super::locks::Locks;
@@ -21,6 +20,7 @@ use super::round::{Ready, Round};
 use super::spare::{CATCH_UP_BYTES, Loan};
 use super::stores::{Stores, common_moment};
 use crate::cluster::ClusterSession;
+use crate::error::WatchError;
 
 /// Without changes, a blind reader gives out a mark when the last batch is so old.
 const MARK_PERIOD: Duration = Duration::from_millis(500);

@@ -13,22 +13,20 @@ use types::{ClusterId, KeyRange, Timestamp, planted};
 
 use super::batch::Batch;
 use super::cursor::{Cursor, MAX_BOUND_BYTES, Point, Position, Scan};
-use super::error::WatchError;
 use super::handle::WatchHandle;
 use super::hold::{Renewal, check_history};
 use super::options::{Order, Start, WatchOptions};
 use super::reader::Reader;
 use super::stores::Stores;
 use crate::client::Client;
+use crate::error::WatchError;
 
 /// A consumer waits at most so long for a batch.
 const BEAT: Duration = Duration::from_secs(1);
 
-/// The changes of a range, as [batches](Batch). It is a `Stream` of the crate `futures`, and ends only after an error.
-///
-/// A watch works only while it is read. So it may rest for any time at no cost, as long as its history lasts.
+/// A [`Watch`](super::Watch) that decodes nothing.
 #[must_use = "a watch does nothing until it is read"]
-pub struct Watch {
+pub struct ByteWatch {
     /// `None` after the end.
     batches: Option<BoxStream<'static, Result<Batch, WatchError>>>,
     host: Host<Mvcc>,
@@ -54,7 +52,7 @@ impl Client {
         range: KeyRange,
         start: Start,
         options: WatchOptions,
-    ) -> BoxFuture<'_, Result<Watch, WatchError>> {
+    ) -> BoxFuture<'_, Result<ByteWatch, WatchError>> {
         Box::pin(self.open_watch(cluster, range, start, options))
     }
 
@@ -64,7 +62,7 @@ impl Client {
         range: KeyRange,
         start: Start,
         options: WatchOptions,
-    ) -> Result<Watch, WatchError> {
+    ) -> Result<ByteWatch, WatchError> {
         check(cluster, &range, &start)?;
         let birth = self.birth().await?;
         let named_birth = if self.cluster().oracle().has_chosen_id() { birth } else { Timestamp::ZERO };
@@ -107,7 +105,7 @@ impl Client {
         let handle = WatchHandle::new();
         let reader = Reader::new(self.cluster(), stores, cursor, options, handle.clone());
         let batches = stream::unfold(reader, |mut reader| async move { Some((reader.next().await, reader)) });
-        Ok(Watch {
+        Ok(ByteWatch {
             batches: Some(batches.boxed()),
             host: self.host().clone(),
             handle,
@@ -153,18 +151,10 @@ fn empty(cursor: &Cursor, resolved: Option<Timestamp>) -> Batch {
     }
 }
 
-impl Watch {
+impl ByteWatch {
     /// The next batch; `None` after an error. A future that is dropped loses no batch.
     pub async fn next(&mut self) -> Option<Result<Batch, WatchError>> {
         StreamExt::next(self).await
-    }
-
-    /// An iterator that blocks the calling thread for each batch, as a rule for at most a second.
-    ///
-    /// # Panics
-    /// Inside of another `wait`, or of another executor of the `futures` crate.
-    pub fn wait(self) -> impl Iterator<Item = Result<Batch, WatchError>> + Send {
-        futures::executor::block_on_stream(self)
     }
 
     /// The watch shows the changes above this timestamp. With `Start::Now` and `Start::Snapshot` it is a new one.
@@ -192,7 +182,7 @@ impl Watch {
     }
 }
 
-impl Stream for Watch {
+impl Stream for ByteWatch {
     type Item = Result<Batch, WatchError>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -217,13 +207,13 @@ impl Stream for Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for ByteWatch {
     fn drop(&mut self) {
         self.handle.end();
     }
 }
 
-impl fmt::Debug for Watch {
+impl fmt::Debug for ByteWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watch").field("start", &self.start).field("status", &self.handle.status()).finish()
     }

@@ -1,34 +1,39 @@
 //! A watch whose changes have the types of a table.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use types::Timestamp;
 
 use super::batch::{Batch, Change, Previous};
-use super::error::WatchError;
+use super::cursor::Cursor;
 use super::handle::WatchHandle;
-use super::stream::Watch;
-use crate::error::Error;
+use super::stream::ByteWatch;
+use crate::error::{Error, WatchError};
 use crate::typed::{Codec, TypedRange};
 
-/// A [`Watch`] of a table. A change that does not decode gives [`Error::Undecodable`] in [`WatchError::Failed`].
+/// The changes of a range or a table, as [batches](Batch). It is a `Stream` of the crate `futures`, and ends only after
+/// an error. A watch works only while it is read. So it may rest for any time at no cost, as long as its history lasts.
 ///
+/// In a table, a change that does not decode gives [`Error::Undecodable`] in [`WatchError::Failed`].
 /// That error alone does not end the watch. Read on to skip the change: the next batch lacks it. If only the previous
 /// value does not decode, the batch has the change without that value.
 #[must_use = "a watch does nothing until it is read"]
-pub struct TypedWatch<K, V> {
-    watch: Watch,
+pub struct Watch<K = Bytes, V = Bytes> {
+    watch: ByteWatch,
     /// The errors of a batch that are not given out yet, and that batch.
     delayed: Option<(VecDeque<Error>, Batch)>,
     codec: Codec<K, V>,
 }
 
-impl<K, V> TypedWatch<K, V> {
+impl<K, V> Watch<K, V> {
     /// `watch` must have this range.
     #[doc(hidden)]
-    pub fn new(watch: Watch, range: &TypedRange<K, V>) -> Self {
+    pub fn new(watch: ByteWatch, range: &TypedRange<K, V>) -> Self {
         Self { watch, delayed: None, codec: range.codec }
     }
 
@@ -37,9 +42,23 @@ impl<K, V> TypedWatch<K, V> {
         StreamExt::next(self).await
     }
 
-    /// An iterator that blocks the calling thread for each batch, like [`Watch::wait`].
+    /// An iterator that blocks the calling thread for each batch, as a rule for at most a second.
+    ///
+    /// # Panics
+    /// Inside of another `wait`, or of another executor of the `futures` crate.
     pub fn wait(self) -> impl Iterator<Item = Result<Batch<K, V>, WatchError>> + Send {
         futures::executor::block_on_stream(self)
+    }
+
+    /// The watch shows the changes above this timestamp. With `Start::Now` and `Start::Snapshot` it is a new one.
+    pub fn start(&self) -> Timestamp {
+        self.watch.start()
+    }
+
+    /// The cursor of the last batch, or before the first batch that of the start. `None` while the start lies in the
+    /// future, and between a change that does not decode and its batch.
+    pub fn cursor(&self) -> Option<&Cursor> {
+        self.watch.cursor().filter(|_| self.delayed.is_none())
     }
 
     /// For other tasks: the watch's status, and marks on demand.
@@ -67,7 +86,7 @@ fn with_changes<K, V>(batch: Batch, changes: Vec<Change<K, V>>) -> Batch<K, V> {
     Batch { changes, resolved, cursor, order, is_snapshot, misses_range_deletes, stall }
 }
 
-impl<K, V> Stream for TypedWatch<K, V> {
+impl<K, V> Stream for Watch<K, V> {
     type Item = Result<Batch<K, V>, WatchError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -90,5 +109,11 @@ impl<K, V> Stream for TypedWatch<K, V> {
         };
         self.delayed = Some((errors, batch));
         Poll::Ready(Some(Err(error.into())))
+    }
+}
+
+impl<K, V> fmt::Debug for Watch<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.watch.fmt(f)
     }
 }

@@ -8,6 +8,16 @@ use super::ConfigError;
 const MOST_WATCHES: usize = 4096;
 
 pub(super) fn validate(config: &TxnConfig) -> Result<(), ConfigError> {
+    let prefix = config.lease_prefix.as_bytes();
+    if embed::transactions::check_lease_prefix(prefix).is_err()
+        || prefix.starts_with(etcd::PREFIX)
+        || etcd::PREFIX.starts_with(prefix)
+    {
+        return Err(ConfigError::value(
+            "txn.lease-prefix",
+            "must have 1 to 256 bytes, and share no key with the prefix etcd/".to_owned(),
+        ));
+    }
     if config.max_watches <= MOST_WATCHES {
         return Ok(());
     }

@@ -152,6 +152,11 @@ impl<R> ServingNode<R> {
         self.started.failed.borrow().clone()
     }
 
+    /// Tells when it cannot go on.
+    pub(crate) fn failures(&self) -> watch::Receiver<Option<String>> {
+        self.started.failed.clone()
+    }
+
     /// Ends the node as a crash would: connections break, leaders are not handed over, nothing is flushed.
     pub fn kill(mut self) {
         self.runtime.end();

@@ -122,6 +122,20 @@ impl StoreNode {
         Ok(Self { runtime, started })
     }
 
+    /// Starts a store as [`start`](Self::start) does. Gives up with `None` when `end` comes first.
+    pub(crate) fn start_unless(
+        config: &Config,
+        registry: &Registry,
+        logger: &Logger,
+        on_wait: &dyn Fn(),
+        end: impl Future,
+    ) -> Result<Option<Self>, NodeError> {
+        let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
+        let start = Box::pin(start(config, registry, logger, &runtime, on_wait, &|_, resolver| resolver));
+        let started = runtime.block_on(layer::unless(end, start)).transpose()?;
+        Ok(started.map(|started| Self { runtime, started }))
+    }
+
     /// The store.
     pub fn handle(&self) -> &StoreHandle {
         &self.started.role.store
@@ -289,7 +303,7 @@ async fn start(
             registry,
             logger: &logger,
             lock_bounds,
-            txn: config.txn,
+            txn: config.txn.clone(),
             history_bytes: config.etcd.history_bytes,
         }
         .attach(&handle, &pd, config.gc)

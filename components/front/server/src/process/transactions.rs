@@ -11,7 +11,7 @@ use client::layer::{GrpcLinks, TokioExecutor};
 use layer::{BoxFuture, Executor};
 use mvcc::LockBounds;
 use observe::Registry;
-use observe::metrics::txn::TxnMetrics;
+use observe::metrics::txn::{LeaseMetrics, TxnMetrics};
 use runtime::clock::Clock;
 use services::kv::{Transactions, TxnDependencies, links_of_transactions};
 use slog::{Logger, info};
@@ -53,6 +53,7 @@ impl Attachment<'_> {
             metrics: TxnMetrics::new(self.registry, store.ident().store),
             lock_bounds: self.lock_bounds,
             config: self.txn,
+            life_time: config.life_time(),
         };
         let transactions = Transactions::attach(store, dependencies);
         executor.spawn(Box::pin(start(
@@ -61,6 +62,7 @@ impl Attachment<'_> {
             pd.clone(),
             config,
             self.history_bytes,
+            self.registry.clone(),
             self.logger.clone(),
         )));
         transactions
@@ -73,6 +75,7 @@ async fn start(
     pd: PdClient,
     config: GcConfig,
     history_bytes: u64,
+    registry: Registry,
     logger: Logger,
 ) {
     while store.kind() == ClusterKind::Open {
@@ -93,6 +96,7 @@ async fn start(
     let life_time = config.life_time();
     transactions.start(txn::GcConfig { life_time, walks, history_bytes }, &logger);
     info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);
+    transactions.leases().start_reaper(LeaseMetrics::of_database(&registry, store.ident().store), &logger).await;
 }
 
 /// Waits for the coordinator without a limit, because the tasks can do little without it.

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use client::admin::{AdminClient, AskError, Watch};
+use client::database::{ConnectOptions, connect_with};
 use client::http::{Method, request};
 use client::{ClientConfig, PdClient, PdConfig, RawClient};
 use futures::stream;
@@ -131,6 +132,21 @@ fn a_reader_reads_raw_keys_and_changes_nothing() {
         assert_eq!(frames.read(&mut [0]).await.unwrap_or(0), 0);
         testkit::wait::eventually_within(TIMEOUT, "the refusal counts", async || strangers().await == "1").await;
     });
+}
+
+#[test]
+fn a_reader_reads_a_database_and_is_not_forwarded() {
+    let (Certificates { writer, reader, data: _data, .. }, node) = Certificates::start();
+    let connect = |security: &Security, one_address| {
+        let options =
+            ConnectOptions { security: security.clone(), one_address, timeout: TIMEOUT, ..Default::default() };
+        connect_with([node.address()], options).wait()
+    };
+    connect(&writer, true).unwrap().put("fruit", "apple").wait().unwrap();
+    let db = connect(&reader, false).unwrap();
+    assert_refused(db.put("fruit", "pear").wait());
+    assert_eq!(db.get("fruit").wait().unwrap().unwrap(), "apple");
+    assert!(connect(&reader, true).unwrap_err().to_string().contains("leave one_address out"));
 }
 
 #[test]

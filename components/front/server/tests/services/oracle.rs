@@ -87,6 +87,7 @@ pub fn attach(store: &StoreHandle, clock: MonotonicClock, oracle: &TestOracle, r
         metrics: TxnMetrics::new(registry, store.ident().store),
         lock_bounds: Default::default(),
         config: Default::default(),
+        life_time: GcConfig::default().life_time,
     };
     let transactions = Transactions::attach(store, dependencies);
     transactions.start(GcConfig { walks: false, ..GcConfig::default() }, &observe::discard_logger());

@@ -179,8 +179,8 @@ impl<S> BatchStream<S> {
                 let inbox = Arc::clone(&self.inbox);
                 let deliver =
                     move |response, reservation| inbox.put(Some((id, Some(Reply::Layer(response)), reservation)));
-                // Only stores send such commands (E11).
-                let begun = self.evaluator.serve_layer(request, None, self.read_only.clone(), true, deliver);
+                let is_from_store = !request.is_from_client;
+                let begun = self.evaluator.serve_layer(request, None, self.read_only.clone(), is_from_store, deliver);
                 if begun.is_err() {
                     // The end of the stream would leave the outcome unknown. The caller asks again alone, and then gets
                     // the cause.

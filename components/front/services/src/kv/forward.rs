@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use client::forwarding::{HOST, NOT_SENT};
 use net::{Security, grpc, limits};
 use parking_lot::Mutex;
 use tonic::Status;
@@ -10,9 +11,6 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 use types::causes::with_causes;
-
-/// Names the address of the store that a request is for.
-pub(super) const HEADER: &str = "tikv-forwarded-host";
 
 /// Whether an address is that of a store of this cluster.
 type Known = dyn Fn(&str) -> bool + Send + Sync;
@@ -25,6 +23,11 @@ pub struct Forwarder {
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
+fn not_sent(mut status: Status) -> Status {
+    status.metadata_mut().insert(NOT_SENT, 1.into());
+    status
+}
+
 impl Forwarder {
     /// Hands on to the addresses for which `is_store` says yes.
     pub fn new(security: Security, is_store: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
@@ -35,10 +38,10 @@ impl Forwarder {
     /// another way.
     pub(super) async fn forward(&self, address: &str, mut request: http::Request<Body>) -> http::Response<Body> {
         // The next store is the one that is meant.
-        request.headers_mut().remove(HEADER);
+        request.headers_mut().remove(HOST);
         let mut channel = match self.channel(address) {
             Ok(channel) => channel,
-            Err(refused) => return refused.into_http(),
+            Err(refused) => return not_sent(refused).into_http(),
         };
         let answer = async {
             std::future::poll_fn(|cx| channel.poll_ready(cx)).await?;
@@ -46,7 +49,8 @@ impl Forwarder {
         };
         answer.await.unwrap_or_else(|error| {
             let cause = with_causes(&error);
-            Status::unavailable(format!("this store does not reach the one at {address} either: {cause}")).into_http()
+            let status = Status::unavailable(format!("this store does not reach the one at {address} either: {cause}"));
+            if grpc::dial_error(&error).is_some() { not_sent(status) } else { status }.into_http()
         })
     }
 

@@ -12,7 +12,7 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 
-use super::forward::{self, Forwarder};
+use super::forward::Forwarder;
 use super::limits::answers::Answers;
 use super::limits::deadline;
 use super::limits::intake::Intake;
@@ -45,14 +45,14 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        if let Some(host) = request.headers().get(forward::HEADER) {
+        if let Some(host) = request.headers().get(client::forwarding::HOST) {
             let host = String::from_utf8_lossy(host.as_bytes()).into_owned();
             // The next store would see the certificate of this store.
             let forwarder = self.forwarder.clone().filter(|_| ReadOnly::of(request.extensions()).is_none());
             let answer = async move {
                 match forwarder {
                     Some(forwarder) => Ok(forwarder.forward(&host, request).await),
-                    None => Ok(Status::unavailable("this store hands no requests on for this client").into_http()),
+                    None => Ok(Status::unavailable(client::forwarding::REFUSED).into_http()),
                 }
             };
             return answer.boxed();

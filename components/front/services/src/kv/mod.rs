@@ -42,4 +42,4 @@ pub(crate) use self::limits::intake::{Held, gunzip};
 pub(crate) use self::limits::outgoing::{Outgoing, Reservations};
 pub use self::service::TikvService;
 pub use self::streams::Streams;
-pub use self::txn::{Transactions, TxnDependencies, links_of_transactions};
+pub use self::txn::{ClientLeases, Transactions, TxnDependencies, links_of_transactions};

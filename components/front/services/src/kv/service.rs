@@ -84,8 +84,14 @@ impl TikvService {
             .max_decoding_message_size(feed::MAX_REQUEST_BYTES);
         let exports = ExportsServer::new(ExportsService(evaluator));
         let tikv = TikvServer::new(self).max_decoding_message_size(limit);
+        let forwarder = forwarder.map(Arc::new);
         routes
-            .add_service(Guarded { service: layers, intake: intake.clone(), answers: answers.clone(), forwarder: None })
+            .add_service(Guarded {
+                service: layers,
+                intake: intake.clone(),
+                answers: answers.clone(),
+                forwarder: forwarder.clone(),
+            })
             .add_service(Guarded {
                 service: exports,
                 intake: intake.clone(),
@@ -93,7 +99,7 @@ impl TikvService {
                 forwarder: None,
             })
             .add_service(Guarded { service: feed, intake: intake.clone(), answers: answers.clone(), forwarder: None })
-            .add_service(Guarded { service: tikv, intake, answers, forwarder: forwarder.map(Arc::new) })
+            .add_service(Guarded { service: tikv, intake, answers, forwarder })
     }
 
     /// A stream of answers to the requests of `inbound`.

@@ -4,7 +4,6 @@
 //! leaders, so each of its messages travels alone.
 
 use std::error::Error;
-use std::iter::successors;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
@@ -16,7 +15,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, Iter};
-use net::DialError;
 use proto::pdpb::pd_client::PdClient;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
@@ -118,8 +116,7 @@ async fn send(mut channel: Channel, cluster: ClusterId, head: &Parts, body: Byte
 }
 
 fn miss(error: &(dyn Error + 'static)) -> Miss {
-    let is_unsent = successors(Some(error), |&error| error.source()).any(<dyn Error>::is::<DialError>);
-    if is_unsent { Miss::Unreachable } else { Miss::Lost }
+    if net::grpc::dial_error(error).is_some() { Miss::Unreachable } else { Miss::Lost }
 }
 
 /// A stream with one message.

@@ -1,18 +1,21 @@
 //! The way to the stores: regions and addresses from the coordinator, calls over the service `raftyard.txn.Layers`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use layer::{Call, Layer, Links, Reply, Wire};
+use futures::StreamExt;
+use layer::{Call, Layer, Links, Reply, Wire, in_parallel};
 use proto::kvrpcpb::Context;
 use proto::metapb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as StreamReply;
 use proto::txn::layers_client::LayersClient;
-use proto::txn::{LayerRequest, LayerResponse};
+use proto::txn::{HelloRequest, HelloResponse, LayerRequest, LayerResponse};
 use routes::Seek;
 use runtime::clock::Clock;
-use tonic::Code;
+use tokio::time::timeout;
+use tonic::{Code, Status};
 use types::{Peer, RegionDescriptor, RequestError, RequestHeader, StoreId};
 
 use super::wire;
@@ -27,12 +30,17 @@ const MAX_SHARED_BYTES: usize = 64 << 10;
 /// The most calls on one stream. Thousands of them may wait for long: renewals on a slow disk, or `News`.
 const MAX_SHARED_CALLS: usize = 32 << 10;
 
+/// A store that hangs then delays no `hello`.
+const GREETED_AT_ONCE: usize = 3;
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Takes the calls of any layer to the stores; cheap to clone. Its futures need a tokio runtime.
 #[derive(Clone)]
 pub struct GrpcLinks {
     pd: PdClient,
     stores: Arc<Stores>,
     clock: Arc<dyn Clock>,
+    is_client: bool,
 }
 
 impl GrpcLinks {
@@ -52,7 +60,39 @@ impl GrpcLinks {
 
     fn with_config(pd: PdClient, clock: Arc<dyn Clock>, config: ClientConfig) -> Self {
         let stores = Arc::new(Stores::new(pd.clone(), Arc::new(config)));
-        Self { pd, stores, clock }
+        Self { pd, stores, clock, is_client: false }
+    }
+
+    /// The same links for a program, whose calls the stores count as traffic of clients.
+    pub(crate) fn of_client(self) -> Self {
+        Self { is_client: true, ..self }
+    }
+
+    /// The first answer of any store; `None` if those that answer are of a release without this call.
+    ///
+    /// # Errors
+    /// The last cause, if no store has answered.
+    pub async fn hello(&self) -> Result<Option<HelloResponse>, String> {
+        let stores = self.pd.get_all_stores().await.map_err(|error| error.to_string())?;
+        let mut outcome = Err("the cluster has no store yet".to_owned());
+        let ask = |store: metapb::Store| async move { (self.greet(store.id.into()).await, store.address) };
+        let mut answers = in_parallel(GREETED_AT_ONCE, stores.into_iter().map(ask));
+        while let Some((answer, address)) = answers.next().await {
+            match answer {
+                Ok(hello) => return Ok(Some(hello)),
+                Err(status) if status.code() == Code::Unimplemented => outcome = Ok(None),
+                Err(status) => outcome = outcome.map_err(|_| format!("the store at {address}: {}", status.message())),
+            }
+        }
+        outcome
+    }
+
+    async fn greet(&self, id: StoreId) -> Result<HelloResponse, Status> {
+        let store = self.stores.get(id).await.map_err(|_| Status::unavailable("its address is unknown"))?;
+        let request = store.host.request(HelloRequest { cluster_id: self.pd.cluster_id().0 });
+        let answer = timeout(HELLO_TIMEOUT, LayersClient::new(store.channel()).hello(request)).await;
+        let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))?;
+        Ok(answer.inspect_err(|_| self.stores.forget(&store))?.into_inner())
     }
 
     fn find_region(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
@@ -79,6 +119,7 @@ impl GrpcLinks {
         let stores = Arc::clone(&self.stores);
         let clock = Arc::clone(&self.clock);
         let cluster = self.pd.cluster_id();
+        let is_from_client = self.is_client;
         Box::pin(async move {
             let Call { header, deadline, is_background, request } = call;
             // The caller tries another peer then.
@@ -100,7 +141,13 @@ impl GrpcLinks {
                 max_execution_duration_ms: left_ms.map_or(0, |left_ms| u64::try_from(left_ms).unwrap_or(u64::MAX)),
                 ..Context::default()
             };
-            let request = LayerRequest { context: Some(context), layer: layer.to_owned(), request, is_background };
+            let request = LayerRequest {
+                context: Some(context),
+                layer: layer.to_owned(),
+                request,
+                is_background,
+                is_from_client,
+            };
             let (status, error) = match exchange(&store, request).await {
                 Ok(response) => return wire::outcome(header.region_id, response),
                 // A store of another cluster has taken the address.
@@ -132,10 +179,10 @@ async fn exchange(store: &Store, request: LayerRequest) -> Result<LayerResponse,
     // The store bounds its answers.
     let mut stub = LayersClient::new(store.channel()).max_decoding_message_size(usize::MAX);
     // In a box, because each call on the stream would otherwise carry this large future.
-    Ok(Box::pin(stub.call(request)).await?.into_inner())
+    Ok(Box::pin(stub.call(store.host.request(request))).await?.into_inner())
 }
 
-fn refused(store: StoreId, status: &tonic::Status) -> RequestError {
+fn refused(store: StoreId, status: &Status) -> RequestError {
     let reason = match status.code() {
         Code::Unimplemented => format!("store {store} is of a release that serves raw requests only: use a raw client"),
         _ => format!("store {store}: {}", status.message()),

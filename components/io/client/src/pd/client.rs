@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use bytes::Bytes;
 use net::Security;
@@ -12,6 +13,7 @@ use proto::pdpb::pd_client::PdClient as Stub;
 use proto::{metapb, pdpb};
 use routes::Seek;
 use slog::Logger;
+use tonic::transport::Channel;
 use tonic::{Response, Status};
 use types::{ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
@@ -65,7 +67,13 @@ impl PdClient {
     /// # Errors
     /// [`PdError::Unreachable`] when no leader is found within the request timeout.
     pub async fn connect(config: PdConfig, logger: Logger) -> Result<Self, PdError> {
-        Ok(Self::new(LeaderCaller::connect(config, logger).await?))
+        let timeout = config.request_timeout;
+        Ok(Self::new(LeaderCaller::connect(config, timeout, logger).await?))
+    }
+
+    /// The same with one try at each endpoint.
+    pub(crate) async fn try_connect(config: PdConfig, logger: Logger) -> Result<Self, PdError> {
+        Ok(Self::new(LeaderCaller::connect(config, Duration::ZERO, logger).await?))
     }
 
     /// A client for a cluster that is known, whose coordinator may be away: the first call looks for the leader.
@@ -93,6 +101,13 @@ impl PdClient {
     /// How its connections are protected.
     pub fn security(&self) -> &Security {
         &self.caller.config().security
+    }
+
+    /// The connection to the server that forwards all calls, with [`PdConfig::one_address`]. The number rises
+    /// with each new connection.
+    pub(crate) fn entrance(&self) -> Option<(Channel, u64)> {
+        let (channel, generation) = self.caller.config().one_address.then(|| self.caller.current())?;
+        Some((channel?, generation))
     }
 
     /// The coordinator's members.

@@ -24,6 +24,8 @@ pub struct PdConfig {
     pub heartbeat_queue: usize,
     /// How connections are protected: those to the coordinator, and those to stores that are found through it.
     pub security: Security,
+    /// Whether only the endpoints can be reached. The server there forwards all calls, also those for stores.
+    pub one_address: bool,
 }
 
 impl PdConfig {
@@ -38,6 +40,7 @@ impl PdConfig {
             backoff_max: limits::BACKOFF_MAX,
             heartbeat_queue: 64 << 10,
             security: Security::plain(),
+            one_address: false,
         }
     }
 }

@@ -58,9 +58,9 @@ struct Found {
 }
 
 impl LeaderCaller {
-    /// Looks for the leader until the request timeout passes.
-    pub(crate) async fn connect(config: PdConfig, logger: Logger) -> Result<Self, PdError> {
-        let deadline = Instant::now() + config.request_timeout;
+    /// Looks for the leader until the timeout passes.
+    pub(crate) async fn connect(config: PdConfig, timeout: Duration, logger: Logger) -> Result<Self, PdError> {
+        let deadline = Instant::now() + timeout;
         let mut backoff = backoff(&config);
         loop {
             match find(&config, &config.endpoints, None).await {
@@ -290,6 +290,9 @@ pub(crate) async fn members_at(config: &PdConfig, address: &str) -> Result<(Chan
 async fn ask(config: &PdConfig, address: &str) -> Result<Found, PdError> {
     let (channel, members) = members_at(config, address).await?;
     let cluster_id = members.header.map_or(0, |header| header.cluster_id);
+    if config.one_address {
+        return Ok(Found { channel, cluster_id, addresses: Vec::new() });
+    }
     let addresses = addresses(&members.members);
     let leader = members.leader.unwrap_or_default();
     if leader.client_urls.iter().any(|url| host_and_port(url) == host_and_port(address)) {

@@ -16,6 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::forwarding::ForwardedHost;
 use crate::raw::config::ClientConfig;
 use crate::raw::stores::SendError;
 
@@ -38,11 +39,12 @@ struct Submission {
 }
 
 impl BatchStream {
-    pub(crate) fn open(channel: Channel, config: &ClientConfig) -> Self {
+    pub(crate) fn open(channel: Channel, host: ForwardedHost, config: &ClientConfig) -> Self {
         let (submit, submissions) = mpsc::channel(config.batch_max_requests.max(1));
         let is_gathering = Arc::default();
         let task = Task {
             channel,
+            host,
             submissions,
             next: None,
             is_gathering: Arc::clone(&is_gathering),
@@ -70,6 +72,7 @@ impl BatchStream {
 
 struct Task {
     channel: Channel,
+    host: ForwardedHost,
     submissions: mpsc::Receiver<Submission>,
     /// The first command of the next frame. If the stream ends before that frame, the next stream takes the command.
     next: Option<Submission>,
@@ -98,6 +101,7 @@ impl Task {
     /// Serves one stream to its end.
     async fn stream(&mut self) -> SendError {
         let (frames, body) = mpsc::channel(FRAMES_IN_FLIGHT);
+        let body = self.host.request(ReceiverStream::new(body));
         // The store bounds its answers.
         let stub = TikvClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
         let in_flight = Arc::clone(&self.in_flight);
@@ -148,10 +152,10 @@ impl Task {
 
 async fn take_replies(
     mut stub: TikvClient,
-    body: mpsc::Receiver<BatchCommandsRequest>,
+    body: tonic::Request<ReceiverStream<BatchCommandsRequest>>,
     in_flight: &InFlight,
 ) -> SendError {
-    let mut replies = match stub.batch_commands(ReceiverStream::new(body)).await {
+    let mut replies = match stub.batch_commands(body).await {
         Ok(replies) => replies.into_inner(),
         Err(status) => return SendError::of_stream(status),
     };
@@ -243,7 +247,8 @@ mod tests {
         let config = ClientConfig { batch_max_requests: 1, ..ClientConfig::default() };
         let address = testkit::ports::free_address();
         let channel = grpc::connect_lazily(&address, config.connect_timeout, &Security::plain());
-        let stream = BatchStream::open(channel.expect("the address has a host and a port"), &config);
+        let stream =
+            BatchStream::open(channel.expect("the address has a host and a port"), ForwardedHost::default(), &config);
         let calls = (0..200).map(|_| stream.call(Command::Empty(BatchCommandsEmptyRequest::default())));
         for answer in join_all(calls).await {
             assert!(matches!(answer, Err(SendError::NotSent(_))), "{answer:?}");

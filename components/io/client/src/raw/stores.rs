@@ -5,13 +5,14 @@ use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use net::{Security, grpc};
+use net::grpc;
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 use types::StoreId;
 
+use crate::forwarding::{ForwardedHost, NOT_SENT};
 use crate::pd::PdClient;
 use crate::raw::batch_stream::BatchStream;
 use crate::raw::call::Call;
@@ -58,7 +59,7 @@ impl From<Status> for SendError {
                 | Code::PermissionDenied
                 | Code::Unauthenticated
         );
-        if is_connect_error(&status) {
+        if is_connect_error(&status) || status.metadata().contains_key(NOT_SENT) {
             Self::NotSent(Box::new(status))
         } else if refuses {
             Self::Refused(Box::new(status))
@@ -103,22 +104,28 @@ impl Stores {
 
     /// Connections to a store.
     pub(crate) async fn get(&self, id: StoreId) -> Result<Arc<Store>, Failure> {
-        if let Some(store) = self.connected.read().get(&id) {
-            return Ok(Arc::clone(store));
+        if let Some(store) = self.current(id) {
+            return Ok(store);
         }
         let _looking_up = self.lookup.lock().await;
-        if let Some(store) = self.connected.read().get(&id) {
-            return Ok(Arc::clone(store));
+        if let Some(store) = self.current(id) {
+            return Ok(store);
         }
         // In a box, because every request would otherwise carry this large future.
         let address = or_last_known(Box::pin(self.look_up(id)), || self.addresses.read().get(&id).cloned()).await?;
-        let store = Store::connect(id, &address, &self.config, self.pd.security()).ok_or_else(|| {
+        let store = Store::connect(id, &address, &self.config, &self.pd).ok_or_else(|| {
             let problem = format!("its address {address:?} is not of the form host:port");
             Failure::Fatal(ClientError::Answer { store: id.0, problem })
         })?;
         let store = Arc::new(store);
         self.connected.write().insert(id, Arc::clone(&store));
         Ok(store)
+    }
+
+    /// An entrance that hangs breaks no connection. Only the coordinator's client notices it, and takes another one.
+    fn current(&self, id: StoreId) -> Option<Arc<Store>> {
+        let generation = self.pd.entrance().map(|(_, generation)| generation);
+        self.connected.read().get(&id).filter(|store| store.generation == generation).cloned()
     }
 
     /// Asks for the addresses of all stores.
@@ -144,6 +151,9 @@ impl Stores {
 /// Connections to one store.
 pub(crate) struct Store {
     id: StoreId,
+    pub(crate) host: ForwardedHost,
+    /// That of the [entrance](PdClient::entrance).
+    generation: Option<u64>,
     connections: Vec<Connection>,
     next: AtomicUsize,
 }
@@ -155,14 +165,17 @@ struct Connection {
 
 impl Store {
     /// `None` when the address is none.
-    fn connect(id: StoreId, address: &str, config: &ClientConfig, security: &Security) -> Option<Self> {
+    fn connect(id: StoreId, address: &str, config: &ClientConfig, pd: &PdClient) -> Option<Self> {
+        let (entrance, generation) = pd.entrance().unzip();
+        let host = ForwardedHost(entrance.as_ref().map(|_| address.parse()).transpose().ok()?);
         let connect = || {
-            let channel = grpc::connect_lazily(address, config.connect_timeout, security)?;
-            let batch = config.batch_commands.then(|| BatchStream::open(channel.clone(), config));
+            let channel =
+                entrance.clone().or_else(|| grpc::connect_lazily(address, config.connect_timeout, pd.security()))?;
+            let batch = config.batch_commands.then(|| BatchStream::open(channel.clone(), host.clone(), config));
             Some(Connection { channel, batch })
         };
         let connections = (0..config.connections_per_store.max(1)).map(|_| connect()).collect::<Option<_>>()?;
-        Some(Self { id, connections, next: AtomicUsize::new(0) })
+        Some(Self { id, host, generation, connections, next: AtomicUsize::new(0) })
     }
 
     /// The connections take turns frame by frame: a frame costs both sides more than a request in it.
@@ -190,7 +203,7 @@ impl Store {
                 let reply = batch.call(into_command(call)).await?;
                 return C::from_reply(reply).ok_or_else(|| SendError::broken("the reply is another command's"));
             }
-            let mut request = Request::new(call);
+            let mut request = self.host.request(call);
             // Told to the store too, which may then drop the request instead of doing it too late.
             request.set_timeout(limit.saturating_duration_since(Instant::now()));
             Ok(Box::pin(C::send(request, connection.channel.clone())).await?.into_inner())

@@ -25,6 +25,7 @@ pub(super) struct Reader<'a> {
     resolved_primaries: &'a [Bytes],
     /// Transactions that have committed at or before `at`.
     committed: &'a [u64],
+    needs_start_ts: bool,
 }
 
 /// What a lock means for a reader.
@@ -46,6 +47,7 @@ impl<'a> Reader<'a> {
             resolved: context.map_or(&[], |context| &context.resolved_locks),
             resolved_primaries: context.map_or(&[], |context| &context.resolved_primaries),
             committed: context.filter(|_| !needs_commit_ts).map_or(&[], |context| &context.committed_locks),
+            needs_start_ts: false,
         }
     }
 
@@ -95,9 +97,10 @@ impl<'a> Reader<'a> {
         if !version.has_value() {
             return Ok(None);
         }
+        let start_ts = if self.needs_start_ts { version.record.start_ts.0 } else { 0 };
         let value = if key_only { Bytes::new() } else { context.versions().value(row, version.record)? };
         context.turn.take_room(key.len() + value.len())?;
-        Ok(Some(KvPair { key, value, commit_ts: version.commit_ts.0, error: None }))
+        Ok(Some(KvPair { key, value, start_ts, commit_ts: version.commit_ts.0, error: None }))
     }
 
     /// Reads one key. A lock that blocks gives a pair with the error alone.
@@ -148,6 +151,7 @@ pub(super) fn batch_get(
     progress: &mut CommandProgress,
 ) -> Evaluated<BatchGetResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
+    let reader = Reader { needs_start_ts: request.need_start_ts, ..reader };
     context.check_read(reader.at, request.keys.iter().all(|key| key.starts_with(history::PREFIX)))?;
     for (row, key) in progress.rows.iter().zip(&request.keys).skip(progress.done) {
         if context.turn.is_slice_over() {

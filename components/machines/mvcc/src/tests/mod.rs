@@ -1,5 +1,6 @@
 //! The layer in a sandbox: one region, an oracle that the test moves, and the stored keys in view.
 
+mod contract;
 mod formats;
 mod gaps;
 mod gc;

@@ -112,11 +112,26 @@ fn stuck_etcd_ports(poll: &Poll) -> impl Iterator<Item = Problem> {
 }
 
 fn late_reapers(poll: &Poll) -> impl Iterator<Item = Problem> {
-    poll.collections().filter_map(|(store, collection)| {
-        let text =
-            format!("Store {store} is behind with the expiry of key leases: {}.", collection.lease_trouble.as_ref()?);
-        Some(Problem::of_store(Kind::KeyLeasesStay, StoreId(store), text))
-    })
+    poll.collections()
+        .filter_map(|(store, collection)| {
+            let text = format!(
+                "Store {store} is behind with the expiry of key leases: {}.",
+                collection.lease_trouble.as_ref()?
+            );
+            Some(Problem::of_store(Kind::KeyLeasesStay, StoreId(store), text))
+        })
+        .chain(differing_lease_prefixes(poll))
+}
+
+fn differing_lease_prefixes(poll: &Poll) -> Option<Problem> {
+    let mut prefixes = poll.collections().filter_map(|(store, now)| Some((store, now.lease_prefix.as_ref()?)));
+    let (one, first) = prefixes.next()?;
+    let (other, second) = prefixes.find(|(_, prefix)| *prefix != first)?;
+    let text = format!(
+        "Store {one} has the txn.lease-prefix {first:?}, and store {other} has {second:?}. So two clients can hold one \
+         lock: give all stores the same prefix, and restart the clients."
+    );
+    Some(Problem::new(Kind::KeyLeasesStay, text).of_stores(&[one, other].into()))
 }
 
 fn stale_locks(poll: &Poll) -> Option<Problem> {

@@ -608,6 +608,15 @@ fn a_store_below_the_level_of_its_cluster_is_a_problem() {
 }
 
 #[test]
+fn prefixes_of_leases_must_not_differ() {
+    let problems = |prefixes: [Option<&str>; 3]| {
+        find(&collecting(|store, now| now.lease_prefix = prefixes[store as usize % 3].map(str::to_owned)))
+    };
+    assert_eq!(problems([Some("a"), None, Some("a")]), []);
+    assert_eq!(problems([Some("a"), None, Some("b")])[0].store_ids, [2, 3]);
+}
+
+#[test]
 fn a_stuck_etcd_port_is_a_problem() {
     let found = find(&collecting(|store, now| now.etcd_trouble = (store == 2).then(|| "no answer".to_owned())));
     let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();

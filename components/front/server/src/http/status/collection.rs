@@ -86,6 +86,7 @@ impl CollectionStatus {
         let (config, tasks) = self.transactions.tasks()?;
         let status = tasks.gc_status();
         let seen = self.seen.lock();
+        let leases = self.transactions.leases();
         Some(Collection {
             gc_safe_point: status.safe_points.gc.get(),
             txn_safe_point: status.safe_points.txn.get(),
@@ -96,7 +97,8 @@ impl CollectionStatus {
             last_error: status.trouble,
             last_gc_error: tasks.last_gc_error(),
             stale_locks: seen.stale_locks.clone(),
-            lease_trouble: self.front.as_ref().and_then(etcd::Front::lease_trouble),
+            lease_trouble: self.front.as_ref().and_then(etcd::Front::lease_trouble).or_else(|| leases.trouble()),
+            lease_prefix: Some(String::from_utf8_lossy(leases.prefix()).into_owned()),
             etcd_trouble: self.front.as_ref().and_then(etcd::Front::trouble),
         })
     }

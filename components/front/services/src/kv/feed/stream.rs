@@ -14,7 +14,7 @@ use proto::feed::WatchResponse;
 use store::MemoryBudget;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use txn::watch::{Batch, Cursor, Spare, Stall, Start, Watch, WatchOptions};
+use txn::watch::{Batch, ByteWatch, Cursor, Spare, Stall, Start, WatchOptions};
 use types::{ClusterId, KeyRange};
 
 use super::messages::{BATCH_BYTES, response_of, status_of};
@@ -45,7 +45,7 @@ pub(super) struct Opener {
 }
 
 impl Opener {
-    async fn open(self, start: Start) -> Result<Watch, Status> {
+    async fn open(self, start: Start) -> Result<ByteWatch, Status> {
         let client = self.transactions.client();
         let opening = async {
             // Such a watch would give no batch, so its client could not tell it from a server that hangs.
@@ -69,7 +69,7 @@ impl Opener {
 
 type Batches = BoxStream<'static, Result<Batch, Status>>;
 
-fn batches(watch: Watch) -> Batches {
+fn batches(watch: ByteWatch) -> Batches {
     watch.map_err(status_of).boxed()
 }
 

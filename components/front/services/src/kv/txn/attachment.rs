@@ -1,16 +1,19 @@
 //! A store's layer of transactions, with its client, its gate and its tasks.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use layer::{Call, Executor, Links};
 use mvcc::{Answer, LockBounds, Mvcc, Request, TaskQueue};
 use observe::metrics::txn::TxnMetrics;
 use parking_lot::Mutex;
+use proto::txn::HelloResponse;
 use slog::Logger;
 use store::{LayerHandle, MemoryBudget, StoreHandle};
 use txn::{Gate, GcConfig, Oracle, Refusal, Tasks};
 use types::{Instant, RequestError, Responder, StoreId, Timestamp};
 
+use super::leases::ClientLeases;
 use super::links::store_host;
 use crate::config::{RangeDeletes, TxnConfig};
 use crate::kv::streams::Streams;
@@ -29,6 +32,8 @@ pub struct TxnDependencies {
     pub lock_bounds: LockBounds,
     /// The settings of the entrance.
     pub config: TxnConfig,
+    /// How long old versions stay.
+    pub life_time: Duration,
 }
 
 /// The transactions of one store; cheap to clone.
@@ -41,6 +46,8 @@ struct Parts {
     client: txn::Client,
     gate: Gate,
     config: TxnConfig,
+    life_time: Duration,
+    leases: ClientLeases,
     streams: Streams,
     /// What the tasks take when they start.
     unstarted: Mutex<Option<(Mvcc, TaskQueue)>>,
@@ -67,6 +74,8 @@ impl Transactions {
             store: store.ident().store,
             layer,
             gate: Gate::new(&client),
+            life_time: dependencies.life_time,
+            leases: ClientLeases::new(store, &client, &dependencies.config.lease_prefix),
             client,
             config: dependencies.config,
             streams: Streams::default(),
@@ -110,8 +119,24 @@ impl Transactions {
     }
 
     /// The settings of the entrance.
-    pub(in crate::kv) fn config(&self) -> TxnConfig {
-        self.0.config
+    pub(in crate::kv) fn config(&self) -> &TxnConfig {
+        &self.0.config
+    }
+
+    /// The leases of our own clients.
+    pub fn leases(&self) -> &ClientLeases {
+        &self.0.leases
+    }
+
+    /// What a client must know of the store's transactions.
+    pub fn hello(&self) -> HelloResponse {
+        let Parts { life_time, leases, .. } = &*self.0;
+        HelloResponse {
+            life_time_ms: life_time.as_millis() as u64,
+            lease_prefix: leases.prefix().clone(),
+            leases: leases.count(),
+            ..Default::default()
+        }
     }
 
     /// The streams of watches whose readers use the store's client.

@@ -1,18 +1,20 @@
-//! The service `raftyard.txn.Layers`: calls of other stores and of our tools, whose errors arrive as the store gave
+//! The service `raftyard.txn.Layers`: calls of other stores and of our clients, whose errors arrive as the store gave
 //! them. A call for the layer `raw` is the poll of a watch of raw keys (W17).
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::database::PROTOCOL;
 use client::layer::wire;
 use layer::{Layer, Wire};
 use mvcc::Mvcc;
 use net::ReadOnly;
 use proto::txn::layers_server::Layers;
-use proto::txn::{LayerRequest, LayerResponse};
+use proto::txn::{HelloRequest, HelloResponse, LayerRequest, LayerResponse};
 use tonic::{Request, Response, Status};
 use types::{ClusterKind, RequestError, Responder};
 
+use super::attachment::Transactions;
 use super::messages::describe;
 use crate::kv::evaluate::Evaluator;
 use crate::kv::header::WrongCluster;
@@ -34,6 +36,15 @@ impl Layers for LayersService {
         begun.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (response, reservations) = delivered.await;
         Ok(with_reservations(response, reservations))
+    }
+
+    async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
+        let store = self.0.store();
+        if request.get_ref().cluster_id != store.ident().cluster.0 {
+            return Err(Status::failed_precondition("it belongs to another cluster"));
+        }
+        let hello = self.0.transactions.as_ref().map(Transactions::hello).unwrap_or_default();
+        Ok(Response::new(HelloResponse { protocol: PROTOCOL, kind: store.kind().name().to_owned(), ..hello }))
     }
 }
 

@@ -15,6 +15,7 @@ mod attachment;
 mod call;
 mod destroy;
 mod layers;
+mod leases;
 mod links;
 pub(super) mod messages;
 mod outcome;
@@ -22,6 +23,7 @@ mod range_deletes;
 mod reader;
 mod safe_ts;
 
+pub use self::leases::ClientLeases;
 pub use attachment::{Transactions, TxnDependencies};
 pub(super) use destroy::destroy_range;
 pub(super) use layers::LayersService;

@@ -200,7 +200,7 @@ impl<'a, 'b> Pass<'a, 'b> {
                 Some(KvPair { value, commit_ts, .. }) => GetResponse { value, commit_ts, ..Default::default() },
                 None => GetResponse { not_found: true, ..Default::default() },
             }),
-            Request::BatchGet(get) => {
+            Request::BatchGet(get) if !get.need_start_ts => {
                 let pairs = get.keys.iter().filter_map(|key| self.get(key).transpose()).collect::<Result<_, _>>()?;
                 Answer::BatchGet(BatchGetResponse { pairs, ..Default::default() })
             }
@@ -327,5 +327,5 @@ fn read_value(context: Context<'_>, row: &[u8], version: Option<Version>, bytes:
 
 fn pair((key, value): (&Bytes, &Value)) -> Option<KvPair> {
     let (value, commit_ts) = value.clone()?;
-    Some(KvPair { key: key.clone(), value, commit_ts: commit_ts.0, error: None })
+    Some(KvPair { key: key.clone(), value, commit_ts: commit_ts.0, ..Default::default() })
 }

@@ -105,7 +105,7 @@ fn check(
             let key = get.key.clone();
             let value = got.value.clone();
             let commit_ts = got.commit_ts;
-            found = (!got.not_found).then_some(KvPair { key, value, commit_ts, error: None });
+            found = (!got.not_found).then_some(KvPair { key, value, commit_ts, ..Default::default() });
             read(get.context.as_ref(), get.version, vec![only(&get.key)], found.as_slice())
         }
         (Request::BatchGet(get), Answer::BatchGet(got)) if got.error.is_none() => {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use txn::Client;
-use txn::watch::{self, Batch, Cursor, Order, Start, Watch, WatchError, WatchOptions};
+use txn::watch::{self, Batch, ByteWatch, Cursor, Order, Start, WatchError, WatchOptions};
 use types::{KeyRange, StoreId, Timestamp};
 
 use crate::check::txn::TxnEvent;
@@ -33,7 +33,7 @@ pub(crate) enum WatchStart {
 pub(crate) struct ObservedWatch {
     number: u64,
     recorder: Recorder,
-    pub(crate) watch: Watch,
+    pub(crate) watch: ByteWatch,
 }
 
 impl ObservedWatch {

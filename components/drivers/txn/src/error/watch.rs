@@ -1,14 +1,10 @@
 //! Why a watch has not begun, or has ended.
 
 use bytes::Bytes;
-use types::range::ReadableKey;
-use types::{ClusterId, ErrorCode, RequestError, Timestamp};
+use types::{ClusterId, ErrorCode, ErrorKind, RequestError, Timestamp};
 
-use crate::error::Error;
-use crate::pending::Pending;
-
-/// The opening of a watch, or a change of a hold. It runs while it is awaited or [waited for](Pending::wait).
-pub type WatchOperation<T> = Pending<dyn Future<Output = Result<T, WatchError>> + Send>;
+use super::Error;
+use crate::readable::ReadableKey;
 
 /// Why a watch has not begun, or has ended. An unavailable region or coordinator ends no watch: the watch waits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -76,20 +72,38 @@ impl WatchError {
         })
     }
 
-    pub(super) fn invalid(reason: impl Into<String>) -> Self {
+    /// What the program should do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Failed(error) => error.kind(),
+            Self::NeedsUpgrade { .. } => ErrorKind::Unavailable,
+            _ => ErrorKind::Invalid,
+        }
+    }
+
+    pub(crate) fn invalid(reason: impl Into<String>) -> Self {
         Self::Invalid { reason: reason.into() }
     }
 
     /// Fails if an answer names the safe point (W14).
-    pub(super) fn check_history(oldest_ts: u64) -> Result<(), Self> {
+    pub(crate) fn check_history(oldest_ts: u64) -> Result<(), Self> {
         if oldest_ts == 0 { Ok(()) } else { Err(Self::HistoryGone { oldest: Timestamp(oldest_ts) }) }
     }
 
     /// The text of an error that may pass. Any other error ends the watch.
-    pub(super) fn passing(error: Error) -> Result<String, Self> {
+    pub(crate) fn passing(error: Error) -> Result<String, Self> {
         match error {
             Error::Request(RequestError::Invalid { .. }) | Error::Aborted { .. } => Err(error.into()),
             passing => Ok(passing.to_string()),
+        }
+    }
+}
+
+impl From<WatchError> for Error {
+    fn from(error: WatchError) -> Self {
+        match error {
+            WatchError::Failed(error) => error,
+            other => Self::Watch(Box::new(other)),
         }
     }
 }

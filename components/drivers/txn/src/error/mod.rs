@@ -1,14 +1,19 @@
 //! Why an operation of a transaction has failed.
 
+mod watch;
+
 use bytes::Bytes;
 use proto::deadlock::WaitForEntry;
 use proto::kvrpcpb::{KeyError, LockInfo};
-use types::range::{HexKey, ReadableKey};
-use types::{ErrorCode, RequestError, Timestamp};
+use types::range::HexKey;
+use types::{ErrorCode, ErrorKind, RequestError, Timestamp};
 
+pub use self::watch::WatchError;
 use crate::lease_records::LeaseId;
+use crate::readable::ReadableKey;
 
-/// The protocol's words for a pessimistic lock that has expired, or was lost with its leader.
+/// The protocol's words for a pessimistic lock that has expired, or was lost with its leader. Released clients
+/// look for them, so they never change.
 const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
 
 /// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the
@@ -85,6 +90,15 @@ pub enum Error {
         /// The cause, and the way out.
         reason: String,
     },
+    /// No server has answered `connect` within the timeout.
+    #[error("cannot connect: {reason}")]
+    Unreachable {
+        /// The cause, and the way out.
+        reason: String,
+    },
+    /// A watch has failed, and `?` has brought its error here.
+    #[error(transparent)]
+    Watch(Box<WatchError>),
 }
 
 impl Error {
@@ -105,8 +119,31 @@ impl Error {
             Self::LeaseEnded { .. } => "RY-TXN-020",
             Self::Undecodable { .. } => "RY-TXN-021",
             Self::CannotAdd { .. } => "RY-TXN-022",
+            Self::Unreachable { .. } => "RY-TXN-023",
             Self::Request(error) => return error.code(),
+            Self::Watch(error) => return error.code(),
         })
+    }
+
+    /// What the program should do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Conflict { .. } | Self::Deadlock { .. } => ErrorKind::Conflict,
+            Self::Locked { .. } | Self::Unreachable { .. } => ErrorKind::Unavailable,
+            Self::Undetermined { .. } => ErrorKind::Undetermined,
+            Self::AlreadyExists { .. }
+            | Self::Aborted { .. }
+            | Self::LeaseEnded { .. }
+            | Self::Undecodable { .. }
+            | Self::CannotAdd { .. } => ErrorKind::Invalid,
+            Self::Request(error) => error.kind(),
+            Self::Watch(error) => error.kind(),
+        }
+    }
+
+    /// Whether the same call may simply be repeated: after a conflict, or while the cluster is unavailable.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Conflict | ErrorKind::Unavailable)
     }
 
     /// Whether the transaction has lost against another one, so that a new run may succeed.

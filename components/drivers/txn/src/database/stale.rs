@@ -4,43 +4,44 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use txn::{Error as TxnError, IntoRange, Pending, Readable, Scan, Transaction, TxnOperation};
 use types::Timestamp;
 use types::range::copied;
 
-use crate::store::Store;
+use super::Database;
+use crate::error::Error;
+use crate::pending::{Pending, TxnOperation};
+use crate::scan::{Readable, Scan};
+use crate::snapshot::Snapshot;
+use crate::transaction::Transaction;
+use crate::typed::IntoRange;
 
-/// The data of a transactional cluster at one recent timestamp, from [`Store::stale_snapshot`].
+/// The data of a transactional cluster at one recent timestamp, from [`Database::stale_snapshot`].
 ///
-/// A read goes to the replica in this store, and to the leader only if there is no such replica, or if it cannot serve.
-/// Each result is a future, with [`wait`](Pending::wait) for blocking callers. The errors are those of a
+/// A read goes to the replica in this process, and to the leader only if there is no such replica, or if it cannot
+/// serve. Each result is a future, with [`wait`](Pending::wait) for blocking callers. The errors are those of a
 /// [`Transaction`]'s reads.
 #[derive(Clone)]
-pub struct StaleSnapshot(txn::Snapshot);
+pub struct StaleSnapshot(Snapshot);
 
-impl Store {
+impl Database {
     /// A snapshot that may lack the commits of the last `max_age`, and no older one. It has whole transactions only.
     ///
-    /// Snapshots share their timestamp for `max_age`, but at most for half of the [life
-    /// time](crate::Config::life_time). So the store asks the coordinator once in that time, and the leader of each
+    /// Snapshots share their timestamp for `max_age`, but at most for half of the life
+    /// time. So the store asks the coordinator once in that time, and the leader of each
     /// region that is read. All other reads send no message, unless they meet a lock. With [`Duration::ZERO`] the
     /// snapshot has all commits that have returned.
     ///
-    /// ```no_run
-    /// # fn example(store: &embed::Store) -> Result<(), embed::TxnError> {
-    /// let snapshot = store.stale_snapshot(std::time::Duration::from_secs(5)).wait()?;
+    /// ```ignore
+    /// let snapshot = db.stale_snapshot(std::time::Duration::from_secs(5)).wait()?;
     /// let price = snapshot.get("price/7").wait()?;
-    /// # Ok(())
-    /// # }
     /// ```
     ///
     /// # Errors
-    /// `Request`, when the store has no [transactions](crate::Config::transactions), or the coordinator gives no
+    /// `Request`, when the store has no transactions, or the coordinator gives no
     /// timestamp within the timeout.
     pub fn stale_snapshot(&self, max_age: Duration) -> TxnOperation<'static, StaleSnapshot> {
         let client = self.client();
-        let max_age =
-            self.0.transactions.as_ref().map_or(max_age, |transactions| max_age.min(transactions.life_time / 2));
+        let max_age = self.parts().map_or(max_age, |parts| max_age.min(parts.life_time / 2));
         Pending::new(async move { client?.stale_snapshot(max_age).await.map(StaleSnapshot) }.boxed())
     }
 }
@@ -57,9 +58,14 @@ impl StaleSnapshot {
     }
 
     /// The values of keys, in the order of the keys.
-    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+    pub fn get_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
         let keys: Vec<Bytes> = keys.into_iter().map(copied).collect();
         Pending::new(self.0.batch_get(keys).boxed())
+    }
+
+    #[doc(hidden)]
+    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+        self.get_many(keys)
     }
 
     /// A scan of a [range](IntoRange) of bytes, or of a table.
@@ -69,7 +75,7 @@ impl StaleSnapshot {
 }
 
 impl Readable for StaleSnapshot {
-    fn reader(&self) -> Result<Transaction, TxnError> {
+    fn reader(&self) -> Result<Transaction, Error> {
         self.0.reader()
     }
 }

@@ -1,0 +1,116 @@
+//! Leases, locks and elections.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use types::range::copied;
+
+use super::Database;
+use crate::error::Error;
+use crate::lease_records::LeaseId;
+use crate::leases::{Election, Lease, Leases, Lock};
+use crate::pending::{Pending, TxnOperation};
+
+impl Database {
+    /// Grants a lease. Keys that are [put with it](crate::Transaction::put_leased) are deleted when the lease is
+    /// revoked, or when it was not renewed for `ttl`. That time is at least one second. An outage of the cluster does
+    /// not count.
+    ///
+    /// ```ignore
+    /// let lease = db.lease(Duration::from_secs(10)).await?;
+    /// let keeper = lease.keep().await?;
+    /// db.transact(async |txn| txn.put_leased("services/7", "10.0.0.7:80", &lease).await).await?;
+    /// let why = keeper.ended().await; // the key is gone: register again
+    /// ```
+    ///
+    /// # Errors
+    /// `Request` without leases, or if `ttl` is out of bounds; and those of a transaction.
+    pub fn lease(&self, ttl: Duration) -> TxnOperation<'static, Lease> {
+        let leases = self.key_leases();
+        Pending::new(async move { leases?.grant(ttl).await }.boxed())
+    }
+
+    /// Waits until the lock with this name is free, and takes it. Contenders get it in the order of their arrival. A
+    /// holder or a waiter whose process has died loses its place after `ttl`.
+    ///
+    /// The wait has no timeout, and lasts through outages. To give up, drop the future.
+    ///
+    /// ```ignore
+    /// let lock = db.lock("report", Duration::from_secs(10)).await?;
+    /// let token = lock.token();
+    /// db.transact(async |txn| {
+    ///     txn.guard(token).await?; // LeaseEnded, if this process has lost the lock
+    ///     txn.put("report", "all is well");
+    ///     Ok(())
+    /// }).await?;
+    /// lock.release().await?;
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`lease`](Self::lease), and `Request` for a name that is empty or longer than 1 KiB. After each error,
+    /// also `Undetermined`, the caller neither has the lock nor waits for it.
+    pub fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'static, Lock> {
+        let leases = self.key_leases();
+        let name = copied(name);
+        Pending::new(async move { leases?.lock(&name, ttl).await }.boxed())
+    }
+
+    /// [`lock`](Self::lock), but gives `None` if the lock has a holder.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn try_lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'static, Option<Lock>> {
+        let leases = self.key_leases();
+        let name = copied(name);
+        Pending::new(async move { leases?.try_lock(&name, ttl).await }.boxed())
+    }
+
+    /// The election with this name, for candidates and for observers. Sends nothing.
+    ///
+    /// # Errors
+    /// `Request` without leases, or for a name that is empty or longer than 1 KiB.
+    pub fn election(&self, name: impl AsRef<[u8]>) -> Result<Election, Error> {
+        self.key_leases()?.election(name.as_ref())
+    }
+
+    /// The leases of all processes.
+    pub fn leases(&self) -> LeaseRegistry {
+        LeaseRegistry(self.clone())
+    }
+
+    pub(super) fn key_leases(&self) -> Result<Leases, Error> {
+        let leases = self.parts().ok().and_then(|parts| parts.leases.clone());
+        leases.ok_or_else(|| {
+            Error::invalid("the store has no leases: open it with Config::transactions and Config::leases")
+        })
+    }
+}
+
+/// The leases of all processes, from [`Database::leases`].
+#[derive(Clone, Debug)]
+pub struct LeaseRegistry(Database);
+
+impl LeaseRegistry {
+    /// The handle of a lease that any process has granted. Sends nothing, so the lease may have ended.
+    ///
+    /// # Errors
+    /// `Request` without leases.
+    pub fn get(&self, id: impl Into<LeaseId>) -> Result<Lease, Error> {
+        Ok(self.0.key_leases()?.lease(id.into()))
+    }
+
+    /// The first `limit` living leases whose ids lie above `after`, in the order of their ids.
+    ///
+    /// # Errors
+    /// `Request` without leases, and those of a read.
+    pub fn list(&self, after: Option<LeaseId>, limit: usize) -> TxnOperation<'static, Vec<LeaseId>> {
+        let leases = self.0.key_leases();
+        Pending::new(async move { leases?.list(after, limit).await }.boxed())
+    }
+
+    /// Why leases do not expire, if this embedded store has been behind with them for ten seconds. Servers tell that in
+    /// `raftyard ctl health`.
+    pub fn last_error(&self) -> Option<String> {
+        self.0.parts().ok()?.reaper.as_ref()?.trouble()
+    }
+}

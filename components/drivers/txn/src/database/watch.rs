@@ -1,0 +1,77 @@
+//! Watches, their holds, and queues.
+
+use types::Timestamp;
+
+use super::Database;
+use crate::consumer::Consumer;
+use crate::error::Error;
+use crate::pending::{Pending, WatchOperation};
+use crate::typed::IntoRange;
+use crate::watch::{Hold, Start, Watch, WatchOptions};
+
+impl Database {
+    /// Opens a watch of a [range](IntoRange) or a table. The watch gives each put and
+    /// delete exactly once, in the order of the commits, whichever process has made them. It waits while a region or
+    /// the coordinator is unavailable.
+    ///
+    /// ```ignore
+    /// let mut watch = db.watch(KeyRange::prefix("jobs/"), Start::Now, WatchOptions::default()).await?;
+    /// while let Some(batch) = watch.next().await {
+    ///     let batch = batch?;
+    ///     for change in &batch.changes {
+    ///         println!("{:?} is now {:?}", change.key, change.value);
+    ///     }
+    ///     save(&batch.cursor.to_bytes()); // for Start::Resume, at any process
+    /// }
+    /// ```
+    ///
+    /// A thread writes `for batch in db.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails
+    /// when it closes.
+    ///
+    /// # Errors
+    /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than the life
+    /// time and has no [`Hold`]; `OtherCluster` and `Invalid` for a wrong cursor or range.
+    /// `Failed` when the store has no transactions, or the coordinator does not answer within the
+    /// timeout.
+    pub fn watch<R: IntoRange>(
+        &self,
+        range: R,
+        start: Start,
+        options: WatchOptions,
+    ) -> WatchOperation<Watch<R::Key, R::Value>> {
+        let source = self.parts().map(|parts| (parts.client.clone(), parts.cluster));
+        let range = range.into_range();
+        Pending(Box::pin(async move {
+            let (client, cluster) = source?;
+            Ok(Watch::new(client.watch(cluster, range.bytes().clone(), start, options).await?, &range))
+        }))
+    }
+
+    /// The receiving end of a queue, whose jobs are the keys of a [range](IntoRange) or of a table. Sends nothing.
+    ///
+    /// # Errors
+    /// `Request`, when the store has no transactions.
+    pub fn consumer<R: IntoRange>(&self, range: R) -> Result<Consumer<R::Key, R::Value>, Error> {
+        self.parts().map(|parts| parts.client.consumer(parts.cluster, range))
+    }
+
+    /// Sets or moves a hold. A cursor with this [timestamp](crate::watch::Cursor::timestamp) or a later one then
+    /// resumes until the hold ends. [`WatchOptions::hold`](field@WatchOptions::hold) does this for you.
+    ///
+    /// # Errors
+    /// `HistoryGone` if the hold comes too late; `Invalid`; `Failed` as for [`watch`](Self::watch).
+    pub fn set_hold(&self, hold: Hold, at: Timestamp) -> WatchOperation<()> {
+        let client = self.client();
+        Pending::new(Box::pin(async move { client?.set_hold(&hold, at).await }))
+    }
+
+    /// Ends a hold, if it exists. A watch with this hold sets it again, so drop the watch first.
+    ///
+    /// # Errors
+    /// `Invalid`; `Failed` as for [`watch`](Self::watch).
+    pub fn remove_hold(&self, name: &str) -> WatchOperation<()> {
+        let client = self.client();
+        let name = name.to_owned();
+        Pending::new(Box::pin(async move { client?.remove_hold(&name).await }))
+    }
+}

@@ -1,0 +1,50 @@
+//! Before a commit, the records of leases follow the last write of each key (X14).
+
+use bytes::Bytes;
+use types::Timestamp;
+
+use super::buffer::{Tie, Write};
+use super::operations::TxnCore;
+use crate::claims::leased;
+use crate::error::Error;
+use crate::lease_records::{LeaseId, Ownership, Writer};
+use crate::snapshot::Snapshot;
+
+impl TxnCore {
+    pub async fn settle_ties(&self) -> Result<(), Error> {
+        let ties = self.with_open(|open| std::mem::take(&mut open.buffer.ties))?;
+        let Ok(records) = self.cluster.lease_records() else { return Ok(()) };
+        let start_ts = self.start().await?;
+        let lease_in = |record: Option<Bytes>| Some(Ownership::decode(&record?)?.lease);
+        let mut counters = Vec::new();
+        for (key, tie) in ties {
+            match (tie, self.with_open(|open| open.buffer.get(&records.ownership(&key)))?.map(lease_in)) {
+                (Tie::Stored, None) => counters.push(key),
+                (Tie::Given, Some(Some(lease))) => self.write_records(&key, lease, start_ts)?,
+                (Tie::Cut, Some(Some(lease))) => {
+                    self.write(records.listed(lease, &key), Write::Delete);
+                    self.write(records.ownership(&key), Write::Delete);
+                }
+                _ => {}
+            }
+        }
+        // The counters are locked, so this timestamp shows their last writes.
+        let locked_at = self.with_open(|open| open.locks.as_ref().map_or(start_ts, |locks| locks.for_update_ts))?;
+        for (key, lease) in leased(&Snapshot::new(self.cluster.clone(), locked_at), counters).await? {
+            // Without these locks the records would conflict with those of the adder before.
+            if lease_in(self.get_for_update(records.ownership(&key)).await?) == Some(lease) {
+                self.get_for_update(records.listed(lease, &key)).await?;
+                self.write_records(&key, lease, start_ts)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_records(&self, key: &[u8], lease: LeaseId, start_ts: Timestamp) -> Result<(), Error> {
+        let records = self.cluster.lease_records()?;
+        let value = self.with_open(|open| open.buffer.get(key))?.flatten().unwrap_or_default();
+        self.write(records.listed(lease, key), Write::Put(Writer(start_ts).encode().into()));
+        self.write(records.ownership(key), Write::Put(Ownership::new(lease, &value).encode().into()));
+        Ok(())
+    }
+}

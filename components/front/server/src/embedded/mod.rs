@@ -1,0 +1,176 @@
+//! A whole server inside a program. A thread of its own starts and stops the node, because both steps block.
+
+mod config;
+
+use std::fmt;
+use std::sync::Arc;
+use std::thread::{Builder, JoinHandle};
+
+use client::{PdClient, PdConfig};
+use embed::{Database, Error, Pending, StoreFailure};
+use futures::channel::oneshot;
+use futures::executor::block_on;
+use observe::Registry;
+use parking_lot::Mutex;
+use proto::txn::HelloResponse;
+use slog::{Logger, warn};
+use tokio::sync::watch;
+use types::{ClusterId, StoreId};
+
+pub use self::config::ServerConfig;
+use crate::config::Config;
+use crate::error::NodeError;
+use crate::process::StoreNode;
+
+/// A whole server inside the program. `raftyard ctl`, the status page, alerts, the etcd port and other processes'
+/// clients work with it. `raftyard server` can join its cluster, or take its directory over.
+///
+/// ```no_run
+/// # mod raftyard { pub use server::embedded::*; pub use embed::Error; }
+/// # async fn example() -> Result<(), raftyard::Error> {
+/// let server = raftyard::Server::start(raftyard::ServerConfig::single("data")).await?; // or .wait()
+/// server.database().put("fruit", "apple").await?;
+/// server.shutdown().await
+/// # }
+/// ```
+///
+/// It handles no signals. When it and all clones of its database are dropped, it ends as by a crash, which loses
+/// nothing that was acknowledged.
+pub struct Server {
+    database: Database,
+    serving: Serving,
+    thread: Arc<NodeThread>,
+}
+
+/// What the thread tells of its node.
+struct Serving {
+    cluster: ClusterId,
+    store: StoreId,
+    address: String,
+    status_address: String,
+    failure: watch::Receiver<Option<String>>,
+}
+
+/// Asks for a stop in order, and gets its result.
+type Stop = oneshot::Sender<Result<(), NodeError>>;
+
+/// A drop ends the node, and waits until its ports and its directory are free.
+struct NodeThread {
+    stop: Mutex<Option<oneshot::Sender<Stop>>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Server {
+    /// Starts the server, and returns when it listens. Its [first start](ServerConfig::join) in a cluster of several
+    /// servers waits for `raftyard ctl init` without a timeout. To give up, drop the future.
+    ///
+    /// # Errors
+    /// `Config` for a wrong setting. `Server` if a port or the directory is in use, or the cluster refuses the server.
+    pub fn start(config: ServerConfig) -> Pending<dyn Future<Output = Result<Self, Error>> + Send> {
+        Pending::new(Box::pin(async move { Self::launch(config.load()?, config.logger).await }))
+    }
+
+    async fn launch(config: Config, logger: Logger) -> Result<Self, Error> {
+        let (started, start) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
+        let work = {
+            let (config, logger) = (config.clone(), logger.clone());
+            move || run(&config, &logger, started, stopped)
+        };
+        let thread = Builder::new()
+            .name("raftyard-server".to_owned())
+            .spawn(work)
+            .map_err(NodeError::Runtime)
+            .map_err(failed)?;
+        let thread = Arc::new(NodeThread { stop: Mutex::new(Some(stop)), thread: Some(thread) });
+        let serving = start.await.expect("the start has panicked").map_err(failed)?;
+        // Through the port, like any client. The store's own client would pass by the gate and the admission (T11).
+        let seeds = if config.server.single { Vec::new() } else { config.server.endpoints() };
+        let security = config.security.open(&serving.address, &logger).map_err(|error| failed(error.into()))?;
+        let pd_config = PdConfig { security, ..PdConfig::new([serving.address.clone()].into_iter().chain(seeds)) };
+        let pd = PdClient::of_cluster(pd_config, serving.cluster, logger);
+        let life_time_ms = config.gc.life_time().as_millis() as u64;
+        let hello = HelloResponse { life_time_ms, lease_prefix: config.txn.lease_prefix.into(), ..Default::default() };
+        let database = client::database::of_server(pd, serving.store, &hello, thread.clone())?;
+        Ok(Self { database, serving, thread })
+    }
+
+    /// The keys of the whole cluster. Stale reads go to this server's replicas.
+    pub fn database(&self) -> Database {
+        self.database.clone()
+    }
+
+    /// Where `raftyard ctl --pd` and clients reach the server.
+    pub fn address(&self) -> &str {
+        &self.serving.address
+    }
+
+    /// Where the status page and the metrics are.
+    pub fn status_address(&self) -> &str {
+        &self.serving.status_address
+    }
+
+    /// Why the server has stopped by itself, if it has. Its database goes on with the other servers.
+    pub fn failure(&self) -> Option<String> {
+        self.serving.failure.borrow().clone()
+    }
+
+    /// Hands the server's leaders over, and stops it. Its ports and its directory are free afterwards. Clones of its
+    /// database go on with the other servers.
+    ///
+    /// # Errors
+    /// When the last flush fails; nothing that was acknowledged is lost by that.
+    pub fn shutdown(self) -> Pending<dyn Future<Output = Result<(), Error>> + Send> {
+        Pending::new(Box::pin(async move {
+            self.database.close().await;
+            let (reply, stopped) = oneshot::channel();
+            // Without a receiver the node has failed, and has ended already.
+            let _ = self.thread.stop.lock().take().map(|stop| stop.send(reply));
+            stopped.await.unwrap_or(Ok(())).map_err(failed)
+        }))
+    }
+}
+
+fn run(
+    config: &Config,
+    logger: &Logger,
+    started: oneshot::Sender<Result<Serving, NodeError>>,
+    mut stop: oneshot::Receiver<Stop>,
+) {
+    let on_wait =
+        || warn!(logger, "the server finds no cluster: start its seeds, or run `raftyard ctl init` for a new one");
+    let node = match StoreNode::start_unless(config, &Registry::new(), logger, &on_wait, &mut stop) {
+        Ok(Some(node)) => node,
+        Ok(None) => return,
+        Err(error) => return drop(started.send(Err(error))),
+    };
+    let mut failure = node.failures();
+    let _ = started.send(Ok(Serving {
+        cluster: node.cluster_id(),
+        store: node.store_id(),
+        address: node.address().to_owned(),
+        status_address: node.status_address().to_owned(),
+        failure: failure.clone(),
+    }));
+    match block_on(layer::unless(failure.wait_for(Option::is_some), &mut stop)) {
+        Some(Ok(reply)) => drop(reply.send(node.stop(&mut |_| {}))),
+        _ => node.kill(),
+    }
+}
+
+fn failed(error: NodeError) -> Error {
+    Error::Server(StoreFailure::new(error.code(), error))
+}
+
+impl Drop for NodeThread {
+    fn drop(&mut self) {
+        self.stop.get_mut().take();
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("store", &self.serving.store.0).field("address", &self.address()).finish()
+    }
+}

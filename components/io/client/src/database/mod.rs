@@ -1,0 +1,214 @@
+//! A [`Database`] over a connection to servers.
+
+mod connection;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+
+use layer::{Executor, Host};
+use net::Security;
+use proto::txn::HelloResponse;
+use slog::Logger;
+use tokio::time::{sleep, timeout};
+use txn::{Client, Database, DatabaseParts, Error, Leases, Pending, TxnOperation};
+use types::{ClusterKind, RequestError, StoreId};
+
+use self::connection::{Background, Connection};
+use crate::forwarding;
+use crate::layer::GrpcLinks;
+use crate::pd::{PdClient, PdConfig, PdError};
+
+/// What this release's servers offer, and what its client needs.
+pub const PROTOCOL: u32 = 1;
+/// How often a client asks for the number of the leases.
+const HELLO_PERIOD: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The choices of [`connect_with`]. Write `..Default::default()` behind the fields that you set.
+#[derive(Clone, Debug)]
+pub struct ConnectOptions {
+    /// The certificates; no TLS by default.
+    pub security: Security,
+    /// Bounds the wait for the servers at the start, each request with its repeats, and the time in which `transact`
+    /// begins new runs. 10 s by default.
+    pub timeout: Duration,
+    /// Whether only the given addresses can be reached, as behind a forwarded port or a balancer of TCP. The server
+    /// there hands each call on, which costs a hop. The servers must host their coordinator, and their certificates
+    /// must name that address. A read-only certificate is refused.
+    pub one_address: bool,
+    /// Gets the client's search for the coordinator, at the level `debug`.
+    pub logger: Logger,
+}
+
+impl Default for ConnectOptions {
+    fn default() -> Self {
+        Self {
+            security: Security::plain(),
+            timeout: Duration::from_secs(10),
+            one_address: false,
+            logger: observe::discard_logger(),
+        }
+    }
+}
+
+/// Connects to a transactional cluster. Give the `host:port` of some servers; the client finds the others.
+///
+/// # Errors
+/// `Unreachable` if no server answers within ten seconds. `Request` for a wrong address, a raw cluster, or servers of
+/// an earlier release.
+pub fn connect(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> TxnOperation<'static, Database> {
+    connect_with(addresses, ConnectOptions::default())
+}
+
+/// [`connect`] with options.
+///
+/// # Errors
+/// The same.
+pub fn connect_with(
+    addresses: impl IntoIterator<Item = impl AsRef<str>>,
+    options: ConnectOptions,
+) -> TxnOperation<'static, Database> {
+    dial(addresses.into_iter().map(|address| address.as_ref().to_owned()).collect(), options)
+}
+
+/// Not generic, so that programs do not compile it again.
+fn dial(addresses: Vec<String>, options: ConnectOptions) -> TxnOperation<'static, Database> {
+    let ConnectOptions { security, timeout, one_address, logger } = options;
+    let config = PdConfig { security, one_address, ..PdConfig::new(addresses) };
+    Pending::new(Box::pin(async move {
+        let background = Background::start()?;
+        let (pd, hello) = background.entered(Box::pin(await_servers(config, timeout, logger))).await?;
+        Ok(open(Connection::new(background, pd, None), &hello, timeout, Arc::new(())))
+    }))
+}
+
+async fn await_servers(config: PdConfig, limit: Duration, logger: Logger) -> Result<(PdClient, HelloResponse), Error> {
+    let mut cause = format!("no answer from {}", config.endpoints.join(", "));
+    let tries = async {
+        loop {
+            match PdClient::try_connect(config.clone(), logger.clone()).await {
+                Ok(pd) => match hello(&pd).await {
+                    Err(Error::Unreachable { reason }) if reason.ends_with(forwarding::REFUSED) => {
+                        return Err(invalid(
+                            "the server is of an earlier release, or the certificate may only read: leave one_address out",
+                        ));
+                    }
+                    Err(Error::Unreachable { reason }) => cause = reason,
+                    answer => return Ok((pd, check(answer?)?)),
+                },
+                Err(PdError::Unreachable { cause: last, .. }) => cause = last,
+                Err(error) => return Err(invalid(&error.to_string())),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    timeout(limit, tries).await.unwrap_or_else(|_| {
+        let hint = if config.one_address { "" } else { "; behind a forwarded port, set ConnectOptions::one_address" };
+        Err(Error::Unreachable { reason: format!("{cause}; check the addresses and the certificates{hint}") })
+    })
+}
+
+/// What any store tells a client; `None` at stores of an earlier release. Needs a tokio runtime.
+///
+/// # Errors
+/// `Unreachable`.
+pub async fn hello(pd: &PdClient) -> Result<Option<HelloResponse>, Error> {
+    let links = GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new()));
+    links.hello().await.map_err(|reason| Error::Unreachable { reason })
+}
+
+/// Refuses servers that cannot serve a [`Database`].
+///
+/// # Errors
+/// `Request`.
+pub fn check(hello: Option<HelloResponse>) -> Result<HelloResponse, Error> {
+    match hello.filter(|hello| hello.protocol >= PROTOCOL) {
+        None => Err(invalid("the servers are of an earlier release than this client: upgrade them first")),
+        Some(hello) if hello.kind == ClusterKind::Raw.name() => {
+            Err(invalid("the cluster is raw, and has no transactions: only a new cluster can take `--api txn`"))
+        }
+        Some(hello) => Ok(hello),
+    }
+}
+
+fn invalid(reason: &str) -> Error {
+    Error::Request(RequestError::Invalid { reason: reason.to_owned() })
+}
+
+/// The database of a server in this process. Sends nothing. `server` is dropped with the last clone.
+///
+/// # Errors
+/// When no thread can be started.
+pub fn of_server(
+    pd: PdClient,
+    store: StoreId,
+    hello: &HelloResponse,
+    server: Arc<dyn Send + Sync>,
+) -> Result<Database, Error> {
+    Ok(open(Connection::new(Background::start()?, pd, Some(store)), hello, ConnectOptions::default().timeout, server))
+}
+
+/// The database of a tool, which runs in a tokio runtime. Without `hello` it has no leases, and works with all
+/// releases.
+pub fn of_tool(pd: PdClient, hello: Option<&HelloResponse>, timeout: Duration) -> Database {
+    let client = crate::layer::transactions(pd.clone()).with_timeout(timeout);
+    Database::new(Some(parts(client, &pd, hello)), Arc::new(()))
+}
+
+fn parts(client: Client, pd: &PdClient, hello: Option<&HelloResponse>) -> Arc<DatabaseParts> {
+    let cluster = pd.cluster_id();
+    let leases = hello.map(|hello| Leases::new(&client, cluster, hello.lease_prefix.clone()));
+    let client = leases.as_ref().map_or(client, |leases| leases.client().clone());
+    let life_time = Duration::from_millis(hello.map_or(0, |hello| hello.life_time_ms));
+    let parts = DatabaseParts { client, cluster, life_time, leases, reaper: None };
+    note_leases(&parts, hello);
+    Arc::new(parts)
+}
+
+/// A client has no reaper that counts the leases, and must keep their limit.
+fn note_leases(parts: &DatabaseParts, hello: Option<&HelloResponse>) {
+    if let Some((leases, hello)) = parts.leases.as_ref().zip(hello) {
+        leases.records().counted.store(hello.leases as usize, Ordering::Relaxed);
+    }
+}
+
+fn open(
+    connection: Arc<Connection>,
+    hello: &HelloResponse,
+    timeout: Duration,
+    server: Arc<dyn Send + Sync>,
+) -> Database {
+    let client = Client::new(Host::new(connection.clone(), connection.clone()), connection.clone());
+    let parts = parts(client.with_timeout(timeout), &connection.pd, Some(hello));
+    connection.spawn(Box::pin(follow_leases(connection.links.clone(), Arc::downgrade(&parts))));
+    Database::new(Some(Arc::clone(&parts)), Arc::new(Closer { parts, _server: server }))
+}
+
+async fn follow_leases(links: GrpcLinks, parts: Weak<DatabaseParts>) {
+    loop {
+        sleep(HELLO_PERIOD).await;
+        let hello = links.hello().await.unwrap_or_default();
+        let Some(parts) = parts.upgrade() else { return };
+        note_leases(&parts, hello.as_ref());
+    }
+}
+
+/// Closes the database when its last clone is dropped.
+struct Closer {
+    parts: Arc<DatabaseParts>,
+    _server: Arc<dyn Send + Sync>,
+}
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        let close = Database::new(Some(Arc::clone(&self.parts)), Arc::new(())).close();
+        // Not by `wait`, which would panic inside another one.
+        let (closing, closed) = mpsc::sync_channel::<()>(0);
+        self.parts.client.host().spawn(async move {
+            close.await;
+            drop(closing);
+        });
+        let _ = closed.recv();
+    }
+}

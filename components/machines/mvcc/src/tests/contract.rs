@@ -1,0 +1,26 @@
+//! What released clients rely on. Add lines here, and change none.
+
+use bytes::Bytes;
+use layer::{Wire, WireError};
+
+use crate::{Answer, Request};
+
+#[test]
+fn each_tag_keeps_its_meaning() {
+    let names = "Get BatchGet Scan Prewrite Commit BatchRollback Cleanup HeartBeat CheckTxnStatus CheckSecondaryLocks \
+        ResolveLock ScanLock PessimisticLock PessimisticRollback DeleteRange Validate Gc Detect Waits Changes News \
+        Poll RangeLock Command Group Retire Renewal";
+    for (tag, name) in (1..).zip(names.split(' ')) {
+        let bytes = Bytes::from(vec![tag]);
+        for decoded in [format!("{:?}", Request::decode(bytes.clone())), format!("{:?}", Answer::decode(bytes))] {
+            assert!(decoded.starts_with(&format!("Ok({name}(")), "{decoded}");
+        }
+    }
+}
+
+/// The tests of lost locks in `txn` fail if the words for those change.
+#[test]
+fn the_texts_that_act_as_codes_stay() {
+    assert!(WireError::unknown_kind(None).to_string().ends_with("is unknown to this build"));
+    assert_eq!([crate::LOCKS_ONCE_SOURCE, crate::BACKUP_SOURCE], ["raftyard", "raftyard-backup"]);
+}
