@@ -3,6 +3,7 @@
 mod backups;
 mod bytes_written;
 mod cores;
+mod database;
 mod etcd;
 mod expiry;
 mod fill;
@@ -78,6 +79,7 @@ pub const ALL: &[Target] = &[
         what: "transactions against etcd, and their gets against raw gets",
         measure: transactions::measure,
     },
+    Target { id: "DATABASE", what: "a connected Database against client-go", measure: database::measure },
     Target {
         id: "TSO",
         what: "timestamps of a hosted coordinator against the single one",

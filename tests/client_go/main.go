@@ -12,6 +12,8 @@
 //
 // For transactions: style.go, transactions.go and locks.go (what each request does), disturbed.go, bank.go and lists.go
 // (what holds under faults), large.go (one transaction of 100 MB), replicas.go (reads at followers).
+//
+// For the bench: rate.go (the modes get, put and update).
 package main
 
 import (
@@ -30,7 +32,7 @@ import (
 // deadline ends a run that hangs, a little before the harness would. Nothing else is judged by time.
 const deadline = 280 * time.Second
 
-const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, followers, stale, raw-disturbed, disturbed or large"
+const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, followers, stale, raw-disturbed, disturbed, large, get, put or update"
 
 func main() {
 	endpoints := flag.String("pd", "", "addresses of the coordinator, with commas between them")
@@ -40,7 +42,7 @@ func main() {
 	flag.StringVar(&files.cert, "cert", "", "the program's certificate; empty to show none")
 	flag.StringVar(&files.key, "key", "", "its key")
 	var mix mix
-	flag.IntVar(&mix.writers, "writers", writers, "how many workers write and read, for the mode steady")
+	flag.IntVar(&mix.writers, "writers", writers, "how many workers write and read, for the modes steady, get, put and update")
 	flag.IntVar(&mix.reads, "reads", 1, "how many reads follow each write")
 	flag.IntVar(&mix.rate, "rate", 0, "most requests of all workers in a second; 0 for no limit")
 	flag.Parse()
@@ -61,6 +63,9 @@ func run(endpoints []string, mode string, files certificates, mix mix) error {
 	if mode == "steady" {
 		// The harness decides how long this load lasts.
 		return checkSteady(context.Background(), endpoints, mix)
+	}
+	if mode == "get" || mode == "put" || mode == "update" {
+		return measureRate(context.Background(), endpoints, mode, mix.writers)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	defer cancel()
