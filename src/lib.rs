@@ -71,40 +71,61 @@ struct ReplicaReads;
 #[doc = include_str!("../docs/embedded-layers.md")]
 struct EmbeddedLayers;
 
-// By way of `embed`: a program without the default features has no other crate than `embed` and `types`.
 #[cfg(feature = "client")]
 pub use client::database::{ConnectOptions, connect, connect_with};
-pub use embed::parts::engine::EngineError;
-pub use embed::parts::engine_rocks::{Compression, LogEngineConfig, StateEngineConfig};
-pub use embed::parts::observe::{Registry, closure_logger};
-pub use embed::parts::region::Role;
-pub use embed::parts::slog::{Level, Logger};
-pub use embed::parts::store::{
-    RegionEvent, RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState,
-};
-pub use embed::*;
-#[cfg(any(feature = "tcp", feature = "client"))]
-pub use net::{CertificateFiles, Security, SecurityError};
+pub use embed::{Config, Database, Error, ErrorKind, Store, Table, Transaction};
+pub use embed::{backup, error_codes, leases, parts, table, watch};
 #[cfg(feature = "server")]
 pub use server::embedded::{Server, ServerConfig};
-/// A member of a cluster of three processes:
-///
-/// ```no_run
-/// use raftyard::{Config, Store, StoreId, TcpNetwork, TcpOptions};
-///
-/// # fn example(me: StoreId, is_new: bool) -> Result<(), Box<dyn std::error::Error>> {
-/// let members = [(1, "10.0.0.1:7400"), (2, "10.0.0.2:7400"), (3, "10.0.0.3:7400")].map(|(id, at)| (StoreId(id), at));
-/// let own = members.iter().find(|(id, _)| *id == me).map_or("", |(_, at)| *at);
-/// let network = TcpNetwork::start(members, TcpOptions { listen: own.to_owned(), ..Default::default() })?;
-/// let config = Config::new(me, "data", network).members(members.map(|(id, _)| id)).first_start(is_new);
-/// let store = Store::open(config)?;
-/// # Ok(())
-/// # }
-/// ```
-#[cfg(feature = "tcp")]
-pub use transport::TcpNetwork;
-#[cfg(feature = "tcp")]
-pub use transport::TcpOptions;
-pub use types::{
-    ClusterId, ColumnFamily, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term,
-};
+#[doc(hidden)]
+pub use {self::embedded::*, embed::*};
+
+/// What the calls of a [`Database`] take and give. The crate's root has these names too.
+pub mod database {
+    pub use embed::{
+        Bytes, Consumer, ErrorCode, IntoRange, Isolation, KeyRange, Pending, Readable, RequestError, Scan, ScanStream,
+        StaleSnapshot, Timestamp, Ttl, TxnError, TxnOperation, TxnOptions, TypedRange,
+    };
+}
+
+/// Around a [`Store`]: networks, certificates, logs, members, raw keys and layers. The root has these names too.
+pub mod embedded {
+    // By way of `embed`: a program without the default features has no other crate than `embed` and `types`.
+    pub use embed::parts::engine::EngineError;
+    pub use embed::parts::engine_rocks::{Compression, LogEngineConfig, StateEngineConfig};
+    pub use embed::parts::observe::{Registry, closure_logger};
+    pub use embed::parts::region::Role;
+    pub use embed::parts::slog::{Level, Logger};
+    pub use embed::parts::store::{
+        RegionEvent, RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState,
+    };
+    pub use embed::{
+        Attached, ClusterHandle, Feed, GcStatus, IdAllocator, LocalNetwork, Member, MemberInfo, MemberState, Network,
+        Notice, Operation, RawBatch, RawKv, RawScan, Reader, RouteInfo, SafePoints, ScanOptions, ScanPage, Sealed,
+        Settings, Snapshot, StoreFailure, Timers, layer, network, recovery, request,
+    };
+    #[cfg(any(feature = "tcp", feature = "client"))]
+    pub use net::{CertificateFiles, Security, SecurityError};
+    /// A member of a cluster of three processes:
+    ///
+    /// ```no_run
+    /// use raftyard::{Config, Store, StoreId, TcpNetwork, TcpOptions};
+    ///
+    /// # fn example(me: StoreId, is_new: bool) -> Result<(), Box<dyn std::error::Error>> {
+    /// let members = [(1, "10.0.0.1:7400"), (2, "10.0.0.2:7400"), (3, "10.0.0.3:7400")];
+    /// let members = members.map(|(id, at)| (StoreId(id), at));
+    /// let own = members.iter().find(|(id, _)| *id == me).map_or("", |(_, at)| *at);
+    /// let network = TcpNetwork::start(members, TcpOptions { listen: own.to_owned(), ..Default::default() })?;
+    /// let config = Config::new(me, "data", network).members(members.map(|(id, _)| id)).first_start(is_new);
+    /// let store = Store::open(config)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[cfg(feature = "tcp")]
+    pub use transport::TcpNetwork;
+    #[cfg(feature = "tcp")]
+    pub use transport::TcpOptions;
+    pub use types::{
+        ClusterId, ColumnFamily, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term,
+    };
+}

@@ -60,7 +60,7 @@ impl Transaction {
     /// The value of a key.
     ///
     /// # Errors
-    /// Those of a [`Snapshot`](crate::Snapshot), and the error that has ended the transaction. The same holds for all
+    /// Those of a [`Snapshot`], and the error that has ended the transaction. The same holds for all
     /// reads.
     pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         Pending(self.0.get(copied(key)))
@@ -105,7 +105,7 @@ impl Transaction {
         Pending(self.0.get_for_update(copied(key)))
     }
 
-    /// Counts a range as read. For a caller that has read it from a [`Snapshot`](crate::Snapshot) at the start
+    /// Counts a range as read. For a caller that has read it from a [`Snapshot`] at the start
     /// timestamp, and takes no pessimistic lock.
     #[doc(hidden)]
     pub fn depend_on(&self, range: KeyRange) {
