@@ -16,11 +16,15 @@ impl Database {
     /// revoked, or when it was not renewed for `ttl`. That time is at least one second. An outage of the cluster does
     /// not count.
     ///
-    /// ```ignore
+    /// ```no_run
+    /// # use {std::time::Duration, txn::api::{watch::*, *}};
+    /// # async fn example(db: &Database) -> Result<(), TxnError> {
     /// let lease = db.lease(Duration::from_secs(10)).await?;
     /// let keeper = lease.keep().await?;
     /// db.transact(async |txn| txn.put_leased("services/7", "10.0.0.7:80", &lease).await).await?;
     /// let why = keeper.ended().await; // the key is gone: register again
+    /// # Ok(())
+    /// # }
     /// ```
     ///
     /// # Errors
@@ -35,7 +39,9 @@ impl Database {
     ///
     /// The wait has no timeout, and lasts through outages. To give up, drop the future.
     ///
-    /// ```ignore
+    /// ```no_run
+    /// # use {std::time::Duration, txn::api::{watch::*, *}};
+    /// # async fn example(db: &Database) -> Result<(), TxnError> {
     /// let lock = db.lock("report", Duration::from_secs(10)).await?;
     /// let token = lock.token();
     /// db.transact(async |txn| {
@@ -44,6 +50,8 @@ impl Database {
     ///     Ok(())
     /// }).await?;
     /// lock.release().await?;
+    /// # Ok(())
+    /// # }
     /// ```
     ///
     /// # Errors

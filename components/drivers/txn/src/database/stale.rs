@@ -26,19 +26,21 @@ pub struct StaleSnapshot(Snapshot);
 impl Database {
     /// A snapshot that may lack the commits of the last `max_age`, and no older one. It has whole transactions only.
     ///
-    /// Snapshots share their timestamp for `max_age`, but at most for half of the life
-    /// time. So the store asks the coordinator once in that time, and the leader of each
-    /// region that is read. All other reads send no message, unless they meet a lock. With [`Duration::ZERO`] the
-    /// snapshot has all commits that have returned.
+    /// Snapshots share their timestamp for `max_age`, but at most for half of the life time. So the store asks the
+    /// coordinator once in that time, and the leader of each region that is read. All other reads send no message,
+    /// unless they meet a lock. With [`Duration::ZERO`] the snapshot has all commits that have returned.
     ///
-    /// ```ignore
+    /// ```no_run
+    /// # use {std::time::Duration, txn::api::{watch::*, *}};
+    /// # async fn example(db: &Database) -> Result<(), TxnError> {
     /// let snapshot = db.stale_snapshot(std::time::Duration::from_secs(5)).wait()?;
     /// let price = snapshot.get("price/7").wait()?;
+    /// # Ok(())
+    /// # }
     /// ```
     ///
     /// # Errors
-    /// `Request`, when the store has no transactions, or the coordinator gives no
-    /// timestamp within the timeout.
+    /// `Request`, when the store has no transactions, or the coordinator gives no timestamp within the timeout.
     pub fn stale_snapshot(&self, max_age: Duration) -> TxnOperation<'static, StaleSnapshot> {
         let client = self.client();
         let max_age = self.parts().map_or(max_age, |parts| max_age.min(parts.life_time / 2));

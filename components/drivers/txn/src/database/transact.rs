@@ -14,13 +14,17 @@ impl Database {
     /// Write `async |txn|`, without `move`. The closure then borrows the variables around it, and the future is `Send`
     /// if they are `Sync`. It cannot change these variables: return a result instead.
     ///
-    /// ```ignore
+    /// ```no_run
+    /// # use {std::time::Duration, txn::api::{watch::*, *}};
+    /// # async fn example(db: &Database, key: String) -> Result<(), TxnError> {
     /// let is_moved = db.transact(async |txn| {
     ///     let Some(letter) = txn.get(&key).await? else { return Ok(false) };
     ///     txn.delete(&key);
     ///     txn.put("archive/7", letter);
     ///     Ok(true)
     /// }).wait()?;
+    /// # Ok(())
+    /// # }
     /// ```
     ///
     /// # Errors
@@ -57,8 +61,7 @@ impl Database {
     /// it again after a conflict. A dropped transaction is rolled back.
     ///
     /// # Errors
-    /// `Request`, when the store has no transactions, or the coordinator gives no timestamp
-    /// within the timeout.
+    /// `Request`, when the store has no transactions, or the coordinator gives no timestamp within the timeout.
     pub fn begin(&self, options: TxnOptions) -> TxnOperation<'static, Transaction> {
         let client = self.client();
         Pending::new(Box::pin(async move { client?.begin(options).await }))

@@ -10,11 +10,12 @@ use crate::typed::IntoRange;
 use crate::watch::{Hold, Start, Watch, WatchOptions};
 
 impl Database {
-    /// Opens a watch of a [range](IntoRange) or a table. The watch gives each put and
-    /// delete exactly once, in the order of the commits, whichever process has made them. It waits while a region or
-    /// the coordinator is unavailable.
+    /// Opens a watch of a [range](IntoRange) or a table. The watch gives each put and delete exactly once, in the order
+    /// of the commits, whichever process has made them. It waits while a region or the coordinator is unavailable.
     ///
-    /// ```ignore
+    /// ```no_run
+    /// # use {std::time::Duration, txn::api::{watch::*, *}};
+    /// # async fn example(db: &Database, save: fn(&[u8])) -> Result<(), TxnError> {
     /// let mut watch = db.watch(KeyRange::prefix("jobs/"), Start::Now, WatchOptions::default()).await?;
     /// while let Some(batch) = watch.next().await {
     ///     let batch = batch?;
@@ -23,16 +24,17 @@ impl Database {
     ///     }
     ///     save(&batch.cursor.to_bytes()); // for Start::Resume, at any process
     /// }
+    /// # Ok(())
+    /// # }
     /// ```
     ///
     /// A thread writes `for batch in db.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails
     /// when it closes.
     ///
     /// # Errors
-    /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than the life
-    /// time and has no [`Hold`]; `OtherCluster` and `Invalid` for a wrong cursor or range.
-    /// `Failed` when the store has no transactions, or the coordinator does not answer within the
-    /// timeout.
+    /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than the life time and has no
+    /// [`Hold`]; `OtherCluster` and `Invalid` for a wrong cursor or range. `Failed` when the store has no transactions,
+    /// or the coordinator does not answer within the timeout.
     pub fn watch<R: IntoRange>(
         &self,
         range: R,
