@@ -234,4 +234,4 @@ setup:
 	@OPTIONAL=$(if $(FEATURES),$(if $(RELEASE)$(wildcard $(or $(CARGO_TARGET_DIR),target)/debug),,libjemalloc-dev)) scripts/setup
 	@[ "$${ROCKSDB:-}" = none ] || scripts/rocksdb --tell >/dev/null
 	@[ -d "$${CARGO_TARGET_DIR:-target}/$(if $(RELEASE),release,debug)" ] || \
-	  echo 'Rust: a first build; on two cores the program takes about 6 minutes, the tests 5 more, and a release longer' >&2
+	  echo 'Rust: a first build; on two cores the program takes about 10 minutes, the tests 5 more, and a release longer' >&2

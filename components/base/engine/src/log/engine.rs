@@ -139,7 +139,7 @@ pub struct LogStatistics {
 /// parallel.
 ///
 /// Everything that an engine holds when it is opened must be durable, also writes that were never synced. A restarted
-/// store votes and acknowledges by what it finds, and another crash must not undo that (D1).
+/// store votes and acknowledges by these records, and another crash must not undo that (D1).
 pub trait LogEngine: Send + Sync + 'static {
     /// Writes a batch completely or not at all.
     ///

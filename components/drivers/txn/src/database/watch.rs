@@ -11,7 +11,7 @@ use crate::watch::{Hold, Start, Watch, WatchOptions};
 
 impl Database {
     /// Opens a watch of a [range](IntoRange) or a table. The watch gives each put and delete exactly once, in the order
-    /// of the commits, whichever process has made them. It waits while a region or the coordinator is unavailable.
+    /// of the commits of all processes. It waits while a region or the coordinator is unavailable.
     ///
     /// ```no_run
     /// # use {std::time::Duration, txn::api::{watch::*, *}};
