@@ -27,6 +27,8 @@ pub struct TypedRange<K, V> {
 /// Decodes stored pairs. Both functions get the table's name and the stored key.
 pub(crate) struct Codec<K, V> {
     pub table: &'static str,
+    /// Whether both functions give the stored bytes back.
+    pub is_plain: bool,
     pub key: fn(&'static str, &Bytes) -> Result<K, Error>,
     pub value: fn(&'static str, &Bytes, Bytes) -> Result<V, Error>,
 }
@@ -57,7 +59,7 @@ impl<R: Into<KeyRange>> IntoRange for R {
     type Value = Bytes;
 
     fn into_range(self) -> TypedRange<Bytes, Bytes> {
-        let codec = Codec { table: "", key: |_, key| Ok(key.clone()), value: |_, _, value| Ok(value) };
+        let codec = Codec { table: "", is_plain: true, key: |_, key| Ok(key.clone()), value: |_, _, value| Ok(value) };
         TypedRange { range: self.into(), codec }
     }
 }
