@@ -112,6 +112,12 @@ fn scans_go_to_the_end_or_say_what_is_left() {
     let back = kv.scan(range.clone()).reverse().key_only().stream().try_collect::<Vec<_>>();
     let keys: Vec<_> = all.iter().rev().map(|(key, _)| (key.clone(), Bytes::new())).collect();
     assert_eq!(futures::executor::block_on(back).unwrap(), keys);
+    let whole = kv.range(range.clone());
+    assert_eq!(whole.all().wait().unwrap(), all);
+    assert_eq!(whole.count().wait().unwrap(), 1545);
+    assert_eq!(whole.first().wait().unwrap().as_ref(), all.first());
+    assert_eq!(whole.reverse().first().wait().unwrap().as_ref(), all.last());
+    assert_eq!(kv.range("x"..).first().wait().unwrap(), None);
 
     // The last page is full, and an empty region follows it.
     for (is_reverse, expected) in [(false, &all), (true, &keys)] {

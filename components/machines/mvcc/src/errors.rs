@@ -12,6 +12,9 @@ use crate::record::{Kind, Lock};
 /// counts 4 bytes more.
 const MAX_LISTED_SECONDARY_BYTES: usize = 256 << 10;
 
+/// Why a transaction gets no lock after its rollback. Released clients look for the first word.
+pub(crate) const LOCK_ROLLED_BACK: &str = "PessimisticLockRolledBack, the transaction is rolled back";
+
 /// A lock as clients see it. A long list of secondary keys is left out: clients take that list from `CheckTxnStatus`.
 pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
     let lock_type = match lock.kind {

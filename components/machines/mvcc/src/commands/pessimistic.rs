@@ -168,9 +168,7 @@ fn lock_key(
     let history = context.history_for_write(row, start_ts)?;
     match history.own {
         Some(Outcome::Committed(_)) => return Err(ended("the transaction is committed").into()),
-        Some(Outcome::RolledBack) => {
-            return Err(ended("PessimisticLockRolledBack, the transaction is rolled back").into());
-        }
+        Some(Outcome::RolledBack) => return Err(ended(errors::LOCK_ROLLED_BACK).into()),
         None if held.is_none() && context.is_range_locked(key, request.range_lock) => {
             return Err(errors::range_locked(key, &request.primary_lock, start_ts).into());
         }

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use layer::{Wire, WireError};
+use types::Timestamp;
 
-use crate::{Answer, Request};
+use crate::{Answer, Request, errors};
 
 #[test]
 fn each_tag_keeps_its_meaning() {
@@ -18,9 +19,13 @@ fn each_tag_keeps_its_meaning() {
     }
 }
 
-/// The tests of lost locks in `txn` fail if the words for those change.
 #[test]
 fn the_texts_that_act_as_codes_stay() {
     assert!(WireError::unknown_kind(None).to_string().ends_with("is unknown to this build"));
     assert_eq!([crate::LOCKS_ONCE_SOURCE, crate::BACKUP_SOURCE], ["raftyard", "raftyard-backup"]);
+    let Request::Get(get) = crate::last_known_request("a".into()) else { panic!("the request is no get") };
+    assert_eq!(get.context.unwrap().request_source, "raftyard_last_known");
+    let lost = errors::pessimistic_lock_not_found(&Bytes::from("a"), Timestamp(1)).abort;
+    assert!(lost.contains("PessimisticLockNotFound"), "{lost}");
+    assert!(errors::LOCK_ROLLED_BACK.contains("PessimisticLockRolledBack"));
 }
