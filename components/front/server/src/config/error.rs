@@ -65,6 +65,8 @@ pub enum Origin {
     },
     /// An environment variable.
     Variable(String),
+    /// A call of `ServerConfig::set` with this key.
+    Program(String),
 }
 
 impl fmt::Display for Origin {
@@ -72,6 +74,7 @@ impl fmt::Display for Origin {
         match self {
             Self::Line { path, line } => write!(f, "{}:{line}", path.display()),
             Self::Variable(name) => write!(f, "environment variable {name}"),
+            Self::Program(key) => write!(f, "ServerConfig::set of {key}"),
         }
     }
 }

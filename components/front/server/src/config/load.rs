@@ -112,13 +112,27 @@ pub(super) fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, ConfigError> {
-    let Contents { mut settings, repaired } = file.map(read_file).transpose()?.unwrap_or_default();
     let variables = environment.into_iter().filter_map(|(name, text)| {
         let key = name.strip_prefix(ENVIRONMENT_PREFIX)?.replace("__", ".");
         Some(Setting { key: normal(&key), value: Value::String(text), place: Origin::Variable(name) })
     });
-    settings.extend(variables);
-    // By lines, and variables last: they override the file. One for all labels comes before those for one label.
+    load_with(file, variables.collect())
+}
+
+/// Reads the file, if there is one, and the settings that a program gives by their keys.
+pub(crate) fn load_for_program(file: Option<&Path>, given: &BTreeMap<String, String>) -> Result<Loaded, ConfigError> {
+    let settings = given.iter().map(|(key, text)| Setting {
+        key: normal(key),
+        value: Value::String(text.clone()),
+        place: Origin::Program(key.clone()),
+    });
+    load_with(file, settings.collect())
+}
+
+fn load_with(file: Option<&Path>, overrides: Vec<Setting>) -> Result<Loaded, ConfigError> {
+    let Contents { mut settings, repaired } = file.map(read_file).transpose()?.unwrap_or_default();
+    settings.extend(overrides);
+    // By lines, and the overrides last. One for all labels comes before those for one label.
     settings.sort_by(|left, right| left.place.cmp(&right.place));
 
     let mut loading = Loading { defaults: defaults(), ..Loading::default() };

@@ -43,6 +43,7 @@ pub use self::error::{ConfigError, Origin};
 pub use self::etcd::EtcdConfig;
 pub use self::gc::{GcConfig, Walks};
 pub use self::load::Loaded;
+pub(crate) use self::load::load_for_program;
 pub use self::log::LogConfig;
 pub use self::machine::Machine;
 pub use self::raftstore::RaftstoreConfig;

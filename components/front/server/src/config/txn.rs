@@ -1,6 +1,7 @@
 //! The section `[txn]`.
 
 use services::config::TxnConfig;
+use types::KeyRange;
 
 use super::ConfigError;
 
@@ -10,8 +11,7 @@ const MOST_WATCHES: usize = 4096;
 pub(super) fn validate(config: &TxnConfig) -> Result<(), ConfigError> {
     let prefix = config.lease_prefix.as_bytes();
     if embed::transactions::check_lease_prefix(prefix).is_err()
-        || prefix.starts_with(etcd::PREFIX)
-        || etcd::PREFIX.starts_with(prefix)
+        || KeyRange::prefix(prefix).overlaps(&KeyRange::prefix(etcd::PREFIX))
     {
         return Err(ConfigError::value(
             "txn.lease-prefix",

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use embed::Error;
 use slog::{Logger, warn};
 
-use crate::config::{Api, Config, ConfigError, ENVIRONMENT_PREFIX, Machine};
+use crate::config::{Api, Config, ConfigError, Machine, load_for_program};
 
 /// The server takes this for the machine's memory, unless `server.memory-usage-limit` is set. The program needs the
 /// rest.
@@ -20,7 +20,6 @@ const MEMORY_BYTES: u64 = 1 << 30;
 pub struct ServerConfig {
     file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
-    /// As variables of the environment.
     settings: BTreeMap<String, String>,
     pub(super) logger: Logger,
 }
@@ -52,7 +51,7 @@ impl ServerConfig {
 
     /// Changes a setting: `.set("server.addr", "10.0.0.1:20160")`. The start refuses a wrong one.
     pub fn set(mut self, key: &str, value: impl Display) -> Self {
-        self.settings.insert(format!("{ENVIRONMENT_PREFIX}{key}"), value.to_string());
+        self.settings.insert(key.to_owned(), value.to_string());
         self
     }
 
@@ -62,7 +61,7 @@ impl ServerConfig {
     }
 
     pub(super) fn load(&self) -> Result<Config, Error> {
-        let mut loaded = Config::load(self.file.as_deref(), self.settings.clone()).map_err(refusal)?;
+        let mut loaded = load_for_program(self.file.as_deref(), &self.settings).map_err(refusal)?;
         let config = &mut loaded.config;
         self.data_dir.iter().for_each(|data_dir| config.server.data_dir.clone_from(data_dir));
         if std::mem::replace(&mut config.storage.api, Api::Txn) == Api::Raw {
@@ -80,7 +79,5 @@ impl ServerConfig {
 }
 
 fn refusal(error: ConfigError) -> Error {
-    Error::Config(
-        error.to_string().replace(&format!("environment variable {ENVIRONMENT_PREFIX}"), "ServerConfig::set of "),
-    )
+    Error::Config(error.to_string())
 }
