@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use futures::executor::block_on;
 use raftyard::testing::Scenario;
-use raftyard::{Config, Error, ErrorKind, LocalNetwork, Store, StoreId, TxnError};
+use raftyard::{Config, Database, Error, ErrorKind, LocalNetwork, Store, StoreId, TxnError};
 
-use self::suite::BORDER;
+use self::suite::{BORDER, SECOND};
 
 fn embedded(dir: &Path) -> Store {
     let config = Config::new(StoreId(1), dir, Arc::new(LocalNetwork::new())).split_keys([BORDER]).first_start(true);
@@ -33,6 +33,34 @@ fn the_suite_passes_in_the_simulator() {
     let scenario = Scenario::new(1).transactions().leases("p/").split_keys([BORDER]);
     let outcome = scenario.run(|cluster| cluster.on(StoreId(2), |node| suite::run(node.store().database())));
     outcome.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// In the simulator, because `close` gives up after a second.
+#[test]
+fn close_awaits_a_lock_that_is_dropped_later() {
+    async fn program(db: Database) -> Result<(), Error> {
+        db.ready(60 * SECOND).await?;
+        let lock = db.lock("report", 60 * SECOND).await?;
+        db.close().await;
+        assert_eq!(db.leases().list(None, 9).await?.len(), 1);
+        let close = db.close();
+        drop(lock);
+        close.await;
+        assert!(db.leases().list(None, 9).await?.is_empty());
+        Ok(())
+    }
+    let scenario = Scenario::new(1).transactions().leases("p/");
+    let outcome = scenario.run(|cluster| cluster.on(StoreId(2), |node| program(node.store().database())));
+    outcome.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn ready_names_the_missing_members() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(StoreId(1), dir.path(), Arc::new(LocalNetwork::new())).members([1, 2, 3].map(StoreId));
+    let store = Store::open(config.first_start(true).transactions()).unwrap();
+    let error = store.database().ready(SECOND / 20).wait().unwrap_err();
+    assert!(error.kind().is_retryable() && error.to_string().ends_with("missing: 2, 3"), "{error}");
 }
 
 #[test]

@@ -79,12 +79,19 @@ fn a_start_is_refused_or_given_up() {
         for (key, value) in [("server.adr", "a:1"), ("storage.api", "raw"), ("txn.lease-prefix", "etcd/l/")] {
             let error = Server::start(single(dir.path()).set(key, value)).await.unwrap_err();
             assert!(error.kind() == ErrorKind::Invalid && error.to_string().contains(key), "{error}");
+            assert!(key == "storage.api" || error.to_string().contains("ServerConfig::set of"), "{error}");
         }
         assert!(ServerConfig::from_file(dir.path().join("none.toml")).is_err());
         let address = free_address();
         let start = Server::start(at(ServerConfig::join(dir.path(), [&address]), &address));
         assert!(timeout(SECOND, start).await.is_err());
         TcpListener::bind(address).unwrap();
+
+        let dir = tempfile::tempdir().unwrap();
+        let error = Server::start(single(dir.path()).set("server.advertise-addr", free_address())).await.unwrap_err();
+        assert!(error.to_string().contains("cannot reach its own address"), "{error}");
+        // The remedy works on the same directory.
+        Server::start(single(dir.path())).await.unwrap().database().ready(60 * SECOND).await.unwrap();
     });
 }
 
@@ -157,5 +164,9 @@ fn a_backup_moves_tables_leases_and_locks_to_a_server() {
         assert!(changes[5].key.starts_with(b"p/r/") && changes[4].commit < changes[5].commit, "{changes:?}");
         assert_eq!(STOCK.get(&db, ("tea", 250)).await, Ok(Some(vec![1])));
         assert!(db.lock("report", 60 * SECOND).await.unwrap().token() > token);
+
+        server.shutdown().await.unwrap();
+        assert_eq!(db.get("a").await.unwrap_err().kind(), ErrorKind::Stopped);
+        assert_eq!(db.put("a", "1").await.unwrap_err().kind(), ErrorKind::Stopped);
     });
 }

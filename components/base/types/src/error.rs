@@ -145,13 +145,29 @@ pub enum ErrorKind {
     Stopped,
 }
 
+impl ErrorKind {
+    /// Whether a new try may succeed: after a conflict, or while the cluster is unavailable.
+    pub const fn is_retryable(self) -> bool {
+        matches!(self, Self::Conflict | Self::Unavailable)
+    }
+}
+
 impl RequestError {
-    /// The reason of a refusal begins with these words after a close of the caller's own store.
+    // Programs match on all variants, so the end of a store cannot get its own. Only this file knows these words.
+    const CLOSED: &str = "the store is closed";
+    const STOPPED: &str = "the store has stopped";
+
+    /// The final refusal after a close of the caller's own store. Its kind is [`ErrorKind::Stopped`].
     #[doc(hidden)]
-    pub const CLOSED: &str = "the store is closed";
+    pub fn closed(remedy: &str) -> Self {
+        Self::Invalid { reason: format!("{}: {remedy}", Self::CLOSED) }
+    }
+
     /// The same after a failure of that store.
     #[doc(hidden)]
-    pub const STOPPED: &str = "the store has stopped";
+    pub fn stopped(cause: &dyn std::fmt::Display) -> Self {
+        Self::Invalid { reason: format!("{}: {cause}", Self::STOPPED) }
+    }
 
     /// What the caller should do.
     pub fn kind(&self) -> ErrorKind {

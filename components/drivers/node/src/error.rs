@@ -144,7 +144,7 @@ impl Error {
 
     /// Whether a new try may succeed: after a conflict, or while the cluster is unavailable.
     pub fn is_retryable(&self) -> bool {
-        matches!(self.kind(), ErrorKind::Conflict | ErrorKind::Unavailable)
+        self.kind().is_retryable()
     }
 
     /// Whether the write may have happened in spite of the error.

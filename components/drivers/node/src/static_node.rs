@@ -242,6 +242,12 @@ impl StaticNode {
         self.routing.status.failure()
     }
 
+    /// A function that names the members for which a new cluster still waits.
+    pub fn missing_members(&self) -> impl Fn() -> Option<String> + Send + Sync + use<> {
+        let status = self.routing.status.clone();
+        move || status.wait()
+    }
+
     /// Reports later failures to `on_failure`, in place of [`Environment::on_failure`].
     ///
     /// # Errors

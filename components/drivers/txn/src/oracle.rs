@@ -306,8 +306,7 @@ impl SharedOracle {
     fn refuse_callers<T: Shareable>(&self) {
         let callers = T::queue(self).lock().take();
         for (_, caller) in callers.into_iter().flatten() {
-            let reason = format!("{}: open it, and begin a new transaction", RequestError::CLOSED);
-            let _ = caller.send(Err(RequestError::Invalid { reason }));
+            let _ = caller.send(Err(RequestError::closed("open it, and begin a new transaction")));
         }
     }
 

@@ -112,6 +112,8 @@ impl Unstarted {
         };
         let (leases, reaper) = self.leases.map(start_leases).unzip();
         let client = leases.as_ref().map_or(&client, Leases::client).with_timeout(timeout);
-        Transactions { parts: Arc::new(DatabaseParts { client, cluster, life_time, leases, reaper }), tasks }
+        let missing_members = Box::new(node.missing_members());
+        let parts = DatabaseParts { client, cluster, life_time, leases, reaper, missing_members };
+        Transactions { parts: Arc::new(parts), tasks }
     }
 }

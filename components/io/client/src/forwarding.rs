@@ -7,9 +7,8 @@ use tonic::metadata::AsciiMetadataValue;
 pub const HOST: &str = "tikv-forwarded-host";
 /// Marks the failure of a request that has not left the first store.
 pub const NOT_SENT: &str = "raftyard-not-sent";
-
-/// The refusal for a read-only certificate. Its code is `UNAVAILABLE`, so that TiKV's clients try another way.
-pub const REFUSED: &str = "this store hands no requests on for this client";
+/// Marks the refusal for a read-only certificate. Its code is `UNAVAILABLE`, so that TiKV's clients try another way.
+pub const REFUSED: &str = "raftyard-forwarding-refused";
 
 /// The address of a store, if its connection leads to another one.
 #[derive(Clone, Default)]

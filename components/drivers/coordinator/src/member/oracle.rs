@@ -31,7 +31,7 @@ impl MemberOracle {
 
     fn call(&self, request: Request) -> Reply<Response> {
         let Some(link) = self.link.upgrade() else {
-            return Box::pin(ready(Err(RequestError::Invalid { reason: "the store is closed".to_owned() })));
+            return Box::pin(ready(Err(RequestError::closed("open it again"))));
         };
         let reason = match link.hosted.membership_list() {
             Some(_) => "the coordinator does not serve: check that most of its voters run",

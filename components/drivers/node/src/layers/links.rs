@@ -41,11 +41,10 @@ impl<L: Layer> MemberLinks<L> {
     /// The member's store, or a final error.
     fn store(&self) -> Result<StoreHandle, RequestError> {
         if let Some(failure) = self.status.failure() {
-            return Err(RequestError::Invalid { reason: format!("{}: {failure}", RequestError::STOPPED) });
+            return Err(RequestError::stopped(&failure));
         }
         let is_open = |store: &StoreHandle| !matches!(store.state(), StoreState::Failed | StoreState::Stopped);
-        let closed = || RequestError::Invalid { reason: format!("{}: take a new host", RequestError::CLOSED) };
-        self.store.upgrade().filter(is_open).ok_or_else(closed)
+        self.store.upgrade().filter(is_open).ok_or_else(|| RequestError::closed("take a new host"))
     }
 }
 

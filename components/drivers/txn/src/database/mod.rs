@@ -51,6 +51,8 @@ pub struct DatabaseParts {
     pub leases: Option<Leases>,
     /// Their reaper, in an embedded store.
     pub reaper: Option<Reaper>,
+    /// Names the members for which a new embedded cluster still waits.
+    pub missing_members: Box<dyn Fn() -> Option<String> + Send + Sync>,
 }
 
 impl Database {
@@ -64,15 +66,22 @@ impl Database {
     /// before the others.
     ///
     /// # Errors
-    /// That of the last try.
+    /// `Unreachable` names the members that a new embedded cluster lacks. Otherwise the error of the last try.
     pub fn ready(&self, timeout: Duration) -> TxnOperation<'static, ()> {
         let client = self.client();
-        Pending(Box::pin(async move {
+        let parts = self.parts.clone();
+        let read = async move {
             let client = client?;
             let began = client.host().now();
             let timestamp = client.with_timeout(timeout).timestamp().await?;
             let left = timeout.saturating_sub(client.host().now().since(began));
             client.with_timeout(left).snapshot(timestamp).get(&[0][..]).await.map(drop)
+        };
+        Pending(Box::pin(async move {
+            read.await.map_err(|error: Error| match parts.and_then(|parts| (parts.missing_members)()) {
+                Some(reason) if error.is_retryable() => Error::Unreachable { reason },
+                _ => error,
+            })
         }))
     }
 

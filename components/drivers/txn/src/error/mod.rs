@@ -90,7 +90,7 @@ pub enum Error {
         /// The cause, and the way out.
         reason: String,
     },
-    /// No server has answered `connect` within the timeout.
+    /// No server has answered `connect` within the timeout, or `ready` has waited in vain for members.
     #[error("cannot connect: {reason}")]
     Unreachable {
         /// The cause, and the way out.
@@ -143,7 +143,7 @@ impl Error {
 
     /// Whether the same call may simply be repeated: after a conflict, or while the cluster is unavailable.
     pub fn is_retryable(&self) -> bool {
-        matches!(self.kind(), ErrorKind::Conflict | ErrorKind::Unavailable)
+        self.kind().is_retryable()
     }
 
     /// Whether the transaction has lost against another one, so that a new run may succeed.

@@ -4,8 +4,10 @@ mod config;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
 
+use client::database::OwnServer;
 use client::{PdClient, PdConfig};
 use embed::{Database, Error, Pending, StoreFailure};
 use futures::channel::oneshot;
@@ -15,7 +17,7 @@ use parking_lot::Mutex;
 use proto::txn::HelloResponse;
 use slog::{Logger, warn};
 use tokio::sync::watch;
-use types::{ClusterId, StoreId};
+use types::StoreId;
 
 pub use self::config::ServerConfig;
 use crate::config::Config;
@@ -44,7 +46,8 @@ pub struct Server {
 
 /// What the thread tells of its node.
 struct Serving {
-    cluster: ClusterId,
+    pd: PdClient,
+    hello: HelloResponse,
     store: StoreId,
     address: String,
     status_address: String,
@@ -65,7 +68,8 @@ impl Server {
     /// servers waits for `raftyard ctl init` without a timeout. To give up, drop the future.
     ///
     /// # Errors
-    /// `Config` for a wrong setting. `Server` if a port or the directory is in use, or the cluster refuses the server.
+    /// `Config` for a wrong setting, and if a single server cannot reach its own address; one of several servers logs
+    /// that. `Server` if a port or the directory is in use, or the cluster refuses the server.
     pub fn start(config: ServerConfig) -> Pending<dyn Future<Output = Result<Self, Error>> + Send> {
         Pending::new(Box::pin(async move { Self::launch(config.load()?, config.logger).await }))
     }
@@ -73,9 +77,10 @@ impl Server {
     async fn launch(config: Config, logger: Logger) -> Result<Self, Error> {
         let (started, start) = oneshot::channel();
         let (stop, stopped) = oneshot::channel();
+        let has_cluster_ended = Arc::new(AtomicBool::new(false));
         let work = {
-            let (config, logger) = (config.clone(), logger.clone());
-            move || run(&config, &logger, started, stopped)
+            let has_cluster_ended = Arc::clone(&has_cluster_ended);
+            move || run(&config, &logger, started, stopped, &has_cluster_ended)
         };
         let thread = Builder::new()
             .name("raftyard-server".to_owned())
@@ -83,15 +88,9 @@ impl Server {
             .map_err(NodeError::Runtime)
             .map_err(failed)?;
         let thread = Arc::new(NodeThread { stop: Mutex::new(Some(stop)), thread: Some(thread) });
-        let serving = start.await.expect("the start has panicked").map_err(failed)?;
-        // Through the port, like any client. The store's own client would pass by the gate and the admission (T11).
-        let seeds = if config.server.single { Vec::new() } else { config.server.endpoints() };
-        let security = config.security.open(&serving.address, &logger).map_err(|error| failed(error.into()))?;
-        let pd_config = PdConfig { security, ..PdConfig::new([serving.address.clone()].into_iter().chain(seeds)) };
-        let pd = PdClient::of_cluster(pd_config, serving.cluster, logger);
-        let life_time_ms = config.gc.life_time().as_millis() as u64;
-        let hello = HelloResponse { life_time_ms, lease_prefix: config.txn.lease_prefix.into(), ..Default::default() };
-        let database = client::database::of_server(pd, serving.store, &hello, thread.clone())?;
+        let serving = start.await.expect("the start has panicked")?;
+        let own = OwnServer { store: serving.store, has_cluster_ended };
+        let database = client::database::of_server(serving.pd.clone(), own, &serving.hello, thread.clone())?;
         Ok(Self { database, serving, thread })
     }
 
@@ -116,7 +115,7 @@ impl Server {
     }
 
     /// Hands the server's leaders over, and stops it. Its ports and its directory are free afterwards. Clones of its
-    /// database go on with the other servers.
+    /// database go on with the other servers. After a single server, their errors have the kind `Stopped`.
     ///
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
@@ -134,28 +133,51 @@ impl Server {
 fn run(
     config: &Config,
     logger: &Logger,
-    started: oneshot::Sender<Result<Serving, NodeError>>,
+    started: oneshot::Sender<Result<Serving, Error>>,
     mut stop: oneshot::Receiver<Stop>,
+    has_cluster_ended: &AtomicBool,
 ) {
     let on_wait =
         || warn!(logger, "the server finds no cluster: start its seeds, or run `raftyard ctl init` for a new one");
-    let node = match StoreNode::start_unless(config, &Registry::new(), logger, &on_wait, &mut stop) {
-        Ok(Some(node)) => node,
-        Ok(None) => return,
-        Err(error) => return drop(started.send(Err(error))),
-    };
+    let node =
+        match StoreNode::start_unless(config, &Registry::new(), logger, &on_wait, &|_, resolver| resolver, &mut stop) {
+            Ok(Some(node)) => node,
+            Ok(None) => return,
+            Err(error) => return drop(started.send(Err(failed(error)))),
+        };
     let mut failure = node.failures();
-    let _ = started.send(Ok(Serving {
-        cluster: node.cluster_id(),
-        store: node.store_id(),
-        address: node.address().to_owned(),
-        status_address: node.status_address().to_owned(),
-        failure: failure.clone(),
-    }));
-    match block_on(layer::unless(failure.wait_for(Option::is_some), &mut stop)) {
+    // After an error the caller drops the sender of `stop`, which ends the node.
+    let _ = started.send(describe(&node, config, logger));
+    let end = block_on(layer::unless(failure.wait_for(Option::is_some), &mut stop));
+    has_cluster_ended.store(config.server.single, Ordering::Relaxed);
+    match end {
         Some(Ok(reply)) => drop(reply.send(node.stop(&mut |_| {}))),
         _ => node.kill(),
     }
+}
+
+fn describe(node: &StoreNode, config: &Config, logger: &Logger) -> Result<Serving, Error> {
+    let address = node.address().to_owned();
+    let security = config.security.open(&address, logger).map_err(|error| failed(error.into()))?;
+    if let Err(cause) = node.dial_itself(&security) {
+        let problem = format!("the server cannot reach its own address: {cause}; check server.advertise-addr");
+        if config.server.single {
+            return Err(Error::Config(problem));
+        }
+        // Its name may be published only after the start, and the other servers may need its votes.
+        warn!(logger, "{problem}");
+    }
+    // Through the port, like any client. The store's own client would pass by the gate and the admission (T11).
+    let seeds = if config.server.single { Vec::new() } else { config.server.endpoints() };
+    let pd_config = PdConfig { security, ..PdConfig::new([address.clone()].into_iter().chain(seeds)) };
+    Ok(Serving {
+        pd: PdClient::of_cluster(pd_config, node.cluster_id(), logger.clone()),
+        hello: node.hello(),
+        store: node.store_id(),
+        address,
+        status_address: node.status_address().to_owned(),
+        failure: node.failures(),
+    })
 }
 
 fn failed(error: NodeError) -> Error {

@@ -6,15 +6,16 @@ use std::time::Duration;
 use client::PdConfig;
 use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
 use coordinator::discovery::Hosted;
-use net::{Bounds, Port};
+use net::{Bounds, DialError, Port, Security};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::metrics::store::StoreSize;
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
 use proto::metapb;
+use proto::txn::HelloResponse;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use services::kv::moves::Splits;
-use services::kv::{Forwarder, TikvService};
+use services::kv::{Forwarder, TikvService, Transactions};
 use services::pd::PdServices;
 use services::read_only;
 use services::{health, notices};
@@ -65,6 +66,7 @@ pub struct StoreRole {
     hosted: Hosted,
     services: PdServices,
     readiness: Readiness,
+    transactions: Option<Transactions>,
     etcd_address: Option<String>,
     etcd: Option<ServingEtcd>,
 }
@@ -116,10 +118,8 @@ impl StoreNode {
         on_wait: &dyn Fn(),
         through: &Through<'_>,
     ) -> Result<Self, NodeError> {
-        config.validate()?;
-        let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
-        let started = runtime.block_on(start(config, registry, logger, &runtime, on_wait, through))?;
-        Ok(Self { runtime, started })
+        let node = Self::start_unless(config, registry, logger, on_wait, through, std::future::pending::<()>())?;
+        Ok(node.expect("nothing ends this start"))
     }
 
     /// Starts a store as [`start`](Self::start) does. Gives up with `None` when `end` comes first.
@@ -128,12 +128,24 @@ impl StoreNode {
         registry: &Registry,
         logger: &Logger,
         on_wait: &dyn Fn(),
+        through: &Through<'_>,
         end: impl Future,
     ) -> Result<Option<Self>, NodeError> {
+        config.validate()?;
         let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
-        let start = Box::pin(start(config, registry, logger, &runtime, on_wait, &|_, resolver| resolver));
+        let start = Box::pin(start(config, registry, logger, &runtime, on_wait, through));
         let started = runtime.block_on(layer::unless(end, start)).transpose()?;
         Ok(started.map(|started| Self { runtime, started }))
+    }
+
+    /// What it tells a client of its transactions.
+    pub(crate) fn hello(&self) -> HelloResponse {
+        self.started.role.transactions.as_ref().map(Transactions::hello).unwrap_or_default()
+    }
+
+    /// Connects to the address that it advertises, and blocks meanwhile.
+    pub(crate) fn dial_itself(&self, security: &Security) -> Result<(), DialError> {
+        self.runtime.block_on(net::grpc::connect(self.address(), net::limits::CONNECT_TIMEOUT, security)).map(drop)
     }
 
     /// The store.
@@ -387,7 +399,7 @@ async fn start(
     );
     runtime.serve("grpc", serving, &logger);
     process::register(registry);
-    let operations = StoreOperations::new(handle.clone(), splits, transactions, logger.clone()).routes();
+    let operations = StoreOperations::new(handle.clone(), splits, transactions.clone(), logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());
     if let Some(collection) = collection.clone() {
         runtime.spawn(collection.watch(logger.clone()));
@@ -415,7 +427,7 @@ async fn start(
         running,
         failed,
         logger,
-        role: StoreRole { store: handle, hosted, services, readiness, etcd_address, etcd },
+        role: StoreRole { store: handle, hosted, services, readiness, transactions, etcd_address, etcd },
     })
 }
 

@@ -52,7 +52,11 @@ where
             let answer = async move {
                 match forwarder {
                     Some(forwarder) => Ok(forwarder.forward(&host, request).await),
-                    None => Ok(Status::unavailable(client::forwarding::REFUSED).into_http()),
+                    None => {
+                        let mut status = Status::unavailable("this store hands no requests on for this client");
+                        status.metadata_mut().insert(client::forwarding::REFUSED, 1.into());
+                        Ok(status.into_http())
+                    }
                 }
             };
             return answer.boxed();

@@ -1,19 +1,20 @@
 //! The links and the oracle of one connection, on a runtime of their own. Their futures enter that runtime at each
 //! poll, so any executor can run them.
 
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use layer::{BoxFuture, Call, Executor, Links, Reply, Seek};
 use mvcc::{Answer, Mvcc, Request};
-use runtime::clock::{Clock, MonotonicClock};
+use runtime::clock::MonotonicClock;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::unconstrained;
 use txn::{Error, Oracle};
-use types::{Instant, Peer, RegionDescriptor, SafePoints, StoreId, Timestamp};
+use types::{Instant, Peer, RegionDescriptor, RequestError, SafePoints, StoreId, Timestamp};
 
 use crate::layer::{GrpcLinks, TokioExecutor};
 use crate::pd::PdClient;
@@ -49,27 +50,39 @@ impl Drop for Background {
     }
 }
 
+/// The server in this process.
+pub struct OwnServer {
+    /// Its store.
+    pub store: StoreId,
+    /// Set at the end of a server that is its whole cluster.
+    pub has_cluster_ended: Arc<AtomicBool>,
+}
+
 /// It lives as long as any transaction, watch or lease of its database.
 pub struct Connection {
-    pub pd: PdClient,
     pub links: GrpcLinks,
-    /// The store in this process.
-    own_store: Option<StoreId>,
+    own: Option<OwnServer>,
     tokio: TokioExecutor,
     background: Background,
 }
 
+/// The links of a connection. Use them only in its [`Background`], which then runs their tasks.
+pub fn links_to(pd: PdClient) -> GrpcLinks {
+    GrpcLinks::multiplexed(pd, Arc::new(MonotonicClock::new())).of_client()
+}
+
 impl Connection {
-    pub fn new(background: Background, pd: PdClient, own_store: Option<StoreId>) -> Arc<Self> {
-        let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
-        let tokio = TokioExecutor::new(background.handle().clone(), Arc::clone(&clock));
-        Arc::new(Self {
-            links: GrpcLinks::multiplexed(pd.clone(), clock).of_client(),
-            pd,
-            own_store,
-            tokio,
-            background,
-        })
+    pub fn new(background: Background, links: GrpcLinks, own: Option<OwnServer>) -> Arc<Self> {
+        let tokio = TokioExecutor::new(background.handle().clone(), Arc::clone(&links.clock));
+        Arc::new(Self { links, own, tokio, background })
+    }
+
+    /// A call leaves at its first poll, so a refused one has had no effect.
+    fn unless_ended<T: Send + 'static>(&self, call: Reply<T>) -> Reply<T> {
+        if self.own.as_ref().is_some_and(|own| own.has_cluster_ended.load(Ordering::Relaxed)) {
+            return Box::pin(ready(Err(RequestError::closed("start the server again, and take its new database"))));
+        }
+        self.background.entered(call)
     }
 }
 
@@ -93,36 +106,37 @@ impl Executor for Connection {
 
 impl Links<Mvcc> for Connection {
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
-        self.background.entered(Links::<Mvcc>::locate(&self.links, seek))
+        self.unless_ended(Links::<Mvcc>::locate(&self.links, seek))
     }
 
     fn send(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
-        self.background.entered(Links::<Mvcc>::send(&self.links, to, call))
+        self.unless_ended(Links::<Mvcc>::send(&self.links, to, call))
     }
 
     fn nearest(&self, region: &RegionDescriptor) -> Option<Peer> {
-        region.peers.iter().find(|peer| Some(peer.store_id) == self.own_store).copied()
+        let own = self.own.as_ref()?;
+        region.peers.iter().find(|peer| peer.store_id == own.store).copied()
     }
 }
 
 impl Oracle for Connection {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        self.background.entered(Oracle::timestamps(&self.pd, count))
+        self.unless_ended(Oracle::timestamps(&self.links.pd, count))
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {
-        self.background.entered(Oracle::safe_points(&self.pd))
+        self.unless_ended(Oracle::safe_points(&self.links.pd))
     }
 
     fn birth(&self) -> Reply<Timestamp> {
-        self.background.entered(Oracle::birth(&self.pd))
+        self.unless_ended(Oracle::birth(&self.links.pd))
     }
 
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
-        self.background.entered(self.pd.advance(to))
+        self.unless_ended(self.links.pd.advance(to))
     }
 
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
-        self.background.entered(self.pd.barrier(name, at, ttl))
+        self.unless_ended(self.links.pd.barrier(name, at, ttl))
     }
 }

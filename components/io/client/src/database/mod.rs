@@ -12,10 +12,10 @@ use proto::txn::HelloResponse;
 use slog::Logger;
 use tokio::time::{sleep, timeout};
 use txn::{Client, Database, DatabaseParts, Error, Leases, Pending, TxnOperation};
-use types::{ClusterKind, RequestError, StoreId};
+use types::{ClusterKind, RequestError};
 
-use self::connection::{Background, Connection};
-use crate::forwarding;
+pub use self::connection::OwnServer;
+use self::connection::{Background, Connection, links_to};
 use crate::layer::GrpcLinks;
 use crate::pd::{PdClient, PdConfig, PdError};
 
@@ -78,24 +78,19 @@ fn dial(addresses: Vec<String>, options: ConnectOptions) -> TxnOperation<'static
     let config = PdConfig { security, one_address, ..PdConfig::new(addresses) };
     Pending::new(Box::pin(async move {
         let background = Background::start()?;
-        let (pd, hello) = background.entered(Box::pin(await_servers(config, timeout, logger))).await?;
-        Ok(open(Connection::new(background, pd, None), &hello, timeout, Arc::new(())))
+        let (links, hello) = background.entered(Box::pin(await_servers(config, timeout, logger))).await?;
+        Ok(open(Connection::new(background, links, None), &hello, timeout, Arc::new(())))
     }))
 }
 
-async fn await_servers(config: PdConfig, limit: Duration, logger: Logger) -> Result<(PdClient, HelloResponse), Error> {
+async fn await_servers(config: PdConfig, limit: Duration, logger: Logger) -> Result<(GrpcLinks, HelloResponse), Error> {
     let mut cause = format!("no answer from {}", config.endpoints.join(", "));
     let tries = async {
         loop {
-            match PdClient::try_connect(config.clone(), logger.clone()).await {
-                Ok(pd) => match hello(&pd).await {
-                    Err(Error::Unreachable { reason }) if reason.ends_with(forwarding::REFUSED) => {
-                        return Err(invalid(
-                            "the server is of an earlier release, or the certificate may only read: leave one_address out",
-                        ));
-                    }
+            match PdClient::try_connect(config.clone(), logger.clone()).await.map(links_to) {
+                Ok(links) => match links.hello().await {
                     Err(Error::Unreachable { reason }) => cause = reason,
-                    answer => return Ok((pd, check(answer?)?)),
+                    answer => return Ok((links.clone(), check(answer?)?)),
                 },
                 Err(PdError::Unreachable { cause: last, .. }) => cause = last,
                 Err(error) => return Err(invalid(&error.to_string())),
@@ -104,18 +99,21 @@ async fn await_servers(config: PdConfig, limit: Duration, logger: Logger) -> Res
         }
     };
     timeout(limit, tries).await.unwrap_or_else(|_| {
-        let hint = if config.one_address { "" } else { "; behind a forwarded port, set ConnectOptions::one_address" };
-        Err(Error::Unreachable { reason: format!("{cause}; check the addresses and the certificates{hint}") })
+        let hint = if config.one_address {
+            "servers of an earlier release need an upgrade"
+        } else {
+            "behind a forwarded port, set ConnectOptions::one_address"
+        };
+        Err(Error::Unreachable { reason: format!("{cause}; check the addresses and the certificates; {hint}") })
     })
 }
 
 /// What any store tells a client; `None` at stores of an earlier release. Needs a tokio runtime.
 ///
 /// # Errors
-/// `Unreachable`.
+/// Those of [`GrpcLinks::hello`].
 pub async fn hello(pd: &PdClient) -> Result<Option<HelloResponse>, Error> {
-    let links = GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new()));
-    links.hello().await.map_err(|reason| Error::Unreachable { reason })
+    GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new())).hello().await
 }
 
 /// Refuses servers that cannot serve a [`Database`].
@@ -142,11 +140,12 @@ fn invalid(reason: &str) -> Error {
 /// When no thread can be started.
 pub fn of_server(
     pd: PdClient,
-    store: StoreId,
+    own: OwnServer,
     hello: &HelloResponse,
     server: Arc<dyn Send + Sync>,
 ) -> Result<Database, Error> {
-    Ok(open(Connection::new(Background::start()?, pd, Some(store)), hello, ConnectOptions::default().timeout, server))
+    let connection = Connection::new(Background::start()?, links_to(pd), Some(own));
+    Ok(open(connection, hello, ConnectOptions::default().timeout, server))
 }
 
 /// The database of a tool, which runs in a tokio runtime. Without `hello` it has no leases, and works with all
@@ -161,7 +160,7 @@ fn parts(client: Client, pd: &PdClient, hello: Option<&HelloResponse>) -> Arc<Da
     let leases = hello.map(|hello| Leases::new(&client, cluster, hello.lease_prefix.clone()));
     let client = leases.as_ref().map_or(client, |leases| leases.client().clone());
     let life_time = Duration::from_millis(hello.map_or(0, |hello| hello.life_time_ms));
-    let parts = DatabaseParts { client, cluster, life_time, leases, reaper: None };
+    let parts = DatabaseParts { client, cluster, life_time, leases, reaper: None, missing_members: Box::new(|| None) };
     note_leases(&parts, hello);
     Arc::new(parts)
 }
@@ -180,7 +179,7 @@ fn open(
     server: Arc<dyn Send + Sync>,
 ) -> Database {
     let client = Client::new(Host::new(connection.clone(), connection.clone()), connection.clone());
-    let parts = parts(client.with_timeout(timeout), &connection.pd, Some(hello));
+    let parts = parts(client.with_timeout(timeout), &connection.links.pd, Some(hello));
     connection.spawn(Box::pin(follow_leases(connection.links.clone(), Arc::downgrade(&parts))));
     Database::new(Some(Arc::clone(&parts)), Arc::new(Closer { parts, _server: server }))
 }

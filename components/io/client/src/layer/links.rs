@@ -16,9 +16,11 @@ use routes::Seek;
 use runtime::clock::Clock;
 use tokio::time::timeout;
 use tonic::{Code, Status};
+use txn::Error;
 use types::{Peer, RegionDescriptor, RequestError, RequestHeader, StoreId};
 
 use super::wire;
+use crate::forwarding::REFUSED;
 use crate::pd::PdClient;
 use crate::raw::ClientConfig;
 use crate::raw::retry::Failure;
@@ -37,9 +39,9 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// Takes the calls of any layer to the stores; cheap to clone. Its futures need a tokio runtime.
 #[derive(Clone)]
 pub struct GrpcLinks {
-    pd: PdClient,
+    pub(crate) pd: PdClient,
     stores: Arc<Stores>,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     is_client: bool,
 }
 
@@ -71,9 +73,10 @@ impl GrpcLinks {
     /// The first answer of any store; `None` if those that answer are of a release without this call.
     ///
     /// # Errors
-    /// The last cause, if no store has answered.
-    pub async fn hello(&self) -> Result<Option<HelloResponse>, String> {
-        let stores = self.pd.get_all_stores().await.map_err(|error| error.to_string())?;
+    /// `Unreachable` with the last cause, if no store has answered. `Request` if the entrance forwards no calls.
+    pub async fn hello(&self) -> Result<Option<HelloResponse>, Error> {
+        let stores =
+            self.pd.get_all_stores().await.map_err(|error| Error::Unreachable { reason: error.to_string() })?;
         let mut outcome = Err("the cluster has no store yet".to_owned());
         let ask = |store: metapb::Store| async move { (self.greet(store.id.into()).await, store.address) };
         let mut answers = in_parallel(GREETED_AT_ONCE, stores.into_iter().map(ask));
@@ -81,10 +84,14 @@ impl GrpcLinks {
             match answer {
                 Ok(hello) => return Ok(Some(hello)),
                 Err(status) if status.code() == Code::Unimplemented => outcome = Ok(None),
+                Err(status) if status.metadata().contains_key(REFUSED) => {
+                    let reason = "the certificate may only read: leave one_address out".to_owned();
+                    return Err(Error::Request(RequestError::Invalid { reason }));
+                }
                 Err(status) => outcome = outcome.map_err(|_| format!("the store at {address}: {}", status.message())),
             }
         }
-        outcome
+        outcome.map_err(|reason| Error::Unreachable { reason })
     }
 
     async fn greet(&self, id: StoreId) -> Result<HelloResponse, Status> {
