@@ -174,7 +174,7 @@ impl ClusterHandle {
     fn link(&self) -> Result<Arc<Link>, Error> {
         let is_static =
             || Error::Config("a static cluster has no coordinator: open all members with Config::replicas".to_owned());
-        let closed = || Error::Refused(RequestError::Invalid { reason: "the store is closed".to_owned() });
+        let closed = || Error::Refused(RequestError::closed("open it again"));
         self.link.as_ref().ok_or_else(is_static)?.upgrade().ok_or_else(closed)
     }
 

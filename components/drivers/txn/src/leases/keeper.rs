@@ -105,7 +105,7 @@ impl Keeper {
     /// Completes when the keeper stops for good: with `LeaseEnded`, or with the error of a closed store. An outage does
     /// not stop it.
     pub fn ended(&self) -> Pending<dyn Future<Output = Error> + Send> {
-        let closed = |_| Error::invalid("the store is closed");
+        let closed = |_| Error::Request(types::RequestError::closed("open it again"));
         Pending(self.stopped.clone().map(move |error| error.unwrap_or_else(closed)).boxed())
     }
 
