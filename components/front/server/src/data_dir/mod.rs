@@ -1,6 +1,7 @@
 //! The small files of a data directory, beside the engines.
 
 pub mod intent;
+pub(crate) mod lease_prefixes;
 pub mod role;
 
 use std::fs::{self, File};

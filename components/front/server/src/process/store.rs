@@ -315,6 +315,7 @@ async fn start(
             registry,
             logger: &logger,
             lock_bounds,
+            data_dir: &config.server.data_dir,
             txn: config.txn.clone(),
             history_bytes: config.etcd.history_bytes,
         }

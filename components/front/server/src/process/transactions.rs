@@ -3,25 +3,28 @@
 //! The tasks end with the node's runtime, after the store has stopped: a stopping store still serves requests that wait
 //! for them.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::PdClient;
 use client::layer::{GrpcLinks, TokioExecutor};
+use futures::future::{join, join_all};
 use layer::{BoxFuture, Executor};
 use mvcc::LockBounds;
 use observe::Registry;
 use observe::metrics::txn::{LeaseMetrics, TxnMetrics};
 use runtime::clock::Clock;
 use services::kv::{Transactions, TxnDependencies, links_of_transactions};
-use slog::{Logger, info};
+use slog::{Logger, info, warn};
 use store::StoreHandle;
 use tokio::time::sleep;
-use types::{ClusterKind, Instant};
+use types::{ClusterKind, Instant, StoreId};
 
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
 use crate::config::{GcConfig, TxnConfig, Walks};
+use crate::data_dir::lease_prefixes;
 
 /// How often an open store looks at its kind. The cluster's first transaction may wait so long.
 const KIND_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,12 +41,19 @@ pub(super) struct Attachment<'a> {
     pub(super) registry: &'a Registry,
     pub(super) logger: &'a Logger,
     pub(super) lock_bounds: LockBounds,
+    pub(super) data_dir: &'a Path,
     pub(super) txn: TxnConfig,
     pub(super) history_bytes: u64,
 }
 
 impl Attachment<'_> {
     pub(super) fn attach(self, store: &StoreHandle, pd: &PdClient, config: GcConfig) -> Transactions {
+        // A full disk must not keep the store from starting.
+        let former = lease_prefixes::note(self.data_dir, &self.txn.lease_prefix).unwrap_or_else(|error| {
+            warn!(self.logger, "cannot note txn.lease-prefix, so the leases below an earlier prefix may stay";
+                "file" => lease_prefixes::FILE, "error" => %error);
+            Vec::new()
+        });
         let tokio = TokioExecutor::new(self.runtime.handle().clone(), Arc::clone(&self.clock));
         let executor = Arc::new(Supervised { tokio, observer: self.observer });
         let dependencies = TxnDependencies {
@@ -56,33 +66,39 @@ impl Attachment<'_> {
             life_time: config.life_time(),
         };
         let transactions = Transactions::attach(store, dependencies);
-        executor.spawn(Box::pin(start(
+        let started =
+            start(transactions.clone(), store.clone(), pd.clone(), config, self.history_bytes, self.logger.clone());
+        let reaped = start_reapers(
             transactions.clone(),
-            store.clone(),
-            pd.clone(),
-            config,
-            self.history_bytes,
+            store.ident().store,
+            former,
             self.registry.clone(),
             self.logger.clone(),
-        )));
+        );
+        executor.spawn(Box::pin(async move {
+            let is_transactional = started.await;
+            if is_transactional {
+                reaped.await;
+            }
+        }));
         transactions
     }
 }
 
+/// Returns false in a cluster of another kind.
 async fn start(
     transactions: Transactions,
     store: StoreHandle,
     pd: PdClient,
     config: GcConfig,
     history_bytes: u64,
-    registry: Registry,
     logger: Logger,
-) {
+) -> bool {
     while store.kind() == ClusterKind::Open {
         sleep(KIND_INTERVAL).await;
     }
     if store.kind() != ClusterKind::TXN {
-        return;
+        return false;
     }
     let walks = match config.walks {
         Walks::Auto => is_our_coordinator(&pd).await,
@@ -96,7 +112,19 @@ async fn start(
     let life_time = config.life_time();
     transactions.start(txn::GcConfig { life_time, walks, history_bytes }, &logger);
     info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);
-    transactions.leases().start_reaper(LeaseMetrics::of_database(&registry, store.ident().store), &logger).await;
+    true
+}
+
+async fn start_reapers(
+    transactions: Transactions,
+    store: StoreId,
+    former: Vec<String>,
+    registry: Registry,
+    logger: Logger,
+) {
+    let leases = transactions.leases();
+    let former = join_all(former.into_iter().map(|prefix| leases.start_former_reaper(prefix, &logger)));
+    join(leases.start_reaper(LeaseMetrics::of_database(&registry, store), &logger), former).await;
 }
 
 /// Waits for the coordinator without a limit, because the tasks can do little without it.

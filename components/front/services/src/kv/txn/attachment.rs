@@ -128,9 +128,10 @@ impl Transactions {
         &self.0.leases
     }
 
-    /// What a client must know of the store's transactions.
+    /// What a client must know of the store's transactions. The first call lets the reaper start (X15).
     pub fn hello(&self) -> HelloResponse {
         let Parts { life_time, leases, .. } = &*self.0;
+        leases.ask_for_reaper();
         HelloResponse {
             life_time_ms: life_time.as_millis() as u64,
             lease_prefix: leases.prefix().clone(),
