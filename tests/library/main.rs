@@ -29,6 +29,7 @@ mod public_api;
 mod queue;
 mod raw;
 mod recovery;
+mod restored_leases;
 mod services;
 mod testing;
 mod transactions;

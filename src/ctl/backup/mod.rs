@@ -54,7 +54,6 @@ struct Connected {
     /// Names the cluster.
     output: Output,
     was_open: bool,
-    pd: client::PdClient,
 }
 
 pub async fn run(
@@ -96,6 +95,13 @@ fn open(FolderArgs { folder, instance_role, key_file }: &FolderArgs) -> Result<B
         Some(file) => Box::new(Encrypted::new(folder, Key::from_file(file)?)),
         None => folder,
     })
+}
+
+/// A client that knows the servers' prefix of leases, if they have one (K20).
+async fn transactions(pd: &client::PdClient) -> Result<txn::Client, CtlError> {
+    let plain = client::layer::transactions(pd.clone());
+    let Some(hello) = client::database::hello(pd).await? else { return Ok(plain) };
+    Ok(txn::Leases::new(&plain, pd.cluster_id(), hello.lease_prefix).client().clone())
 }
 
 fn new_run() -> Run {
@@ -215,7 +221,7 @@ impl Bulk<'_> {
         }
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
-        let Connected { cluster, output, pd, .. } = self.connect(backup.header().kind).await?;
+        let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             progress::tell(&warning);
         }
@@ -230,9 +236,7 @@ impl Bulk<'_> {
                 &format!("The backup replaces all data of cluster {id} in the range {keys}{moment}."),
             )?;
         }
-        let hello = if cluster.kind() == ClusterKind::TXN { client::database::hello(&pd).await? } else { None };
         let options = RestoreOptions {
-            leases: hello.map(|hello| hello.lease_prefix),
             is_leased: etcd_client.and_then(|_| etcd_port::leased_keys(&range)),
             range: range.clone(),
             replace,
@@ -372,10 +376,10 @@ impl Bulk<'_> {
         let was_open = found == ClusterKind::Open;
         let kind = if was_open { if_open } else { found };
         let transactions =
-            (kind == ClusterKind::TXN).then(|| client::layer::transactions(pd.clone()).with_timeout(timeout));
+            if kind == ClusterKind::TXN { Some(transactions(&pd).await?.with_timeout(timeout)) } else { None };
         let output = self.output.of(pd.cluster_id().0);
         let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd.clone(), timeout)), transactions);
-        Ok(Connected { cluster, output, was_open, pd })
+        Ok(Connected { cluster, output, was_open })
     }
 
     fn notation(&self) -> backup::Notation {

@@ -158,15 +158,44 @@ fn a_backup_moves_tables_leases_and_locks_to_a_server() {
         ctl(server.address(), &format!("backup restore {}", folder.display())).await.unwrap();
         assert_eq!(next_delete(&mut leased).await.unwrap().key, "z");
         let mut changes = Vec::new();
-        while changes.len() < 6 {
+        while changes.len() < 7 {
             changes.extend(all.next().await.unwrap().unwrap().changes);
         }
-        assert!(changes[5].key.starts_with(b"p/r/") && changes[4].commit < changes[5].commit, "{changes:?}");
+        assert_eq!(changes[0].key, "p/r/");
+        assert!(changes[6].key.starts_with(b"p/r/") && changes[5].commit < changes[6].commit, "{changes:?}");
         assert_eq!(STOCK.get(&db, ("tea", 250)).await, Ok(Some(vec![1])));
         assert!(db.lock("report", 60 * SECOND).await.unwrap().token() > token);
 
         server.shutdown().await.unwrap();
         assert_eq!(db.get("a").await.unwrap_err().kind(), ErrorKind::Stopped);
         assert_eq!(db.put("a", "1").await.unwrap_err().kind(), ErrorKind::Stopped);
+    });
+}
+
+/// K20, X15
+#[test]
+fn ctl_exports_no_record_of_a_freed_key_and_the_leases_of_a_former_prefix_end() {
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(single(dir.path()).set("txn.lease-prefix", "p/")).await.unwrap();
+        let db = server.database();
+        db.ready(60 * SECOND).await.unwrap();
+        for key in ["freed", "leased"] {
+            db.put_for(key, "v", 3600 * SECOND).await.unwrap();
+        }
+        db.put("freed", "v").await.unwrap();
+        let exported = ctl(server.address(), "export").await.unwrap();
+        assert!(exported.contains("p/o/leased") && !exported.contains("p/o/freed"), "{exported}");
+
+        db.put_for("short", "v", 2 * SECOND).await.unwrap();
+        let again = at(ServerConfig::single(dir.path()), server.address());
+        drop(db);
+        server.shutdown().await.unwrap();
+        let db = Server::start(again).await.unwrap().database();
+        let is_gone = async || match db.get("short").await {
+            Ok(None) => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        until("the key expires", is_gone).await;
     });
 }

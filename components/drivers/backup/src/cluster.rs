@@ -176,6 +176,11 @@ impl ClusterAccess {
         self.transactions.as_ref().ok_or_else(|| BackupError::Usage(problem.to_owned()))
     }
 
+    /// The prefix of the records of leases, if the client knows one.
+    pub(crate) fn lease_prefix(&self) -> Option<&Bytes> {
+        self.transactions.as_ref()?.lease_prefix()
+    }
+
     /// A new timestamp; `None` in a raw cluster.
     ///
     /// # Errors

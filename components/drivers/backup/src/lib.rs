@@ -2,14 +2,15 @@
 //!
 //! The program that asks moves the data between a [`ClusterAccess`] and a [`Folder`], so stores need no credentials. A
 //! backup is a manifest and chunks of sorted pairs, and a follower adds segments with the later changes.
-//! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K19.
+//! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K20.
 //!
 //! Invariants:
 //! - A backup exists when its manifest does. The manifest is written last, after all chunks were read back (K4).
 //! - No byte of a backup is used before it is checked, and no text of a backup becomes a path (K5).
 //! - A write with an unknown outcome is repeated only when it can no longer take effect (K8).
 //! - The cluster keeps each change until a segment has it (K14).
-//! - Memory has a bound: a few chunks, one set of changes, and the manifests.
+//! - Memory has a bound: a few chunks, one set of changes, and the manifests. Only the records of leases add to it
+//!   (X15, K19, K20).
 //!
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!

@@ -1,5 +1,8 @@
 //! The manifest: a header, a line for each range of keys, and the hash of these lines (K3, K5).
 
+use std::iter::Sum;
+use std::ops::Add;
+
 use serde::{Deserialize, Serialize};
 use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
@@ -34,6 +37,20 @@ pub struct Contents {
     pub pairs: u64,
     /// The bytes of their keys and values.
     pub bytes: u64,
+}
+
+impl Add for Contents {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { pairs: self.pairs + other.pairs, bytes: self.bytes + other.bytes }
+    }
+}
+
+impl Sum for Contents {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), Add::add)
+    }
 }
 
 /// A range of one column family, and its pairs.

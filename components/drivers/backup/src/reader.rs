@@ -144,7 +144,7 @@ impl<'a> Backup<'a> {
     /// # Errors
     /// `Damaged` with the first bad file, `Key`, or `Io`.
     pub async fn verify(&self, progress: Option<&OnProgress>) -> Result<()> {
-        self.check(&self.entries(&self.header().range), progress).await
+        self.check(&self.entries(&self.header().range), None, progress).await.map(drop)
     }
 
     /// The entries with keys of a range.
@@ -164,8 +164,14 @@ impl<'a> Backup<'a> {
         base.chain(self.segment_chunks().map(|(segment, chunk)| (segment.id, chunk))).collect()
     }
 
-    /// Reads and checks the chunks of these entries, and those of all segments.
-    pub(crate) async fn check(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<()> {
+    /// Reads and checks the chunks of these entries, and those of all segments. Returns whether a segment changes a
+    /// key with the prefix.
+    pub(crate) async fn check(
+        &self,
+        entries: &[&Entry],
+        prefix: Option<&[u8]>,
+        progress: Option<&OnProgress>,
+    ) -> Result<bool> {
         let files = self.files(entries);
         // First the sizes: they show a missing or cut file without the time that all bytes would take.
         in_parallel(REQUESTS, files.iter().map(|(id, chunk)| self.check_size(*id, chunk))).try_collect::<()>().await?;
@@ -179,9 +185,11 @@ impl<'a> Backup<'a> {
         });
         in_parallel(WORKERS, base).try_collect::<()>().await?;
         let segments = self.segment_chunks().map(|(segment, chunk)| async move {
-            self.read_changes(segment, chunk).await.map(|_| meter.add(chunk.user_bytes(), chunk.user_bytes()))
+            let changes = self.read_changes(segment, chunk).await?;
+            meter.add(chunk.user_bytes(), chunk.user_bytes());
+            Ok::<_, BackupError>(prefix.is_some_and(|prefix| changes.iter().any(|(key, _)| key.starts_with(prefix))))
         });
-        in_parallel(WORKERS, segments).try_collect().await
+        Ok(in_parallel(WORKERS, segments).try_collect::<Vec<bool>>().await?.contains(&true))
     }
 
     async fn check_size(&self, id: u64, chunk: &Chunk) -> Result<()> {

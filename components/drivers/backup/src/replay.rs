@@ -14,7 +14,7 @@ use crate::folder::REQUESTS;
 use crate::loader::Loader;
 use crate::manifest::Contents;
 use crate::reader::Backup;
-use crate::segment::{self, Segment};
+use crate::segment::{self, Change, Segment};
 
 /// The size at which a set is full.
 pub(crate) const SET_BYTES: usize = 64 << 20;
@@ -42,7 +42,8 @@ pub(crate) struct Replay<'a> {
 impl<'a> Replay<'a> {
     /// Without a timestamp, up to the end of the backup.
     pub(crate) fn new(backup: &'a Backup<'a>, range: KeyRange, at: Option<Timestamp>, set_bytes: usize) -> Self {
-        Self { backup, range, at, chunks: backup.segment_chunks().collect(), set_bytes }
+        let is_behind_base = at.is_none() || at > backup.header().timestamp;
+        Self { backup, range, at, chunks: backup.segment_chunks().filter(|_| is_behind_base).collect(), set_bytes }
     }
 
     pub(crate) fn has_more(&self) -> bool {
@@ -53,7 +54,7 @@ impl<'a> Replay<'a> {
     pub(crate) async fn next(&mut self) -> Result<ChangeSet> {
         let mut set = ChangeSet::default();
         while set.bytes <= self.set_bytes && self.has_more() {
-            self.read_into(&mut set).await?;
+            self.read(&mut |change| set.insert(change)).await?;
         }
         Ok(set)
     }
@@ -62,7 +63,7 @@ impl<'a> Replay<'a> {
     pub(crate) async fn first_part(mut self) -> Result<(KeyRange, ChangeSet)> {
         let mut set = ChangeSet::default();
         while self.has_more() {
-            self.read_into(&mut set).await?;
+            self.read(&mut |change| set.insert(change)).await?;
             while set.bytes > self.set_bytes && set.values.len() > 1 {
                 let (key, value) = set.values.pop_last().expect("the set has keys");
                 set.bytes -= weight(&key, value.as_ref());
@@ -72,8 +73,16 @@ impl<'a> Replay<'a> {
         Ok((self.range, set))
     }
 
+    /// Shows all changes. Only those of one key are sure to come in the order of their commits (K13).
+    pub(crate) async fn for_each(mut self, see: &mut (dyn FnMut(Change) + Send)) -> Result<()> {
+        while self.has_more() {
+            self.read(see).await?;
+        }
+        Ok(())
+    }
+
     /// Reads the next chunk, or several small ones side by side.
-    async fn read_into(&mut self, set: &mut ChangeSet) -> Result<()> {
+    async fn read(&mut self, see: &mut (dyn FnMut(Change) + Send)) -> Result<()> {
         let is_small = |chunk: &Chunk| chunk.user_bytes() <= (self.set_bytes / 4 / REQUESTS) as u64;
         let count = self.chunks.iter().take(REQUESTS).take_while(|(_, chunk)| is_small(chunk)).count().max(1);
         let backup = self.backup;
@@ -84,10 +93,7 @@ impl<'a> Replay<'a> {
                 Some(change.commit) > backup.header().timestamp && self.at.is_none_or(|at| change.commit <= at);
             planted!("restore-ignores-time", is_in_time = true);
             if is_in_time && self.range.contains(&change.key) {
-                set.bytes += weight(&change.key, change.value.as_ref());
-                // Copies, because a slice would keep its whole chunk in memory.
-                let old = set.values.insert(copied(&change.key), change.value.map(copied));
-                set.bytes -= old.map_or(0, |old| weight(&change.key, old.as_ref()));
+                see(change);
             }
         }
         Ok(())
@@ -127,6 +133,13 @@ pub(crate) async fn pairs_in(
 }
 
 impl ChangeSet {
+    fn insert(&mut self, Change { key, value, .. }: Change) {
+        self.bytes += weight(&key, value.as_ref());
+        // Copies, because a slice would keep its whole chunk in memory.
+        let old = self.values.insert(copied(&key), value.map(copied));
+        self.bytes -= old.map_or(0, |old| weight(&key, old.as_ref()));
+    }
+
     /// The pairs of a range after these changes.
     pub(crate) fn over(&self, pairs: Pairs, range: &KeyRange) -> Pairs {
         let mut changes =

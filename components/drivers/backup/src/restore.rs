@@ -9,7 +9,7 @@ use futures::TryStreamExt;
 use futures::lock::Mutex;
 use layer::in_parallel;
 use txn::LeaseRecords;
-use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp};
+use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, successor};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
 use crate::cluster::{ClusterAccess, EndingPair, behind_part, is_alive, retry, with_ends};
@@ -75,18 +75,19 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     let pace = Pace::new(&*cluster.regions, options.rate)?;
     let at = backup.restored_time(options.at)?;
     // Before the first split, which would make an open cluster raw: a transactional read makes it transactional (T21).
-    let first_key = first_key(cluster, header.families(), &range).await?;
-    if let Some((family, key)) = first_key.clone().filter(|_| !options.replace) {
+    let present = first_key(cluster, header.families(), &range).await?;
+    if let Some((family, key)) = present.clone().filter(|_| !options.replace) {
         return Err(BackupError::HasData { family, key });
     }
     if entries.iter().any(|entry| entry.ends.is_some()) {
         cluster.check_ttl().await?;
     }
+    let leases = options.leases.as_ref().or(cluster.lease_prefix());
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
-    backup.check(&entries, progress).await?;
-    let leases = options.leases.as_ref().or(cluster.transactions.as_ref().and_then(txn::Client::lease_prefix));
+    let do_records_change = backup.check(&entries, leases.map(|prefix| &prefix[..]), progress).await?;
+    let records_at = if do_records_change { at } else { header.timestamp };
     let by_records = match leases {
-        Some(prefix) => leased::by_records(backup, prefix, &range, at).await?,
+        Some(prefix) => leased::by_records(backup, prefix, &range, records_at, at).await?,
         None => None,
     };
     let either = |one: IsLeased, other: IsLeased| -> IsLeased {
@@ -95,31 +96,35 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     let is_leased = by_records.into_iter().chain(options.is_leased.clone()).reduce(either);
     let mut restore = Restore { replace: options.replace, is_leased, leases, ..Restore::new(cluster, backup, pace) };
     let set_bytes = options.set_bytes.unwrap_or(SET_BYTES);
-    let has_data = first_key.is_some();
-    let countdowns = leases.map(|prefix| LeaseRecords::new(prefix.clone()).all_countdowns());
-    let Some((client, countdowns)) = cluster.transactions.as_ref().zip(countdowns.filter(|all| range.encloses(all)))
-    else {
+    let has_data = present.is_some();
+    let enclosed = leases.filter(|prefix| range.encloses(&KeyRange::prefix(prefix)));
+    let Some((client, prefix)) = cluster.transactions.as_ref().zip(enclosed) else {
         return restore.range(range, has_data, at, set_bytes, progress).await;
     };
+    let records = LeaseRecords::new(prefix.clone());
+    let countdowns = records.all_countdowns();
+    let pairs = pairs_in(backup, &countdowns, records_at, set_bytes).await?;
+    if pairs.is_empty() && first_key(cluster, header.families(), &countdowns).await?.is_none() {
+        return restore.range(range, has_data, at, set_bytes, progress).await;
+    }
+    let freed = leased::freed(backup, &records, &range, at).await?;
     // No lease may end before its keys are back, so the reapers get its countdown last (X15).
-    let pairs = pairs_in(backup, &countdowns, at, set_bytes).await?;
+    leased::set_unfinished(&restore.loader, &records, true).await?;
     if has_data {
-        retry(|| client.delete_range(countdowns.clone())).await?;
+        let running = KeyRange::new(successor(&records.unfinished()), countdowns.end.clone());
+        // Records that stayed would take the restore's put of their key for one that frees it (K19).
+        for old in [running, records.all_listed(), records.ownerships(&KeyRange::all())] {
+            retry(|| client.delete_range(old.clone())).await?;
+        }
     }
-    let mut all = Contents {
-        pairs: pairs.len() as u64,
-        bytes: pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum(),
-    };
-    let around =
-        [KeyRange::new(range.start.clone(), countdowns.start), KeyRange::new(countdowns.end, range.end.clone())];
-    let parts = if pairs.is_empty() { vec![range] } else { around.to_vec() };
-    for part in parts.into_iter().filter(|part| !part.is_empty()) {
-        let contents = restore.range(part, has_data, at, set_bytes, progress).await?;
-        all = Contents { pairs: all.pairs + contents.pairs, bytes: all.bytes + contents.bytes };
+    let mut all: Contents =
+        pairs.iter().map(|(key, value)| Contents { pairs: 1, bytes: (key.len() + value.len()) as u64 }).sum();
+    for part in [KeyRange::new(range.start, countdowns.start), KeyRange::new(countdowns.end, range.end)] {
+        all = all + restore.range(part, has_data, at, set_bytes, progress).await?;
     }
-    // Without a comparison, because a reaper may change them at once.
     restore.loader.meter = Meter::begin(Stage::Writing, 0, None);
-    restore.loader.write(ColumnFamily::Default, &mut pairs.into_iter(), false).await?;
+    restore.loader.write(ColumnFamily::Default, &mut freed.into_iter().map(|name| (name, Bytes::new())), true).await?;
+    leased::resume(&restore.loader, &records, pairs).await?;
     Ok(all)
 }
 
@@ -274,8 +279,7 @@ impl<'a> Restore<'a> {
         while let Some(range) = rest {
             let (part, changes) = Replay::new(self.backup, range.clone(), at, set_bytes).first_part().await?;
             rest = behind_part(&range, &part);
-            let contents = self.part(part, changes, progress).await?;
-            all = Contents { pairs: all.pairs + contents.pairs, bytes: all.bytes + contents.bytes };
+            all = all + self.part(part, changes, progress).await?;
         }
         Ok(all)
     }
@@ -361,7 +365,7 @@ impl<'a> Restore<'a> {
         let meter = Meter::begin(Stage::Comparing, user_bytes(entries), progress);
         let compared = in_parallel(WORKERS, entries.iter().map(|entry| self.compare_entry(entry, &meter)));
         let all: Vec<Contents> = compared.try_collect().await?;
-        Ok(Contents { pairs: all.iter().map(|one| one.pairs).sum(), bytes: all.iter().map(|one| one.bytes).sum() })
+        Ok(all.into_iter().sum())
     }
 
     async fn compare_entry(&self, entry: &Entry, meter: &Meter) -> Result<Contents> {
@@ -402,8 +406,15 @@ impl EntryScan {
         }
         self.rest = page.rest;
         let now_ms = restore.now_ms.fetch_max(page.now_ms, Ordering::Relaxed).max(page.now_ms);
-        let found = with_ends(page.pairs, &page.ends_ms).filter(|(_, end)| is_alive(*end, now_ms)).collect();
+        let mut found: Vec<EndingPair> =
+            with_ends(page.pairs, &page.ends_ms).filter(|(_, end)| is_alive(*end, now_ms)).collect();
         let wanted = self.wanted.take_below_end(&range);
+        if let Some(prefix) = cluster.lease_prefix().filter(|_| restore.compared_at.is_some()) {
+            // A backup lacks the records `o/key` of freed keys (K20).
+            let ownerships = LeaseRecords::new(prefix.clone()).ownerships(&KeyRange::all());
+            let saved = Vec::from_iter(wanted.iter().map(|(key, _)| key).filter(|key| ownerships.contains(key)));
+            found.retain(|((key, _), _)| !ownerships.contains(key) || saved.binary_search(key).is_ok());
+        }
         Ok(Some(Sides {
             wanted,
             wanted_ends: self.wanted_ends.take_below_end(&range),

@@ -88,7 +88,12 @@ impl<'a> Source<'a> {
 
 fn scan_at<'a>(client: &'a Client, read: &'a LongRead, range: &'a KeyRange) -> Served<'a, Scanned> {
     Box::pin(async move {
-        match client.snapshot(read.timestamp()).scan_page(range.clone()).await {
+        let snapshot = client.snapshot(read.timestamp());
+        let page = async {
+            let (pairs, rest) = snapshot.scan_page(range.clone()).await?;
+            txn::without_freed(&snapshot, pairs).await.map(|pairs| (pairs, rest))
+        };
+        match page.await {
             Ok(page) => Ok(Scanned::Page(page.into())),
             Err(txn::Error::Locked { key, holder }) => {
                 // After a failed push the next try waits again, and pushes again.

@@ -1,11 +1,14 @@
 //! Import and export: pairs that come from another system, or leave for one (K6).
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
+use txn::LeaseRecords;
 use types::{ColumnFamily, KeyRange};
 
 use crate::cluster::{ClusterAccess, Pair, with_ends};
 use crate::error::{BackupError, Result};
+use crate::leased;
 use crate::loader::Loader;
 use crate::manifest::{Contents, families};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
@@ -43,8 +46,10 @@ pub(crate) async fn import_with(
     let loader = Loader { cluster, pace: Pace::new(&*cluster.regions, None)?, meter };
     let mut records = records.fuse();
     let mut contents = Contents::default();
+    let leases = cluster.lease_prefix().cloned().map(LeaseRecords::new);
+    let mut countdowns = BTreeMap::new();
     loop {
-        let mut run = Vec::new();
+        let mut run: Vec<Row> = Vec::new();
         let mut bytes = 0;
         while bytes + run.len() * RECORD_BYTES < run_bytes
             && let Some(row) = records.next().transpose()?
@@ -55,7 +60,20 @@ pub(crate) async fn import_with(
             run.push(row);
         }
         if run.is_empty() {
+            if let Some(leases) = leases.as_ref().filter(|_| !countdowns.is_empty()) {
+                leased::resume(&loader, leases, countdowns).await?;
+            }
             return Ok(contents);
+        }
+        // No lease may end before its keys are there, so the reapers get its countdown last (X15).
+        if let Some(leases) = &leases {
+            let range = leases.all_countdowns();
+            let had_none = countdowns.is_empty();
+            let held: Vec<Row> = run.extract_if(.., |row| range.contains(&row.record.key)).collect();
+            countdowns.extend(held.into_iter().map(|row| (row.record.key, row.record.value)));
+            if had_none && !countdowns.is_empty() {
+                leased::set_unfinished(&loader, leases, true).await?;
+            }
         }
         if run.iter().any(|row| row.end_ms > 0) {
             cluster.check_ttl().await?;
@@ -131,7 +149,7 @@ async fn write_lines(
                 let (key, value) = options.shown.unwrap_or(std::convert::identity)(pair);
                 let record = Record { family, key, value };
                 out.write_all(&text::json_line(&record, end_ms, options.notation)).map_err(failed)?;
-                contents = Contents { pairs: contents.pairs + 1, bytes: contents.bytes + record.size() as u64 };
+                contents = contents + Contents { pairs: 1, bytes: record.size() as u64 };
             }
             meter.add(contents.bytes - before, 0);
             rest = found.rest;

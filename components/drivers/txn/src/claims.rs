@@ -1,10 +1,13 @@
 //! Whether a lease still has a key (X9, X14).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
+use types::Timestamp;
 
 use crate::error::Error;
 use crate::lease_records::{LeaseId, Ownership, Reserved, Writer};
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Pairs, Snapshot};
 
 /// How many values of leased keys are in memory at a time.
 const VALUES_AT_A_TIME: usize = 64;
@@ -33,19 +36,13 @@ pub async fn claims(snapshot: &Snapshot, id: LeaseId, listed: &[(Bytes, Bytes)])
         let has_writers = !wanted.is_empty();
         wanted.extend(part.iter().flat_map(|(name, _)| [name.slice(head..), records.ownership(&name[head..])]));
         let found = snapshot.read_keys(wanted, has_writers, |value, writer| (value, writer)).await?;
-        let value = |key: &Bytes| found.get(key).map(|(value, _)| value);
-        let writer = |key: &Bytes| found.get(key).map(|(_, writer)| *writer).filter(|writer| writer.get() != 0);
         claims.extend(part.iter().map(|(name, entry)| {
             let key = name.slice(head..);
-            // After a restore the entry names a writer that is not its own. Only the value can decide then.
-            let named = Writer::decode(entry).map(|named| named.0).filter(|named| Some(*named) == writer(name));
-            let is_rewritten = named.zip(writer(&key)).is_some_and(|(named, last)| named != last);
-            let ownership = value(&records.ownership(&key)).and_then(|record| Ownership::decode(record));
+            let ownership = found.get(&records.ownership(&key)).and_then(|(record, _)| Ownership::decode(record));
             let claim = match ownership.filter(|ownership| ownership.lease == id) {
                 None if found.contains_key(&key) => Claim::Moved,
                 None => Reserved::decode(entry).map_or(Claim::Moved, |reserved| Claim::Reserves(reserved.0)),
-                Some(_) if is_rewritten => Claim::Overwritten,
-                own if own == value(&key).map(|value| Ownership::new(id, value)) => Claim::Holds,
+                Some(ownership) if holds(&found, name, &key, ownership) => Claim::Holds,
                 Some(_) => Claim::Overwritten,
             };
             (key, claim)
@@ -59,15 +56,48 @@ pub async fn leased(snapshot: &Snapshot, mut keys: Vec<Bytes>) -> Result<Vec<(By
     let records = snapshot.cluster.lease_records()?;
     keys.retain(|key| key.len() <= records.longest_key());
     let ownerships = snapshot.read_all(keys.iter().map(|key| records.ownership(key)).collect()).await?;
-    let mut leased = Vec::new();
-    for key in keys {
-        let ownership = ownerships.get(&records.ownership(&key)).and_then(|record| Ownership::decode(record));
-        let Some(Ownership { lease, .. }) = ownership else { continue };
-        let name = records.listed(lease, &key);
-        let Some(entry) = snapshot.read(name.clone()).await? else { continue };
-        if claims(snapshot, lease, &[(name, entry)]).await?[0].1 == Claim::Holds {
-            leased.push((key, lease));
+    let judged = judge(snapshot, &Vec::from_iter(ownerships)).await?;
+    Ok(judged.into_iter().filter_map(|(key, lease)| Some((key, lease?))).collect())
+}
+
+/// Some pairs of a snapshot, without the records `o/key` of freed keys. A copy has other timestamps, so such a record
+/// would hold there again (K20).
+#[doc(hidden)]
+pub async fn without_freed(snapshot: &Snapshot, mut pairs: Pairs) -> Result<Pairs, Error> {
+    let Ok(records) = snapshot.cluster.lease_records() else { return Ok(pairs) };
+    let judged = judge(snapshot, &pairs).await?;
+    let freed = judged.iter().filter(|(_, lease)| lease.is_none());
+    let freed = BTreeSet::from_iter(freed.map(|(key, _)| records.ownership(key)));
+    pairs.retain(|(name, _)| !freed.contains(name));
+    Ok(pairs)
+}
+
+/// For each record `o/key` among some pairs: the key, and its lease if the record still holds.
+async fn judge(snapshot: &Snapshot, pairs: &[(Bytes, Bytes)]) -> Result<Vec<(Bytes, Option<LeaseId>)>, Error> {
+    let records = snapshot.cluster.lease_records()?;
+    let head = records.ownership(&[]);
+    let owned = Vec::from_iter(pairs.iter().filter_map(|(name, record)| {
+        let key = name.strip_prefix(&head[..]).filter(|key| key.len() <= records.longest_key())?;
+        let ownership = Ownership::decode(record)?;
+        Some((records.listed(ownership.lease, key), name.slice(head.len()..), ownership))
+    }));
+    let mut judged = Vec::new();
+    for part in owned.chunks(VALUES_AT_A_TIME) {
+        let wanted = Vec::from_iter(part.iter().flat_map(|(entry, key, _)| [entry.clone(), key.clone()]));
+        let found = snapshot.read_keys(wanted, true, |value, writer| (value, writer)).await?;
+        for (entry, key, ownership) in part {
+            let is_leased = found.contains_key(entry) && holds(&found, entry, key, *ownership);
+            judged.push((key.clone(), is_leased.then_some(ownership.lease)));
         }
     }
-    Ok(leased)
+    Ok(judged)
+}
+
+/// Whether a key has the write that it has got with its lease. `found` has values with their writers.
+fn holds(found: &BTreeMap<Bytes, (Bytes, Timestamp)>, entry: &Bytes, key: &Bytes, ownership: Ownership) -> bool {
+    let Some((value, last)) = found.get(key) else { return false };
+    // After a restore the entry names a writer that is not its own. Only the value can decide then.
+    let named = found.get(entry).and_then(|(entry, own)| Writer::decode(entry).filter(|named| named.0 == *own));
+    let is_rewritten = last.get() != 0 && named.is_some_and(|named| named.0 != *last);
+    !is_rewritten && ownership == Ownership::new(ownership.lease, value)
 }

@@ -76,6 +76,20 @@ impl Records {
         KeyRange::prefix(self.key(&[b"r/"]))
     }
 
+    /// `r/` exists while a restore or an import holds countdowns back (X15).
+    pub fn unfinished(&self) -> Bytes {
+        self.key(&[b"r/"])
+    }
+
+    /// A countdown whose rest counts from `now`. Any other value stays as it is.
+    pub fn resumed(record: Bytes, now: Timestamp) -> Bytes {
+        Countdown::decode(&record).map_or(record, |countdown| Countdown { written: now, ..countdown }.encode().into())
+    }
+
+    pub fn all_listed(&self) -> KeyRange {
+        KeyRange::prefix(self.key(&[b"k/"]))
+    }
+
     /// `k/id/key` lists a key of the lease. It is empty, or has a [`Writer`] or a [`Reserved`] value.
     pub fn listed(&self, id: LeaseId, key: &[u8]) -> Bytes {
         self.key(&[b"k/", &id.0.to_be_bytes(), key])

@@ -50,6 +50,7 @@ mod transaction;
 mod typed;
 pub mod watch;
 
+pub use claims::without_freed;
 pub use client::{Client, HeldLock};
 pub use consumer::Consumer;
 pub use database::{Database, DatabaseParts, LeaseRegistry, StaleSnapshot};

@@ -33,7 +33,7 @@ impl Database {
     }
 
     /// About how long a key still lives, unless its lease is renewed. For a table, give `TABLE.key(…)`.
-    /// After an outage or a restore, the key lives longer than this.
+    /// After an outage, the key lives longer than this.
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> TxnOperation<'static, Ttl> {
         let (client, leases) = (self.client(), self.key_leases());
         let key = copied(key);

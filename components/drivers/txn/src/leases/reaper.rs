@@ -57,7 +57,8 @@ impl Leases {
         let host = self.client.host();
         let counts = Counts::new(host.now());
         let report = Report { metrics, logger: logger.clone(), trouble: Arc::clone(&trouble) };
-        let task = Task { leases: self.clone(), counts, report, watch_error: None, last_error: None };
+        let task =
+            Task { leases: self.clone(), counts, report, lacks_countdowns: false, watch_error: None, last_error: None };
         host.spawn(async move {
             unless(dropped, task.run()).await;
         });
@@ -123,6 +124,8 @@ struct Task {
     leases: Leases,
     counts: Counts,
     report: Report,
+    /// Whether a restore or an import holds countdowns back (X15).
+    lacks_countdowns: bool,
     /// Why the watch does not advance.
     watch_error: Option<String>,
     /// Why the last revoke or checkpoint has failed.
@@ -147,6 +150,7 @@ impl Task {
         let range = leases.records.all_countdowns();
         let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
         self.counts = Counts::new(host.now());
+        self.lacks_countdowns = false;
         let mut delay = FOLLOWER_DELAY;
         let mut questions = FuturesUnordered::new();
         let mut waiting = VecDeque::new();
@@ -215,7 +219,12 @@ impl Task {
             self.counts.mark(resolved, now);
         }
         let records = &self.leases.records;
+        let unfinished = records.unfinished();
         for change in batch.changes {
+            if change.key == unfinished {
+                self.lacks_countdowns = change.value.is_some();
+                continue;
+            }
             let id = id_in(&change.key).filter(|id| records.countdown(*id) == change.key);
             let countdown = change.value.as_deref().and_then(Countdown::decode);
             if change.value.is_some() && id.zip(countdown).is_none() {
@@ -236,6 +245,8 @@ impl Task {
         self.report.trouble(if silence > MAX_LAG {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records does not answer");
             Some(format!("the watch of the leases has stood still for {} s: {cause}", silence.as_secs()))
+        } else if self.lacks_countdowns {
+            Some("a restore or an import is unfinished: if it has stopped, repeat it, a restore with `replace`".into())
         } else if first.is_some() && self.counts.has_only_late_marks() {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records or the coordinator is slow");
             Some(format!("the watch of the leases advances so seldom that their time stands still: {cause}"))

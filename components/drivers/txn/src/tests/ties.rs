@@ -3,12 +3,15 @@
 use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use futures::future::join_all;
+use mvcc::Request;
 use types::KeyRange;
 
 use super::leases::{begin, data, put, world};
 use super::world::SECOND;
 use crate::Error;
+use crate::claims::leased;
 
 const ZERO: &str = "\0\0\0\0\0\0\0\0";
 
@@ -108,4 +111,18 @@ fn the_keys_of_a_transaction_have_one_lease_for_one_time() {
     world.run(txn.commit()).unwrap();
     let last = *world.run(leases.list(None, 9)).unwrap().last().unwrap();
     assert!(world.run(leases.keys(last, 2000)).unwrap().ends_with(&["index".into(), "row".into()]));
+}
+
+#[test]
+fn the_leases_of_many_keys_take_few_reads() {
+    let (mut world, leases) = world();
+    let lease = world.run(leases.grant(60 * SECOND)).unwrap();
+    let keys = ["a", "b", "c", "d"];
+    keys.iter().for_each(|key| put(&mut world, key, "1", &lease));
+    world.pass(SECOND);
+    let snapshot = leases.client().snapshot(world.run(leases.client().timestamp()).unwrap());
+    let is_read = |request: &Request| matches!(request, Request::Get(_) | Request::BatchGet(_));
+    let before = world.count(is_read);
+    assert_eq!(world.run(leased(&snapshot, keys.map(Bytes::from).to_vec())).unwrap().len(), 4);
+    assert_eq!(world.count(is_read) - before, 3, "the ownerships, the entries, and the keys in their own region");
 }

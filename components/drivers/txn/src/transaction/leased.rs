@@ -218,19 +218,25 @@ impl Transaction {
     }
 
     async fn tie(&self, key: Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
-        self.attach(&key, value, lease).await?;
+        // The commit hashes the last value of the key.
+        self.put_owned(&key, value, Ownership::new(lease, &[])).await?;
         self.0.with_open(|open| _ = open.buffer.ties.insert(key, Tie::Given))
     }
 
-    /// Writes only after its last read, so a dropped future leaves no part of the records.
     pub(crate) async fn attach(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
+        self.put_owned(key, value, Ownership::new(lease, value)).await
+    }
+
+    /// Writes only after its last read, so a dropped future leaves no part of the records.
+    async fn put_owned(&self, key: &Bytes, value: &[u8], ownership: Ownership) -> Result<(), Error> {
+        let lease = ownership.lease;
         let records = self.records()?;
         let ((), earlier) = try_join(self.require(lease), self.lease_of(key)).await?;
         if let Some(earlier) = earlier {
             self.delete(records.listed(earlier, key));
         }
         self.put(records.listed(lease, key), []);
-        self.put(records.ownership(key), Ownership::new(lease, value).encode());
+        self.put(records.ownership(key), ownership.encode());
         self.put(key, value);
         Ok(())
     }
