@@ -93,8 +93,8 @@ s3: setup ## lint and test the folders in S3, against a server on loopback; only
 unless = $(shell $(1) >/dev/null 2>&1 || echo $(2))
 clients: export WANTED = curl $(call unless,python3 -m pip --version,python3-pip) $(call unless,go version,golang-go) \
   $(call unless,javac -version,default-jdk-headless) $(call unless,mvn --version,maven)
-clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java and Rust; also jetcd, etcd3gw and grpcio; skips none
-	@$(call long_tests,system::clients_page:: system::etcd::clients::,RAFTYARD_NO_SKIP=1)
+clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java and Rust; also jetcd, etcd3gw, grpcio, refusals and kills; skips none
+	@$(call long_tests,system::clients_page:: system::etcd::clients:: system::rights::foreign:: ::raw_requests_over_the_kill,RAFTYARD_NO_SKIP=1)
 
 page picture: export WANTED := $(if $(CHROMIUM),,chromium) $(if $(shell command -v node),,nodejs)
 page: setup ## test the status page in Chromium, or in the browser at CHROMIUM; leaves pictures in target/page
@@ -106,7 +106,7 @@ picture: setup ## make the README's picture of the status page anew, from twelve
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
 # Stores come and go, and the other tests with a seed or a large load run once.
-BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: jobs:: overload:: recovery::) regions_split_and_move \
+BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: jobs:: overload:: recovery:: rights::policy:: rights::ctl:: rights::walk::random::) regions_split_and_move \
   while_stores_are_killed a_transaction_of_100_mb $(addprefix library::,recovery:: backups:: log_backups::) thirty_members
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
@@ -122,11 +122,12 @@ kubernetes: setup ## run kube-apiserver on the etcd port under faults and throug
 	@programs=$$(scripts/kubernetes); released=$(if $(findstring deployment,$(or $(filter-out --%,$(ARGS)),deployment)),$${RAFTYARD_RELEASED:-$$(scripts/released $(LAST_RELEASE) $(FEATURES))}); \
 	$(call long_tests,system::etcd::kubernetes::,KUBERNETES_BIN="$$programs" RAFTYARD_RELEASED="$$released")
 
-etcd-model: setup ## compare random requests with etcd 3.6, also while servers restart and are cut off; builds that etcd with Go
+etcd-model: export WANTED = $(call unless,etcdctl --help,etcd-client)
+etcd-model: setup ## compare users, roles and random requests with etcd 3.6, also while servers restart and are cut off; builds that etcd with Go
 	@etcd=$$(scripts/etcd); $(call long_tests,system::etcd::model::,PATH="$$etcd:$$PATH")
 
 patroni: export WANTED := patroni $(if $(shell command -v dpkg-query),python3-etcd) $(if $(wildcard /usr/lib/postgresql/*/bin/initdb)$(shell command -v initdb),,postgresql)
-patroni: setup ## let Patroni fail a PostgreSQL over on the etcd port, while servers are killed
+patroni: setup ## let Patroni fail a PostgreSQL over on the etcd port, with a password, while servers are killed
 	@$(call long_tests,system::etcd::patroni::)
 
 upgrade: FROM ?= $(LAST_RELEASE)
@@ -195,12 +196,14 @@ bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_B
 	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile measure --workspace --bench '*' -- $(ARGS)
 
 # For `.ci/run`, with ARGS=--check or ARGS=--record. The bench is that of `make build`, so nothing is built again.
+# BENCH=rights runs another target in that build.
+counts: BENCH := instructions
 counts: export WANTED := valgrind
 counts: setup
 	@case $$(scripts/rocksdb) in *-conda/lib) rocksdb=conda-forge;; *-compiled/lib) rocksdb=compiled;; *) rocksdb=other;; esac; \
 	origin=$(if $(FEATURES),$$([ ! -d "$${CARGO_TARGET_DIR:-target}/jemalloc" ] || echo "Debian's ")); \
 	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $${origin}$(ALLOCATOR)" \
-	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench instructions $(ARGS)
+	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench $(BENCH) $(ARGS)
 
 release dist dist-test deb: RELEASE := yes
 release dist dist-test deb: export WANTED := curl

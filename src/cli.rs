@@ -148,6 +148,7 @@ mod tests {
             include_str!("../docs/placement.md"),
             include_str!("../docs/upgrading.md"),
             include_str!("../docs/coordinators.md"),
+            include_str!("../docs/rights.md"),
             include_str!("../docs/tour.md"),
             include_str!("../README.md"),
         ];

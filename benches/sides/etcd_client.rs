@@ -10,8 +10,8 @@ use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, Event, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
-    WatchCreateRequest, WatchRequest, WatchResponse,
+    AuthenticateRequest, Compare, Event, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+    TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use tokio::runtime::Runtime;
 use tonic::Status;
@@ -51,6 +51,11 @@ impl EtcdClient {
         Ok((0..channels.len()).map(|first| Self { channels: Arc::clone(&channels), next: first.into() }).collect())
     }
 
+    /// A client with one connection.
+    pub fn over(channel: Channel) -> Self {
+        Self { channels: Arc::new([channel]), next: AtomicUsize::new(0) }
+    }
+
     /// Whether the next member takes a put. Blocks, and leaves the key `first` behind.
     pub fn is_served(&self, runtime: &Runtime) -> bool {
         runtime.block_on(self.clone().request(Bytes::from("first"), Bytes::from("write")))
@@ -71,6 +76,12 @@ impl EtcdClient {
         let path = PathAndQuery::from_static(path);
         let answer = self.ready().await?.unary(tonic::Request::new(request), path, ProstCodec::default()).await?;
         Ok(answer.into_inner())
+    }
+
+    /// `Auth.Authenticate`. The token is dropped.
+    pub async fn log_in(&self, name: &str, password: &str) -> Result<(), Status> {
+        let request = AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
+        self.call("/etcdserverpb.Auth/Authenticate", request).await
     }
 
     /// `KV.Range`.

@@ -21,6 +21,7 @@ mod reads;
 mod regions;
 mod requests;
 mod restart;
+mod rights;
 mod snapshots;
 mod storm;
 mod sustained;
@@ -70,6 +71,7 @@ pub const ALL: &[Target] = &[
     Target { id: "HOT", what: "CPU of requests beside the last release", measure: hot_paths::measure },
     Target { id: "INSTRUCTIONS", what: "instructions of a request, by callgrind", measure: instructions::measure },
     Target { id: "CORES", what: "how many cores a store can use for writes", measure: cores::measure },
+    Target { id: "RIGHTS", what: "what grants and wrong passwords cost", measure: rights::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },

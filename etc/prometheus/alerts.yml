@@ -481,6 +481,22 @@ groups:
           runbook: docs/alerts.md#no-store-fits
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#no-store-fits"
 
+      - alert: RaftyardPolicyLate
+        expr: sum by (cluster) (raftyard_health_problems{kind="policy-late"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Reconnect the store that `raftyard ctl health` names: it may still allow what was revoked."
+          runbook: docs/alerts.md#a-store-has-old-rights
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-has-old-rights"
+      - alert: RaftyardRenewalFailed
+        expr: sum by (cluster) (raftyard_health_problems{kind="renewal-failed"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Correct the certificate files of the store that `raftyard ctl health` names: it would not start again."
+          runbook: docs/alerts.md#a-certificate-ends
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-certificate-ends"
       - alert: RaftyardCertificateEndsSoon
         expr: (raftyard_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
         labels: {severity: warning}

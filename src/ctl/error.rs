@@ -151,6 +151,15 @@ pub enum CtlError {
         /// The wanted kind.
         wanted: ClusterKind,
     },
+    /// These stores have not confirmed a change of the policy (J6).
+    #[error(
+        "the change is made, and holds at all stores except {0}: they may judge by the old rights until they reach \
+         another store; see `raftyard ctl health`"
+    )]
+    LateStores(String),
+    /// A change of the policy is refused.
+    #[error("nothing has changed: {0}")]
+    Unchanged(#[from] rights::ChangeError),
     /// Something is wrong with the cluster.
     #[error("the cluster has problems: see above")]
     Problems,
@@ -191,6 +200,8 @@ impl CtlError {
             Self::Outage { .. } => "RY-CTL-032",
             Self::NoKindChosen => "RY-CTL-060",
             Self::OtherKind { .. } => "RY-CTL-061",
+            Self::LateStores(_) => "RY-CTL-080",
+            Self::Unchanged(_) => "RY-CTL-081",
         })
     }
 
@@ -207,7 +218,9 @@ impl CtlError {
     fn status(&self) -> u8 {
         match self {
             Self::Key(_) | Self::Usage(_) | Self::RuleFile(_) | Self::TooLong => STATUS_USAGE,
-            Self::NotReady { .. } | Self::Unfinished(_) | Self::Outage { .. } => STATUS_UNREACHABLE,
+            Self::NotReady { .. } | Self::Unfinished(_) | Self::Outage { .. } | Self::LateStores(_) => {
+                STATUS_UNREACHABLE
+            }
             Self::Declined
             | Self::Unexpected(_)
             | Self::NoKindChosen
@@ -237,7 +250,7 @@ impl CtlError {
             Self::Txn(txn::Error::Request(error)) if error.is_retryable() => STATUS_UNREACHABLE,
             Self::Txn(txn::Error::Undetermined { .. } | txn::Error::Unreachable { .. }) => STATUS_UNREACHABLE,
             Self::Feed(FeedError::Interrupted { .. }) => STATUS_UNREACHABLE,
-            Self::Txn(_) | Self::Feed(_) => STATUS_REFUSED,
+            Self::Txn(_) | Self::Feed(_) | Self::Unchanged(_) => STATUS_REFUSED,
             Self::Backup(error) => match error {
                 BackupError::Usage(_)
                 | BackupError::Line { .. }

@@ -8,6 +8,7 @@
 //! keys are written and what the program ends with. The playground's prompt runs the same commands.
 
 pub mod args;
+mod auth;
 mod backup;
 mod config;
 pub mod confirm;
@@ -158,6 +159,11 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
     {
         return Err(error.into());
     }
+    if matches!(args.command, CtlCommand::Health | CtlCommand::Status | CtlCommand::Top)
+        && args.security.open()?.is_encrypted()
+    {
+        health::check_rights(cluster).await?;
+    }
     if args.etcd {
         data::etcd_keys::check_flag(&args.command, cluster).await?;
     }
@@ -194,6 +200,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         CtlCommand::Watch(wanted) | CtlCommand::Kv(KvCommand::Watch(wanted)) => {
             watch::run(args, cluster, output, wanted).await
         }
+        CtlCommand::Rights(command) => auth::run(args, cluster, output, command).await,
         CtlCommand::Hold { command } => hold::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Etcd { command } => etcd::run(args, cluster, kind, output, command).await,
         CtlCommand::Upgrade { command } => upgrade::run(args, cluster, output, command.as_ref()).await,

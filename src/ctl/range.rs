@@ -28,8 +28,8 @@ impl RangeArgs {
         [&self.prefix, &self.from, &self.to].into_iter().flatten()
     }
 
-    /// Refuses an empty key, for a command that deletes. It would mean no bound, and an unset variable of a script
-    /// gives one.
+    /// Refuses an empty key, for a command that deletes or grants. It would mean no bound, and an unset variable of a
+    /// script gives one.
     ///
     /// # Errors
     /// `Usage`, with the flag.

@@ -13,6 +13,8 @@
 // For transactions: style.go, transactions.go and locks.go (what each request does), disturbed.go, bank.go and lists.go
 // (what holds under faults), large.go (one transaction of 100 MB), replicas.go (reads at followers).
 //
+// For a user with one prefix: rights.go.
+//
 // For the bench: rate.go (the modes get, put and update).
 package main
 
@@ -32,13 +34,13 @@ import (
 // deadline ends a run that hangs, a little before the harness would. Nothing else is judged by time.
 const deadline = 280 * time.Second
 
-const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, followers, stale, raw-disturbed, disturbed, large, get, put or update"
+const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, followers, stale, raw-disturbed, disturbed, large, raw-rights, rights, get, put or update"
 
 func main() {
 	endpoints := flag.String("pd", "", "addresses of the coordinator, with commas between them")
 	mode := flag.String("mode", "raw", "what to check: "+modes)
 	var files certificates
-	flag.StringVar(&files.ca, "ca", "", "the authority's certificate, for the mode secured and the disturbed ones")
+	flag.StringVar(&files.ca, "ca", "", "the authority's certificate, for a cluster with TLS")
 	flag.StringVar(&files.cert, "cert", "", "the program's certificate; empty to show none")
 	flag.StringVar(&files.key, "key", "", "its key")
 	var mix mix
@@ -90,6 +92,10 @@ func run(endpoints []string, mode string, files certificates, mix mix) error {
 		return checkRawDisturbed(ctx, endpoints)
 	case "disturbed":
 		return checkDisturbed(ctx, endpoints)
+	case "raw-rights":
+		return checkRawRights(ctx, endpoints)
+	case "rights":
+		return checkRights(ctx, endpoints)
 	case "large":
 		return checkLarge(ctx, endpoints)
 	default:

@@ -11,13 +11,13 @@ import org.tikv.common.TiSession;
  * failed is told on standard error, which holds the client's own log, too.
  *
  * <p>Reading order: Load (what happens to the cluster), Writer (what each thread does and knows), Failures (which exceptions
- * an application may see), Harness (how this program asks for a kill). Transactions and Expiry stand alone.
+ * an application may see), Harness (how this program asks for a kill). Transactions, Expiry and Rights stand alone.
  */
 final class Main {
   /** Ends a run that hangs, a little before the harness would. Nothing else is judged by time. */
   private static final long DEADLINE_SECONDS = 280;
 
-  private static final String MODES = "raw|raw-disturbed|ttl|transactions|disturbed";
+  private static final String MODES = "raw|raw-disturbed|ttl|transactions|disturbed|raw-rights|raw-confined|rights|confined";
 
   public static void main(String[] arguments) throws Exception {
     if (arguments.length != 2 && arguments.length != 8) {
@@ -48,6 +48,18 @@ final class Main {
           }
           try (TiSession session = connect(transactional, arguments)) {
             Transactions.check(session, arguments[1].endsWith("disturbed"));
+          }
+          break;
+        case "raw-rights":
+        case "raw-confined":
+          try (TiSession session = connect(TiConfiguration.createRawDefault(arguments[0]).setTimeout(10_000), arguments)) {
+            Rights.checkRaw(session.createRawClient(), arguments[1].endsWith("confined"));
+          }
+          break;
+        case "rights":
+        case "confined":
+          try (TiSession session = connect(TiConfiguration.createDefault(arguments[0]).setTimeout(10_000), arguments)) {
+            Rights.checkTransactions(session, arguments[1].endsWith("confined"));
           }
           break;
         default:

@@ -217,6 +217,7 @@ fn a_failure_without_a_logger_is_on_standard_error() {
 fn every_crate_behind_the_api_is_exported() {
     /// Crates that only bodies of functions name, or whose names `raftyard::table` has.
     const INSIDE: &[&str] = &[
+        "base64",
         "crc32fast",
         "crossbeam-channel",
         "fail",
@@ -234,6 +235,7 @@ fn every_crate_behind_the_api_is_exported() {
         "protobuf",
         "raft",
         "reqwest",
+        "rights",
         "ring",
         "rocksdb",
         "rustc-hash",

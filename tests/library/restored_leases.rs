@@ -138,3 +138,39 @@ fn an_import_writes_countdowns_last() {
         assert!(commits[0].1 > commits[1].1, "{commits:?}");
     });
 }
+
+/// J14
+#[test]
+fn the_records_of_each_space_are_treated_like_the_own_ones() {
+    const KEYS: [&str; 3] = ["y/freed", "y/freed later", "y/leased"];
+    at_store(|node, db, folder| async move {
+        let client = db.client().unwrap();
+        let space = txn::Leases::new(&client, types::ClusterId(0), "raftyard/spaces/shop/".into());
+        let lease = space.grant(TTL).await.unwrap().id();
+        let countdown = space.records().countdown(lease);
+        for key in KEYS {
+            space.client().transact(|txn| async move { txn.put_leased(key, "v", lease).await }).await.unwrap();
+        }
+        db.put(KEYS[0], "v").await.unwrap();
+        node.store().follow_backup(&folder, once()).await.unwrap();
+        db.put(KEYS[1], "v").await.unwrap();
+        node.store().follow_backup(&folder, once()).await.unwrap();
+        node.store().compare_backup(&folder, None).await.unwrap();
+
+        let is_countdown_last = async || {
+            let snapshot = client.snapshot(client.timestamp().await.unwrap());
+            let key = snapshot.get_versioned(KEYS[2].into()).await.unwrap().unwrap();
+            snapshot.get_versioned(countdown.clone()).await.unwrap().unwrap().commit > key.commit
+        };
+        let pairs = db.transact(|txn| async move { txn.scan(KeyRange::all(), 99).await }).await.unwrap();
+        node.store().import(pairs.into_iter().map(|(key, value)| Record::new(key, value))).await.unwrap();
+        assert!(is_countdown_last().await);
+        for (range, has_records) in [(KeyRange::all(), true), (KeyRange::prefix("y/"), false)] {
+            db.delete_range(..).await.unwrap();
+            node.store().restore(&folder, RestoreOptions { range, ..Default::default() }).await.unwrap();
+            assert!(!has_records || is_countdown_last().await);
+            space.revoke(lease).await.unwrap();
+            assert_eq!(db.get_many(KEYS).await.unwrap(), [Some("v".into()), Some("v".into()), None]);
+        }
+    });
+}

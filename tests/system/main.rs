@@ -32,6 +32,7 @@ mod power_cuts;
 mod recovery;
 mod released;
 mod restarts;
+mod rights;
 mod stateful_set;
 mod support;
 mod tikv_client;

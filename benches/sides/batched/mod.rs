@@ -20,8 +20,10 @@ use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::tikv_client::TikvClient;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use types::{KeyRange, Peer, StoreId, Timestamp};
+
+use crate::harness::load::TIMEOUT;
 
 pub use transactions::prewrite;
 
@@ -68,8 +70,12 @@ impl Batched {
     pub async fn connect(pd: PdClient, oracle: Option<txn::Client>) -> Result<Self, String> {
         let mut streams = BTreeMap::new();
         for store in pd.get_all_stores().await.map_err(|error| error.to_string())? {
-            let endpoint = Endpoint::from_shared(format!("http://{}", store.address));
-            streams.insert(StoreId(store.id), open(&endpoint.map_err(|error| error.to_string())?));
+            let channel = if pd.security().is_encrypted() {
+                net::grpc::connect_lazily(&store.address, TIMEOUT, pd.security())
+            } else {
+                Endpoint::from_shared(format!("http://{}", store.address)).ok().map(|endpoint| endpoint.connect_lazy())
+            };
+            streams.insert(StoreId(store.id), open(channel.ok_or("the address of a store makes no sense")?));
         }
         let (client, mut next) = (
             Self(Arc::new(Inner { pd, oracle, known: OnceLock::new(), streams, routes: RwLock::default() })),
@@ -207,7 +213,7 @@ fn is_refusal(reply: &Reply) -> bool {
 }
 
 /// Starts a stream. When it breaks, all of its requests fail.
-fn open(endpoint: &Endpoint) -> Stream {
+fn open(channel: Channel) -> Stream {
     let (stream, submitted): (Stream, _) = mpsc::unbounded();
     let waiting = Arc::new(Mutex::new(BTreeMap::new()));
     let (sent, mut last_id) = (Arc::clone(&waiting), 0_u64);
@@ -221,7 +227,7 @@ fn open(endpoint: &Endpoint) -> Stream {
         }
         frame
     });
-    let mut stub = TikvClient::new(endpoint.connect_lazy());
+    let mut stub = TikvClient::new(channel);
     tokio::spawn(async move {
         let Ok(mut replies) = stub.batch_commands(frames).await.map(tonic::Response::into_inner) else { return };
         while let Ok(Some(frame)) = replies.message().await {

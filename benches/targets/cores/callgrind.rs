@@ -1,5 +1,6 @@
 //! Counts the instructions of each thread of another process, for a part of its life.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,28 +11,31 @@ use super::Work;
 const COMMAND_SECONDS: &str = "60";
 
 /// Whether this machine has valgrind, and its program for commands.
-pub(super) fn is_installed() -> bool {
+pub fn is_installed() -> bool {
     ["valgrind", "vgdb"].iter().all(|program| Command::new(program).arg("--help").output().is_ok())
 }
 
 /// Callgrind for one process.
-pub(super) struct Callgrind {
+pub struct Callgrind {
     /// For the profiles, and for the pipes of the commands.
     directory: PathBuf,
+    /// How often the counts were written. The names of the profiles have this number.
+    dumps: Cell<u32>,
 }
 
 impl Callgrind {
     /// Empties the directory. The profiles stay there, for `callgrind_annotate`.
-    pub(super) fn new(directory: &Path) -> Result<Self, String> {
+    pub fn new(directory: &Path) -> Result<Self, String> {
         // The directory may not exist.
         let _ = fs::remove_dir_all(directory);
         fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-        Ok(Self { directory: directory.to_owned() })
+        println!("  {}", directory.display());
+        Ok(Self { directory: directory.to_owned(), dumps: Cell::new(0) })
     }
 
     /// The command line before the program. The process runs at a fifth of its speed, and counts nothing before
     /// [`slow_down`](Self::slow_down).
-    pub(super) fn wrapper(&self) -> Vec<String> {
+    pub fn wrapper(&self) -> Vec<String> {
         // Valgrind runs one thread at a time. Without fair turns a thread could keep the work that idle cores would
         // take from it.
         let fixed =
@@ -41,29 +45,30 @@ impl Callgrind {
     }
 
     /// Has the process count. It stalls for some seconds, because valgrind translates all code again.
-    pub(super) fn slow_down(&self, process: u32) -> Result<(), String> {
+    pub fn slow_down(&self, process: u32) -> Result<(), String> {
         self.command(process, "instrumentation on").map(drop)
     }
 
     /// Sets all counts to zero.
-    pub(super) fn begin(&self, process: u32) -> Result<(), String> {
+    pub fn begin(&self, process: u32) -> Result<(), String> {
         self.command(process, "zero").map(drop)
     }
 
     /// Writes the counts, to a profile for each thread that has run.
-    pub(super) fn end(&self, process: u32) -> Result<(), String> {
+    pub fn end(&self, process: u32) -> Result<(), String> {
+        self.dumps.set(self.dumps.get() + 1);
         self.command(process, "dump").map(drop)
     }
 
     /// The counts that [`end`](Self::end) has written. The process must still run: only the kernel knows the names of
     /// its threads.
-    pub(super) fn threads(&self, process: u32) -> Result<Vec<Work>, String> {
+    pub fn threads(&self, process: u32) -> Result<Vec<Work>, String> {
         let scheduler = self.command(process, "v.info scheduler")?;
         // A line is like `Thread 2: status = VgTs_WaitSys syscall 230 (lwpid 9657)`.
         let thread = |line: &str| {
             let number: u32 = line.strip_prefix("Thread ")?.split_once(':')?.0.parse().ok()?;
             let task = line.split_once("(lwpid ")?.1.split_once(')')?.0;
-            let profile = fs::read(self.directory.join(format!("profile.1-{number:02}"))).ok()?;
+            let profile = fs::read(self.directory.join(format!("profile.{}-{number:02}", self.dumps.get()))).ok()?;
             let profile = String::from_utf8_lossy(&profile);
             let count = profile.lines().rev().find_map(|line| line.strip_prefix("totals:")?.trim().parse().ok())?;
             let name =
@@ -74,7 +79,6 @@ impl Callgrind {
         if threads.is_empty() {
             return Err(format!("{} has no profile of a thread that valgrind lists", self.directory.display()));
         }
-        println!("  {}", self.directory.display());
         Ok(threads)
     }
 

@@ -9,7 +9,7 @@
 //! - `cores-memory` takes the CPU time of one of three stores in this process, on engines in memory and without a
 //!   network.
 
-mod callgrind;
+pub mod callgrind;
 mod counted;
 
 use std::cmp::Reverse;

@@ -121,7 +121,7 @@ fn make(args: &CertArgs, now: u64) -> Result<String, CertError> {
             "`raftyard server`"
         }
         CertCommand::Client { name, read_only } => {
-            let mark = if *read_only { net::READ_ONLY_PREFIX } else { "" };
+            let mark = if *read_only { rights::READ_ONLY_PREFIX } else { "" };
             files.extend(for_client(&format!("{mark}{name}"))?);
             "`raftyard ctl`"
         }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 /// A common name has at most 64 bytes, with the mark of a read-only certificate.
-const MAX_NAME_BYTES: usize = 64 - net::READ_ONLY_PREFIX.len();
+const MAX_NAME_BYTES: usize = 64 - rights::READ_ONLY_PREFIX.len();
 
 const MAX_HOST_BYTES: usize = 253;
 const MAX_LABEL_BYTES: usize = 63;

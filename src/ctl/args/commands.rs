@@ -9,6 +9,7 @@ use super::placement::{ConfigCommand, RuleCommand, SchedulerCommand};
 use super::regions::{RegionArgs, RegionBy};
 use super::stores::StoreArgs;
 use crate::commands::api::Api;
+use crate::ctl::auth::RightsCommand;
 use crate::ctl::backup::BulkCommand;
 use crate::ctl::data::{EscapedCommand, KV_NOTES, KvCommand};
 use crate::ctl::range::RangeArgs;
@@ -131,6 +132,8 @@ pub enum CtlCommand {
         command: Option<ConfigCommand>,
     },
     #[command(flatten)]
+    Rights(RightsCommand),
+    #[command(flatten)]
     Bulk(BulkCommand),
     /// Bring a cluster back after most replicas of some keys are lost for good. Without --accept it only says what
     /// would be lost.
@@ -160,6 +163,7 @@ impl CtlCommand {
             Self::Rule { command } => !matches!(command, None | Some(RuleCommand::Show)),
             Self::Hold { command } => matches!(command, Some(HoldCommand::Remove { .. })),
             Self::Upgrade { command } => matches!(command, Some(UpgradeCommand::Finish)),
+            Self::Rights(command) => command.is_change(),
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),

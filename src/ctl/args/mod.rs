@@ -46,7 +46,7 @@ pub struct CtlArgs {
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
     /// The keys are those of the etcd port, as its clients write them. For `kv`, `region`, `split`, `export`, `import`,
-    /// `backup` and `restore`.
+    /// `backup`, `restore`, `role grant` and `role revoke`.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub etcd: bool,
     /// Do not ask before a command that lowers the number of replicas or cannot be undone. Only a terminal gets such

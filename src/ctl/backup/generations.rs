@@ -36,7 +36,7 @@ impl Bulk<'_> {
         if was_open {
             return Err(CtlError::Usage(NO_KIND.to_owned()));
         }
-        tell_of_etcd_keys(&cluster, &base.range).await;
+        tell_of_etcd_keys(self.admin, &cluster, &base.range).await;
         let FollowArgs { once, every: period, renew, keep, hold, .. } = *args;
         let options =
             FollowOptions { base, once, period, renew, keep, hold, events: Some(news()), ..FollowOptions::default() };

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use backup::{
     Backup, BackupError, BackupOptions, ClusterAccess, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
 };
+use client::admin::{AdminClient, AskError};
 use folders::{Encrypted, Key, S3Options};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
@@ -43,7 +44,7 @@ const STANDARD_STREAM: &str = "-";
 /// One of these commands, with the flags of all commands.
 struct Bulk<'a> {
     args: &'a CtlArgs,
-    admin: &'a client::admin::AdminClient,
+    admin: &'a AdminClient,
     output: Output,
     began: Instant,
 }
@@ -56,12 +57,7 @@ struct Connected {
     was_open: bool,
 }
 
-pub async fn run(
-    args: &CtlArgs,
-    admin: &client::admin::AdminClient,
-    output: Output,
-    command: &BulkCommand,
-) -> Result<(), CtlError> {
+pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, command: &BulkCommand) -> Result<(), CtlError> {
     let bulk = Bulk { args, admin, output, began: Instant::now() };
     match command {
         BulkCommand::Backup(BackupCommand::Create(copy)) => bulk.create(copy).await,
@@ -123,16 +119,16 @@ fn clock_warning(saved: Option<Timestamp>, now: Option<Timestamp>) -> Option<Str
 }
 
 /// A mistyped range looks like a success. Most often it is a prefix of the etcd port's clients.
-async fn tell_if_empty(cluster: &ClusterAccess, range: &KeyRange, contents: Contents) {
+async fn tell_if_empty(admin: &AdminClient, cluster: &ClusterAccess, range: &KeyRange, contents: Contents) {
     if contents.pairs == 0 && *range != KeyRange::all() {
         progress::tell("warning: the range has no key");
-        tell_of_etcd_keys(cluster, range).await;
+        tell_of_etcd_keys(admin, cluster, range).await;
     }
 }
 
-async fn tell_of_etcd_keys(cluster: &ClusterAccess, range: &KeyRange) {
+async fn tell_of_etcd_keys(admin: &AdminClient, cluster: &ClusterAccess, range: &KeyRange) {
     if let Some(client) = cluster.client().ok().filter(|_| !etcd_port::has_keys_in(range)) {
-        data::etcd_keys::tell(client.clone()).await;
+        data::etcd_keys::tell(admin.clone(), client.clone()).await;
     }
 }
 
@@ -160,7 +156,7 @@ impl Bulk<'_> {
         options.progress = Some(progress::listener());
         let backup = backup::create(&cluster, &*folder, &options, new_run()).await?;
         drop(options);
-        tell_if_empty(&cluster, &backup.header().range, backup.contents()).await;
+        tell_if_empty(self.admin, &cluster, &backup.header().range, backup.contents()).await;
         let (answer, text) = self.describe("made and verified", &backup);
         output.show(&answer, || text)
     }
@@ -221,6 +217,12 @@ impl Bulk<'_> {
         }
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
+        // Before the first write: only root may split, so another user's restore would stop halfway.
+        if self.args.security.open()?.is_encrypted()
+            && let Err(refusal @ AskError::Refused { status: 403, .. }) = self.admin.auth().await
+        {
+            return Err(refusal.into());
+        }
         let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             progress::tell(&warning);
@@ -250,7 +252,7 @@ impl Bulk<'_> {
         if let Some(client) = etcd_client {
             etcd_port::reset(self.admin, client, id).await?;
         }
-        tell_if_empty(&cluster, &range, contents).await;
+        tell_if_empty(self.admin, &cluster, &range, contents).await;
         let mut answer = self.amounts(contents);
         answer["start_key"] = json!(HexKey(&range.start).to_string());
         answer["end_key"] = json!(HexKey(&range.end).to_string());
@@ -354,7 +356,7 @@ impl Bulk<'_> {
             None => sink::to_standard_output(&cluster, &options).await?,
         };
         drop(options);
-        tell_if_empty(&cluster, &range, contents).await;
+        tell_if_empty(self.admin, &cluster, &range, contents).await;
         let hint = match cluster.kind() {
             ClusterKind::Raw => "",
             _ if self.args.etcd => "; import them with --etcd",

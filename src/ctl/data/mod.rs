@@ -87,7 +87,7 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
         Err(error) => matches!(error, CtlError::Missing(_)),
     };
     if let Some(transactions) = transactions.filter(|_| may_surprise) {
-        etcd_keys::tell(transactions).await;
+        etcd_keys::tell(cluster.clone(), transactions).await;
     }
     if let KeyClient::Txn(db) = client {
         db.close().await;

@@ -23,6 +23,7 @@ const LARGE_GROWTH_BYTES: u64 = 100_000_000;
 
 /// Every raw request, and then a load during which the store that leads the coordinator is killed and comes back.
 #[test]
+#[ignore = "make clients runs it"]
 fn raw_requests_over_the_kill_of_a_store() {
     let Some(program) = Program::build() else { return };
     support::run(async { check(&program, "raw", &mut Cluster::start(cut_evenly().hosted()).await).await });
@@ -141,7 +142,7 @@ fn client_go_speaks_tls_and_shows_certificates() {
         let cluster = Secured::start().await;
         let client = |files: &CertificateFiles| {
             let mut command = program.command(&cluster.endpoints(), "secured");
-            command.arg("-ca").arg(&files.ca).arg("-cert").arg(&files.cert).arg("-key").arg(&files.key);
+            foreign::secure(&mut command, files);
             command.stdin(Stdio::null()).output().unwrap()
         };
         let served = client(&cluster.client);

@@ -14,6 +14,7 @@ use crate::support::{Cluster, ClusterShape};
 /// Many threads over the kill of one store, and then of another. Then keys that expire. Then transactions, in a cluster
 /// that hosts its coordinator.
 #[test]
+#[ignore = "make clients runs it"]
 fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
     let Some(program) = Program::build() else { return };
     support::run(async {

@@ -2,7 +2,7 @@
 
 mod connections;
 mod servers;
-mod suite;
+pub mod suite;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -191,11 +191,17 @@ fn ctl_exports_no_record_of_a_freed_key_and_the_leases_of_a_former_prefix_end() 
         let again = at(ServerConfig::single(dir.path()), server.address());
         drop(db);
         server.shutdown().await.unwrap();
-        let db = Server::start(again).await.unwrap().database();
+        let server = Server::start(again).await.unwrap();
+        let db = server.database();
         let is_gone = async || match db.get("short").await {
             Ok(None) => Ok(()),
             other => Err(format!("{other:?}")),
         };
         until("the key expires", is_gone).await;
+        until("health names the prefix of the other lease", async || {
+            let said = format!("{:?}", ctl(server.address(), "health").await);
+            if said.contains("former txn.lease-prefix") { Ok(()) } else { Err(said) }
+        })
+        .await;
     });
 }

@@ -48,10 +48,13 @@ pub fn revision(answer: &Value) -> i64 {
 /// The answers of a call. An error is `{"code": …, "error": …}`.
 pub type Answers = BoxStream<'static, Value>;
 
+type Header = (&'static str, String);
+
 pub struct Endpoint {
     address: String,
     /// `None` for the gateway.
     channel: Option<Channel>,
+    header: Option<Header>,
 }
 
 impl Endpoint {
@@ -61,7 +64,21 @@ impl Endpoint {
     }
 
     pub fn secured(address: &str, security: &Security) -> Self {
-        Self { address: address.to_owned(), channel: net::grpc::connect_lazily(address, TIMEOUT, security) }
+        let channel = net::grpc::connect_lazily(address, TIMEOUT, security);
+        Self { address: address.to_owned(), channel, header: None }
+    }
+
+    /// The same client, with one more header in each call.
+    pub fn showing(&self, name: &'static str, value: &str) -> Self {
+        Self { address: self.address.clone(), channel: self.channel.clone(), header: Some((name, value.to_owned())) }
+    }
+
+    /// A client of the gateway that has logged in.
+    pub async fn logged_in(address: &str, name: &str, password: &str) -> Self {
+        let endpoint = Self::new(address, Wire::Json);
+        let answer = endpoint.call("auth/authenticate", json!({ "name": name, "password": password })).await;
+        let token = answer["token"].as_str().unwrap_or_else(|| panic!("{answer}"));
+        endpoint.showing("authorization", token)
     }
 
     pub async fn health(&self) -> Result<(), String> {
@@ -106,7 +123,7 @@ impl Endpoint {
         macro_rules! calls {
             ($($path:literal $method:literal $request:ident $answer:ident)*) => {
                 match path {
-                    $($path => grpc::<pb::$request, pb::$answer>(channel, $method, requests).await,)*
+                    $($path => grpc::<pb::$request, pb::$answer>(channel, $method, self.header.clone(), requests).await,)*
                     _ => panic!("{path} is unknown"),
                 }
             };
@@ -124,6 +141,7 @@ impl Endpoint {
             "lease/timetolive" "/etcdserverpb.Lease/LeaseTimeToLive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse
             "lease/leases" "/etcdserverpb.Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
             "maintenance/snapshot" "/etcdserverpb.Maintenance/Snapshot" StatusRequest HeaderResponse
+            "maintenance/alarm" "/etcdserverpb.Maintenance/Alarm" AlarmRequest AlarmResponse
             "lock/lock" "/v3lockpb.Lock/Lock" LockRequest LockResponse
             "lock/unlock" "/v3lockpb.Lock/Unlock" UnlockRequest HeaderResponse
             "election/campaign" "/v3electionpb.Election/Campaign" CampaignRequest CampaignResponse
@@ -138,8 +156,9 @@ impl Endpoint {
     async fn post(&self, path: &str, requests: &[Value]) -> Answers {
         let body: String = requests.iter().map(Value::to_string).collect();
         let mut socket = TcpStream::connect(&self.address).await.unwrap();
+        let header = self.header.as_ref().map(|(name, value)| format!("{name}: {value}\r\n")).unwrap_or_default();
         let request = format!(
-            "POST /v3/{path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            "POST /v3/{path} HTTP/1.0\r\nHost: {}\r\n{header}Content-Length: {}\r\n\r\n{body}",
             self.address,
             body.len()
         );
@@ -159,7 +178,7 @@ impl Endpoint {
     }
 }
 
-async fn grpc<Q, A>(channel: Channel, method: &'static str, requests: &[Value]) -> Answers
+async fn grpc<Q, A>(channel: Channel, method: &'static str, header: Option<Header>, requests: &[Value]) -> Answers
 where
     Q: Message + FromJson + 'static,
     A: Message + Default + ToJson + 'static,
@@ -167,8 +186,11 @@ where
     let requests: Vec<Q> = requests.iter().map(|request| Q::from_json(request).unwrap()).collect();
     let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(usize::MAX);
     client.ready().await.unwrap();
-    let call =
-        client.streaming(Request::new(stream::iter(requests)), method.parse().unwrap(), ProstCodec::<Q, A>::default());
+    let mut request = Request::new(stream::iter(requests));
+    if let Some((name, value)) = header {
+        request.metadata_mut().insert(name, value.parse().unwrap());
+    }
+    let call = client.streaming(request, method.parse().unwrap(), ProstCodec::<Q, A>::default());
     let shown = |answer: Result<A, Status>| match answer {
         Ok(answer) => {
             let mut text = String::new();

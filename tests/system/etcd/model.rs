@@ -4,6 +4,7 @@
 //! `RAFTYARD_ETCD_SEED` and `RAFTYARD_ETCD_CALLS` choose another run.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -214,6 +215,29 @@ fn random_requests_get_the_answers_of_etcd_through_the_gateway() {
     if !is_missing("etcd") {
         run(compare(Wire::Json, variable("RAFTYARD_ETCD_SEED", 2)));
     }
+}
+
+#[test]
+#[ignore = "make etcd-model runs it"]
+fn a_script_with_users_and_roles_gets_the_answers_of_etcd() {
+    run(async {
+        let (real, fronts) = tokio::join!(RealEtcd::start(), Fronts::start(ClusterShape::default(), &["shop/b"]));
+        let [expected, found] = [real.address.clone(), fronts.addresses.join(",")].map(|addresses| {
+            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd_clients/auth.sh");
+            String::from_utf8(Command::new(script).arg(addresses).output().unwrap().stdout).unwrap()
+        });
+        assert!(expected.contains("Authentication Disabled"), "the script has failed at etcd:\n{expected}");
+        let mut commands = 0;
+        for (expected, found) in expected.split("\n$ ").zip(found.split("\n$ ")) {
+            commands += 1;
+            if expected != found {
+                println!("---- etcd\n{expected}\n---- our port\n{found}");
+            }
+        }
+        assert!(expected == found, "the answers above differ");
+        println!("{commands} commands agree");
+        fronts.cluster.assert_no_panic();
+    });
 }
 
 /// The calls go on at the other two servers. Old revisions must outlast many life times of old versions (E15).

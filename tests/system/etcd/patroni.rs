@@ -1,4 +1,4 @@
-//! Patroni keeps a primary and a replica of PostgreSQL through the JSON gateway.
+//! Patroni keeps a primary and a replica of PostgreSQL through the JSON gateway, as a user with one prefix.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -7,19 +7,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::ports::{free_address, free_port};
 use tokio::task::spawn_blocking;
 
-use super::calls::{Endpoint, Wire, base64, number};
+use super::calls::{Endpoint, base64, number};
 use super::{Fronts, await_health};
-use crate::support::program::Program;
+use crate::support::program::{self, Program};
 use crate::support::wait::until;
 use crate::support::{ClusterShape, run_within};
 
 /// PostgreSQL refuses to run as root. Linux systems have this user without rights.
 const OTHER_USER: u32 = 65_534;
+
+const USER: &str = "patroni";
+const PASSWORD: &str = "for both members";
 
 /// Runs a program to its end. The other tasks of the test go on meanwhile.
 async fn output_of(mut command: Command) -> Result<String, String> {
@@ -82,7 +86,7 @@ impl Member {
         let config = json!({
             "scope": "test",
             "name": name,
-            "etcd3": { "hosts": etcd.join(",") },
+            "etcd3": { "hosts": etcd.join(","), "username": USER, "password": PASSWORD },
             "restapi": { "listen": rest_address, "connect_address": rest_address },
             "watchdog": { "mode": "off" },
             "bootstrap": { "dcs": shared, "initdb": ["no-sync"] },
@@ -209,8 +213,21 @@ async fn forbid_two_primaries([one, other]: [Database; 2]) {
     }
 }
 
+async fn turn_rights_on(fronts: &Fronts) {
+    let cluster = &fronts.cluster;
+    let grant = ["role", "grant", USER, "readwrite", "--prefix", "/service/test/", "--etcd"];
+    until("the role has its prefix", async || cluster.ctl(&grant)).await;
+    let add = ["ctl", "--pd", &cluster.stores[0].address, "user", "add", USER, "--role", USER, "--password-stdin"];
+    let (status, said) = program::run(&add, PASSWORD);
+    assert_eq!(status, Some(0), "{said}");
+    cluster.ctl(&["user", "add", "root", "--role", "root"]).unwrap();
+    until("rights are on", async || cluster.ctl(&["auth", "enable"])).await;
+}
+
 async fn fail_over(fronts: &mut Fronts, anna: &mut Member, ben: &mut Member) {
-    let ports: Vec<Endpoint> = fronts.addresses.iter().map(|address| Endpoint::new(address, Wire::Json)).collect();
+    let ports = join_all(fronts.addresses.iter().map(|address| Endpoint::logged_in(address, USER, PASSWORD))).await;
+    let beyond = ports[0].call("kv/range", json!({ "key": base64("/service/other/leader") })).await;
+    assert_eq!(beyond["error"], "etcdserver: permission denied");
     anna.start();
     anna.database.await_primary().await;
     ben.start();
@@ -276,6 +293,7 @@ fn patroni_fails_postgresql_over() {
     print!("{}", String::from_utf8_lossy(&version.stdout));
     run_within(Duration::from_secs(900), async {
         let mut fronts = Fronts::start(ClusterShape::default(), &["/service/test/m"]).await;
+        turn_rights_on(&fronts).await;
         let [mut anna, mut ben] = ["anna", "ben"].map(|name| Member::new(name, &fronts.addresses));
         let databases = [anna.database, ben.database];
         tokio::select! {

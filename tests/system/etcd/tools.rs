@@ -195,7 +195,8 @@ fn curl_reads_and_watches_a_playground() {
     watch.wait_for(r#""value":"YmFy""#);
     assert_eq!(says("/version", &[]), r#"{"etcdcluster":"3.5.0","etcdserver":"3.5.24"}"#);
     assert!(says("/v3/kv/put", &["-d", r#"{"key": "foo!"}"#]).contains("key: illegal base64 data"));
-    assert!(says("/v3/auth/enable", &["-d", "{}"]).contains("does not serve /v3/auth/enable"));
+    assert!(says("/v3/auth/enable", &["-d", "{}"]).contains("etcdserver: root user does not exist"));
+    assert!(says("/v3/maintenance/hash", &["-d", "{}"]).contains("does not serve /v3/maintenance/hash"));
     let from_a_page = says("/v3/kv/put", &["-H", "Origin: http://other.invalid", "-d", r#"{"key": "Zm9v"}"#]);
     assert!(from_a_page.contains("may not send commands here"), "{from_a_page}");
     playground.terminate();

@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
 
+use net::CertificateFiles;
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
@@ -40,6 +41,11 @@ pub fn reason_not_here(output: &Output, phrases: &[&str]) -> String {
     let said = String::from_utf8_lossy(&said);
     let reason = said.lines().rfind(|line| phrases.iter().any(|phrase| line.contains(phrase)));
     reason.unwrap_or_else(|| panic!("what the program is made of is wrong:\n{said}")).to_owned()
+}
+
+/// Has a program show a certificate.
+pub fn secure(program: &mut Command, files: &CertificateFiles) {
+    program.arg("-ca").arg(&files.ca).arg("-cert").arg(&files.cert).arg("-key").arg(&files.key);
 }
 
 /// Runs a program until it ends, and does what it asks for.

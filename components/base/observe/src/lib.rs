@@ -30,7 +30,8 @@ pub use label::{ByLabel, Label};
 pub use line::level_name;
 pub use log_file::Reopen;
 pub use logging::{
-    LevelControl, LogConfig, LogError, LogFormat, Logging, closure_logger, critical_logger, discard_logger, parse_level,
+    AUDIT, LevelControl, LogConfig, LogError, LogFormat, Logging, closure_logger, critical_logger, discard_logger,
+    parse_level,
 };
 pub use metrics::{
     ConnectionMetrics, CoordinatorMetrics, LeaseMetrics, QueueMetrics, ServerMetrics, SnapshotMetrics, StoreMetrics,

@@ -14,6 +14,9 @@ use crate::line::{TIME_KEY, level_name, message_line, write_line};
 use crate::log_file::{LogFile, Reopen};
 use crate::timestamp;
 
+/// The tag of the lines that pass at any level.
+pub const AUDIT: &str = "audit";
+
 /// What a log line looks like.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
@@ -190,7 +193,7 @@ impl<D: Drain> Drain for Gate<D> {
     type Err = D::Err;
 
     fn log(&self, record: &Record<'_>, context: &OwnedKVList) -> Result<Self::Ok, Self::Err> {
-        if !self.level.allows(record.level()) {
+        if !self.level.allows(record.level()) && record.tag() != AUDIT {
             return Ok(None);
         }
         self.inner.log(record, context).map(Some)

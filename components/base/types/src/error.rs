@@ -9,6 +9,9 @@ use crate::{KeyRange, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
 /// The words by which a coordinator tells a store of its ban (U11). TiKV's protocol has no type of error for that.
 pub const WAS_BANNED: &str = "was removed and banned by a recovery";
 
+/// The text of each refusal for a lack of rights begins so (J12). TiKV's protocol has no other place for a code.
+pub const DENIED: &str = "permission denied: ";
+
 /// A stable code for an error, for logs, metrics and tools; `RY-<area>-<number>`. `raftyard explain CODE` prints its
 /// cause and remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -116,7 +119,7 @@ pub enum RequestError {
         reason: String,
     },
     /// The request itself is wrong; repeating it changes nothing.
-    #[error("invalid request: {reason}")]
+    #[error("{}{reason}", if .reason.starts_with(DENIED) { "" } else { "invalid request: " })]
     Invalid {
         /// What is wrong, and what would be right.
         reason: String,
@@ -143,6 +146,8 @@ pub enum ErrorKind {
     Invalid,
     /// The store in this process has ended, or could not start. Remove the cause, and open it again.
     Stopped,
+    /// The caller lacks a right. The message names it, and says how to get it.
+    Denied,
 }
 
 impl ErrorKind {
@@ -176,6 +181,7 @@ impl RequestError {
             Self::Invalid { reason } if reason.starts_with(Self::CLOSED) || reason.starts_with(Self::STOPPED) => {
                 ErrorKind::Stopped
             }
+            Self::Invalid { reason } if reason.starts_with(DENIED) => ErrorKind::Denied,
             _ if self.is_retryable() => ErrorKind::Unavailable,
             _ => ErrorKind::Invalid,
         }

@@ -2,5 +2,7 @@
 
 /// GC respects the history point (E15). Level 0 is that of the releases up to 0.3.
 pub const HISTORY: u32 = 1;
+/// Each store judges by the policy (J5).
+pub const RIGHTS: u32 = 1;
 /// The level of this program.
 pub const NEWEST: u32 = HISTORY;

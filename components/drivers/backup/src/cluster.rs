@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use layer::Target;
 use proto::backup::{Export, Moment, Page};
 use txn::{Isolation, Transaction, TxnOptions};
+use types::error::DENIED;
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, Timestamp, successor};
 
 use crate::error::{BackupError, Result};
@@ -225,6 +226,7 @@ impl ClusterAccess {
         let export = Export { column_family, start, end, at: Some(Moment::default()), with_ends: true };
         let (region, page) = match retry(|| self.regions.export(range.start.clone(), export.clone())).await {
             Ok((_, Page { is_lost: true, .. })) => return Ok(None),
+            Err(Failure::Refused(cause)) if cause.contains(DENIED) => return Err(BackupError::Refused(cause)),
             // A plain scan after any other refusal would lose the ends.
             Err(refusal @ Failure::Refused(_)) => {
                 return match retry(|| self.regions.check_ttl(range.start.clone())).await {

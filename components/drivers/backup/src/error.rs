@@ -145,6 +145,7 @@ impl BackupError {
         match self {
             Self::NotServed(_) | Self::Io { .. } => ErrorKind::Unavailable,
             Self::Differs { .. } | Self::OtherFollower(_) => ErrorKind::Conflict,
+            Self::Refused(cause) if cause.contains(types::error::DENIED) => ErrorKind::Denied,
             _ => ErrorKind::Invalid,
         }
     }

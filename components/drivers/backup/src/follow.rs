@@ -295,6 +295,8 @@ impl<'a> Follower<'a> {
         // Before the watch: the barrier keeps the history until the hold does. It goes soon after a crash, and a hold
         // would not.
         let barrier = retry(|| LongRead::begin(self.followed.client)).await?;
+        // The hold would be refused too, but only after the whole base.
+        barrier.check_may_hold().map_err(|error| BackupError::Refused(error.to_string()))?;
         let chain = self.begin_behind_barrier(hold).await;
         barrier.end().await;
         chain

@@ -1,10 +1,14 @@
 //! The one reader of backups, which trusts nothing (K5).
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::future::join_all;
 use layer::in_parallel;
+use txn::LeaseRecords;
+use types::range::copied;
 use types::{KeyRange, Timestamp};
 
 use crate::chunk::{Chunk, Limits, Pairs, WORKERS};
@@ -164,14 +168,14 @@ impl<'a> Backup<'a> {
         base.chain(self.segment_chunks().map(|(segment, chunk)| (segment.id, chunk))).collect()
     }
 
-    /// Reads and checks the chunks of these entries, and those of all segments. Returns whether a segment changes a
-    /// key with the prefix.
+    /// Reads and checks the chunks of these entries, and those of all segments. Returns the prefixes of leases whose
+    /// records a segment changes.
     pub(crate) async fn check(
         &self,
         entries: &[&Entry],
-        prefix: Option<&[u8]>,
+        leases: Option<&LeaseRecords>,
         progress: Option<&OnProgress>,
-    ) -> Result<bool> {
+    ) -> Result<BTreeSet<Bytes>> {
         let files = self.files(entries);
         // First the sizes: they show a missing or cut file without the time that all bytes would take.
         in_parallel(REQUESTS, files.iter().map(|(id, chunk)| self.check_size(*id, chunk))).try_collect::<()>().await?;
@@ -187,9 +191,10 @@ impl<'a> Backup<'a> {
         let segments = self.segment_chunks().map(|(segment, chunk)| async move {
             let changes = self.read_changes(segment, chunk).await?;
             meter.add(chunk.user_bytes(), chunk.user_bytes());
-            Ok::<_, BackupError>(prefix.is_some_and(|prefix| changes.iter().any(|(key, _)| key.starts_with(prefix))))
+            let spaces = BTreeSet::from_iter(changes.iter().filter_map(|(key, _)| leases?.space_of(&key).map(copied)));
+            Ok::<_, BackupError>(spaces)
         });
-        Ok(in_parallel(WORKERS, segments).try_collect::<Vec<bool>>().await?.contains(&true))
+        in_parallel(WORKERS, segments).try_concat().await
     }
 
     async fn check_size(&self, id: u64, chunk: &Chunk) -> Result<()> {

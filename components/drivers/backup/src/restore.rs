@@ -1,7 +1,6 @@
 //! Writes a backup into a cluster, and compares the result (K6 to K8, K15).
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
@@ -9,7 +8,8 @@ use futures::TryStreamExt;
 use futures::lock::Mutex;
 use layer::in_parallel;
 use txn::LeaseRecords;
-use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, successor};
+use types::range::copied;
+use types::{ClusterKind, ColumnFamily, KeyRange, KeySet, Timestamp, successor};
 
 use crate::chunk::{Limits, Pairs, WORKERS};
 use crate::cluster::{ClusterAccess, EndingPair, behind_part, is_alive, retry, with_ends};
@@ -82,50 +82,84 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     if entries.iter().any(|entry| entry.ends.is_some()) {
         cluster.check_ttl().await?;
     }
-    let leases = options.leases.as_ref().or(cluster.lease_prefix());
+    let own = options.leases.as_ref().or(cluster.lease_prefix()).cloned().map(LeaseRecords::new);
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
-    let do_records_change = backup.check(&entries, leases.map(|prefix| &prefix[..]), progress).await?;
-    let records_at = if do_records_change { at } else { header.timestamp };
-    let by_records = match leases {
-        Some(prefix) => leased::by_records(backup, prefix, &range, records_at, at).await?,
-        None => None,
-    };
-    let either = |one: IsLeased, other: IsLeased| -> IsLeased {
-        Arc::new(move |key, value| one(key, value) || other(key, value))
-    };
-    let is_leased = by_records.into_iter().chain(options.is_leased.clone()).reduce(either);
-    let mut restore = Restore { replace: options.replace, is_leased, leases, ..Restore::new(cluster, backup, pace) };
+    let changed = backup.check(&entries, own.as_ref(), progress).await?;
+    let spaces = &changed | &spaces(cluster, backup, own.as_ref(), &range).await?;
+    let is_leased = Vec::from_iter(options.is_leased.clone());
+    let mut restore = Restore { replace: options.replace, is_leased, ..Restore::new(cluster, backup, pace) };
     let set_bytes = options.set_bytes.unwrap_or(SET_BYTES);
     let has_data = present.is_some();
-    let enclosed = leases.filter(|prefix| range.encloses(&KeyRange::prefix(prefix)));
-    let Some((client, prefix)) = cluster.transactions.as_ref().zip(enclosed) else {
-        return restore.range(range, has_data, at, set_bytes, progress).await;
-    };
-    let records = LeaseRecords::new(prefix.clone());
-    let countdowns = records.all_countdowns();
-    let pairs = pairs_in(backup, &countdowns, records_at, set_bytes).await?;
-    if pairs.is_empty() && first_key(cluster, header.families(), &countdowns).await?.is_none() {
-        return restore.range(range, has_data, at, set_bytes, progress).await;
-    }
-    let freed = leased::freed(backup, &records, &range, at).await?;
-    // No lease may end before its keys are back, so the reapers get its countdown last (X15).
-    leased::set_unfinished(&restore.loader, &records, true).await?;
-    if has_data {
-        let running = KeyRange::new(successor(&records.unfinished()), countdowns.end.clone());
-        // Records that stayed would take the restore's put of their key for one that frees it (K19).
-        for old in [running, records.all_listed(), records.ownerships(&KeyRange::all())] {
-            retry(|| client.delete_range(old.clone())).await?;
+    let mut held = Vec::new();
+    for space in spaces {
+        let records_at = if changed.contains(&space) { at } else { header.timestamp };
+        if let Some(is_leased) = leased::by_records(backup, &space, &range, records_at, at).await? {
+            restore.is_leased.push(is_leased);
+            restore.spaces.push(space);
+        } else if cluster.transactions.is_some() && range.encloses(&KeyRange::prefix(&space)) {
+            let records = LeaseRecords::new(space);
+            let countdowns = records.all_countdowns();
+            let pairs = pairs_in(backup, &countdowns, records_at, set_bytes).await?;
+            if !pairs.is_empty() || first_key(cluster, header.families(), &countdowns).await?.is_some() {
+                let freed = leased::freed(backup, &records, &range, at).await?;
+                held.push((records, pairs, freed));
+            }
         }
     }
-    let mut all: Contents =
-        pairs.iter().map(|(key, value)| Contents { pairs: 1, bytes: (key.len() + value.len()) as u64 }).sum();
-    for part in [KeyRange::new(range.start, countdowns.start), KeyRange::new(countdowns.end, range.end)] {
+    let mut parts = KeySet::default();
+    parts.insert(&range);
+    for (records, ..) in &held {
+        // No lease may end before its keys are back, so the reapers get its countdown last (X15).
+        parts.remove(&records.all_countdowns());
+        leased::set_unfinished(&restore.loader, records, true).await?;
+        if has_data {
+            let client = cluster.client()?;
+            let running = KeyRange::new(successor(&records.unfinished()), records.all_countdowns().end);
+            // Records that stayed would take the restore's put of their key for one that frees it (K19).
+            for old in [running, records.all_listed(), records.ownerships(&KeyRange::all())] {
+                retry(|| client.delete_range(old.clone())).await?;
+            }
+        }
+    }
+    let parts = Vec::from_iter(parts.ranges());
+    let mut all = Contents::default();
+    for part in parts {
         all = all + restore.range(part, has_data, at, set_bytes, progress).await?;
     }
     restore.loader.meter = Meter::begin(Stage::Writing, 0, None);
-    restore.loader.write(ColumnFamily::Default, &mut freed.into_iter().map(|name| (name, Bytes::new())), true).await?;
-    leased::resume(&restore.loader, &records, pairs).await?;
+    for (records, pairs, freed) in held {
+        all.pairs += pairs.len() as u64;
+        all.bytes += pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
+        let mut freed = freed.into_iter().map(|name| (name, Bytes::new()));
+        restore.loader.write(ColumnFamily::Default, &mut freed, true).await?;
+        leased::resume(&restore.loader, &records, pairs).await?;
+    }
     Ok(all)
+}
+
+/// The prefixes of leases: the own one, and the spaces with a record in the base or in the cluster's range. A backup
+/// has no policy that would list them (J14).
+async fn spaces(
+    cluster: &ClusterAccess,
+    backup: &Backup<'_>,
+    own: Option<&LeaseRecords>,
+    range: &KeyRange,
+) -> Result<BTreeSet<Bytes>> {
+    let Some(own) = own else { return Ok(BTreeSet::new()) };
+    let mut spaces = BTreeSet::from([own.prefix().clone()]);
+    for entry in backup.entries(&LeaseRecords::all_spaces()) {
+        let pairs = backup.read(entry).await?;
+        spaces.extend(pairs.iter().filter_map(|(key, _)| own.space_of(&key).map(copied)));
+    }
+    let mut rest = range.intersect(&LeaseRecords::all_spaces());
+    while !rest.is_empty()
+        && let Some((_, key)) = first_key(cluster, &[ColumnFamily::Default], &rest).await?
+    {
+        let space = own.space_of(&key);
+        rest.start = space.map_or_else(|| successor(&key), |space| KeyRange::prefix(space).end);
+        spaces.extend(space.map(copied));
+    }
+    Ok(spaces)
 }
 
 /// Compares the pairs that a restore would give with those that the backup's own cluster had at that timestamp, which
@@ -196,9 +230,9 @@ struct Restore<'a> {
     range: KeyRange,
     changes: ChangeSet,
     replace: bool,
-    is_leased: Option<IsLeased>,
-    /// The prefix of the records of leases.
-    leases: Option<&'a Bytes>,
+    is_leased: Vec<IsLeased>,
+    /// The prefixes of leases that have keys in the range, and their records outside of it.
+    spaces: Vec<Bytes>,
     /// With it, nothing is written, and the cluster is read at this timestamp.
     compared_at: Option<Timestamp>,
     loader: Loader<'a>,
@@ -216,7 +250,7 @@ struct Sides {
     wanted_ends: Pairs,
     /// Keys that end by this time are on neither side.
     now_ms: u64,
-    is_leased: Option<IsLeased>,
+    is_leased: Vec<IsLeased>,
 }
 
 /// Reads the range of an entry in the cluster, page by page.
@@ -236,8 +270,8 @@ impl<'a> Restore<'a> {
             range,
             changes,
             replace: false,
-            is_leased: None,
-            leases: None,
+            is_leased: Vec::new(),
+            spaces: Vec::new(),
             compared_at: None,
             loader,
             fenced,
@@ -253,7 +287,7 @@ impl<'a> Restore<'a> {
         set_bytes: usize,
         progress: Option<&OnProgress>,
     ) -> Result<Contents> {
-        if has_data || self.is_leased.is_some() {
+        if has_data || !self.is_leased.is_empty() {
             return self.by_parts(range, at, set_bytes, progress).await;
         }
         // No client needs an empty range, so it may pass through earlier states. That reads the segments once (K15).
@@ -327,8 +361,10 @@ impl<'a> Restore<'a> {
                 self.loader.write(entry.family, &mut sides.extra().map(|key| (key, Bytes::new())), true).await?;
             }
             self.loader.write_ending(entry.family, &mut sides.missing(), false).await?;
-            if let Some((client, prefix)) = cluster.transactions.as_ref().zip(self.leases) {
-                leased::put_living(client, prefix, &leased).await?;
+            if let Some(client) = &cluster.transactions {
+                for space in &self.spaces {
+                    leased::put_living(client, space, &leased).await?;
+                }
             }
         }
         self.loader.meter.add(0, entry.user_bytes());
@@ -411,9 +447,10 @@ impl EntryScan {
         let wanted = self.wanted.take_below_end(&range);
         if let Some(prefix) = cluster.lease_prefix().filter(|_| restore.compared_at.is_some()) {
             // A backup lacks the records `o/key` of freed keys (K20).
-            let ownerships = LeaseRecords::new(prefix.clone()).ownerships(&KeyRange::all());
-            let saved = Vec::from_iter(wanted.iter().map(|(key, _)| key).filter(|key| ownerships.contains(key)));
-            found.retain(|((key, _), _)| !ownerships.contains(key) || saved.binary_search(key).is_ok());
+            let own = LeaseRecords::new(prefix.clone());
+            let is_ownership = |key: &Bytes| own.space_of_ownership(key).is_some();
+            let saved = Vec::from_iter(wanted.iter().map(|(key, _)| key).filter(is_ownership));
+            found.retain(|((key, _), _)| !is_ownership(key) || saved.binary_search(key).is_ok());
         }
         Ok(Some(Sides {
             wanted,
@@ -440,7 +477,7 @@ impl Sides {
 
     /// Whether a pair of the backup had a lease, and the cluster lacks that pair.
     fn lacks_leased(&self, pair: &(Bytes, Bytes)) -> bool {
-        self.is_leased.as_ref().is_some_and(|is_leased| is_leased(&pair.0, &pair.1))
+        self.is_leased.iter().any(|is_leased| is_leased(&pair.0, &pair.1))
             && self.found.binary_search_by(|(found, _)| found.cmp(pair)).is_err()
     }
 

@@ -55,7 +55,7 @@ impl<'a> Source<'a> {
         if matches!(outcome, Err(Failure::NotServed(_))) {
             outcome = retry(|| scan_at(client, read, range)).await;
         }
-        // With a read-only certificate, a lock looks like a store that does not answer.
+        // Without the right to resolve it, a lock looks like a store that does not answer (J10).
         if matches!(outcome, Err(Failure::NotServed(_))) {
             outcome = match read.first_holder(range.clone()).await {
                 Ok(Some(holder)) => Ok(Scanned::Locked(holder)),

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use bytes::Bytes;
 use txn::LeaseRecords;
+use types::range::copied;
 use types::{ColumnFamily, KeyRange};
 
 use crate::cluster::{ClusterAccess, Pair, with_ends};
@@ -47,7 +49,7 @@ pub(crate) async fn import_with(
     let mut records = records.fuse();
     let mut contents = Contents::default();
     let leases = cluster.lease_prefix().cloned().map(LeaseRecords::new);
-    let mut countdowns = BTreeMap::new();
+    let mut held = BTreeMap::<Bytes, BTreeMap<Bytes, Bytes>>::new();
     loop {
         let mut run: Vec<Row> = Vec::new();
         let mut bytes = 0;
@@ -60,20 +62,22 @@ pub(crate) async fn import_with(
             run.push(row);
         }
         if run.is_empty() {
-            if let Some(leases) = leases.as_ref().filter(|_| !countdowns.is_empty()) {
-                leased::resume(&loader, leases, countdowns).await?;
+            for (space, countdowns) in held {
+                leased::resume(&loader, &LeaseRecords::new(space), countdowns).await?;
             }
             return Ok(contents);
         }
         // No lease may end before its keys are there, so the reapers get its countdown last (X15).
-        if let Some(leases) = &leases {
-            let range = leases.all_countdowns();
-            let had_none = countdowns.is_empty();
-            let held: Vec<Row> = run.extract_if(.., |row| range.contains(&row.record.key)).collect();
-            countdowns.extend(held.into_iter().map(|row| (row.record.key, row.record.value)));
-            if had_none && !countdowns.is_empty() {
-                leased::set_unfinished(&loader, leases, true).await?;
-            }
+        let mut new_spaces = Vec::new();
+        run.retain(|Row { record, .. }| {
+            let Some(space) = leases.as_ref().and_then(|own| own.space_of_countdown(&record.key)) else { return true };
+            let countdowns = held.entry(copied(space)).or_default();
+            new_spaces.extend(countdowns.is_empty().then(|| LeaseRecords::new(copied(space))));
+            countdowns.insert(record.key.clone(), record.value.clone());
+            false
+        });
+        for records in new_spaces {
+            leased::set_unfinished(&loader, &records, true).await?;
         }
         if run.iter().any(|row| row.end_ms > 0) {
             cluster.check_ttl().await?;

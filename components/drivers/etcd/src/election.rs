@@ -46,12 +46,12 @@ pub struct Candidate {
 }
 
 impl Front {
-    /// The first step of `Lock.Lock` and `Election.Campaign`.
-    pub async fn enlist(&self, request: CampaignRequest) -> Result<Candidate, Error> {
+    /// The first step of `Lock.Lock` and `Election.Campaign`. `owner` is that of a new lease.
+    pub async fn enlist(&self, request: CampaignRequest, owner: Option<String>) -> Result<Candidate, Error> {
         let (sender, enlisted) = oneshot::channel();
         let front = self.clone();
         // A task: the key must also go if the caller leaves during the put.
-        self.context.host().spawn(async move { drop(sender.send(Candidate::new(front, request).await)) });
+        self.context.host().spawn(async move { drop(sender.send(Candidate::new(front, request, owner).await)) });
         enlisted.await.unwrap_or(Err(Error::Timeout))
     }
 
@@ -117,10 +117,14 @@ impl Front {
 }
 
 impl Candidate {
-    async fn new(front: Front, CampaignRequest { name, mut lease, value }: CampaignRequest) -> Result<Self, Error> {
+    async fn new(
+        front: Front,
+        CampaignRequest { name, mut lease, value }: CampaignRequest,
+        owner: Option<String>,
+    ) -> Result<Self, Error> {
         let counted = Arc::clone(&front.context.candidates);
         if lease == 0 {
-            lease = front.grant(LeaseGrantRequest { ttl: DEFAULT_TTL_S, id: 0 }).await?.id;
+            lease = front.grant(LeaseGrantRequest { ttl: DEFAULT_TTL_S, id: 0 }, owner.as_deref()).await?.id;
         }
         let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
         let key = [&name, suffix.as_bytes()].concat().into();
@@ -133,6 +137,11 @@ impl Candidate {
         let is_first = found(&response, 2).is_some_and(|oldest| oldest.key == own.key);
         // An earlier call may have won with this key.
         Ok(Self { keeps_key: is_first && own.rev < put_at, front, own, put_at, is_first, counted })
+    }
+
+    /// The name of the lock or the election.
+    pub fn name(&self) -> Bytes {
+        self.own.name.clone()
     }
 
     /// Waits until all older keys have gone.

@@ -53,6 +53,9 @@ pub enum Error {
     NoneElected,
     #[error("\"leader\" field must be provided")]
     LeaderMissing,
+    /// About a user, a role or a login. The port has these texts.
+    #[error("{text}")]
+    Auth { grpc_code: i32, text: &'static str },
     /// The request is wrong in a way for which etcd has no text.
     #[error("raftyard: {0}")]
     Invalid(String),
@@ -75,6 +78,7 @@ impl Error {
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
             Self::Unserved(_) => 12,
             Self::NoLeader | Self::Timeout | Self::Stopped => 14,
+            Self::Auth { grpc_code, .. } => *grpc_code,
         }
     }
 

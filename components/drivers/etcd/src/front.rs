@@ -19,6 +19,7 @@ use proto::etcdserverpb::{
     LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, PutRequest, PutResponse,
     RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, WatchRequest,
 };
+use rights::Rights;
 use slog::{Logger, info};
 use txn::{Client, Reaper};
 use types::StoreId;
@@ -196,11 +197,6 @@ impl Front {
         write::txn(&self.context, &request, &mut Room::new(budget)).await
     }
 
-    /// Whether a Txn has a put or a delete in any branch.
-    pub fn may_write(request: &TxnRequest) -> bool {
-        check::may_write(request)
-    }
-
     /// Whether a Txn has an operation for more than one key.
     pub fn has_range(request: &TxnRequest) -> bool {
         check::has_range(request)
@@ -219,8 +215,14 @@ impl Front {
     }
 
     /// `Lease.LeaseGrant`.
-    pub async fn grant(&self, request: LeaseGrantRequest) -> Result<LeaseGrantResponse, Error> {
-        leases::grant(&self.context, request).await
+    pub async fn grant(&self, request: LeaseGrantRequest, owner: Option<&str>) -> Result<LeaseGrantResponse, Error> {
+        leases::grant(&self.context, request, owner.unwrap_or_default().as_bytes()).await
+    }
+
+    /// Whether a user who is not root may renew a lease, revoke it, and attach keys to it (J15). `None` if there is no
+    /// such lease.
+    pub async fn may_use_lease(&self, id: i64, rights: &Rights) -> Result<Option<bool>, Error> {
+        leases::may_use(&self.context, id, rights).await
     }
 
     /// `Lease.LeaseRevoke`.
@@ -242,9 +244,9 @@ impl Front {
         leases::time_to_live(&self.context, request, &mut Room::new(budget)).await
     }
 
-    /// `Lease.LeaseLeases`.
-    pub async fn leases(&self, budget: Budget<'_>) -> Result<LeaseLeasesResponse, Error> {
-        leases::list(&self.context, &mut Room::new(budget)).await
+    /// `Lease.LeaseLeases`: those of one owner, or all.
+    pub async fn leases(&self, owner: Option<&str>, budget: Budget<'_>) -> Result<LeaseLeasesResponse, Error> {
+        leases::list(&self.context, owner, &mut Room::new(budget)).await
     }
 
     /// `Cluster.MemberList`: each store that has run a front. The caller removes the stores that have left the cluster.

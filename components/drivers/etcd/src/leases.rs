@@ -7,7 +7,9 @@ use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
+use rights::{Keys, Need, Rights};
 use txn::{LeaseId, MAX_LEASE_TTL};
+use types::KeyRange;
 
 use crate::context::Context;
 use crate::error::Error;
@@ -17,12 +19,10 @@ use crate::view::Room;
 
 /// A shorter time to live is raised to this one, as in an etcd with its default settings.
 const MIN_TTL_S: i64 = 2;
-/// The most leases in one step of a list.
-const PAGE_LEASES: usize = 4096;
 /// The most keys that an answer about a lease names.
 const MAX_LISTED_KEYS: usize = 100_000;
 
-pub async fn grant(context: &Context, request: LeaseGrantRequest) -> Result<LeaseGrantResponse, Error> {
+pub async fn grant(context: &Context, request: LeaseGrantRequest, owner: &[u8]) -> Result<LeaseGrantResponse, Error> {
     let ttl = request.ttl.max(MIN_TTL_S);
     let time =
         Some(Duration::from_secs(ttl as u64)).filter(|time| *time <= MAX_LEASE_TTL).ok_or(Error::LeaseTooLong)?;
@@ -30,7 +30,7 @@ pub async fn grant(context: &Context, request: LeaseGrantRequest) -> Result<Leas
     loop {
         // A revision is new, and survives the numbers of JavaScript (E2).
         let id = if request.id == 0 { revision::of(context.client().timestamp().await?) } else { request.id };
-        match context.leases.grant_as(LeaseId(id as u64), time).await {
+        match context.leases.grant_to(LeaseId(id as u64), time, owner).await {
             Ok(_) => return Ok(LeaseGrantResponse { header: context.newest_header(), id, ttl }),
             Err(txn::Error::AlreadyExists { .. }) if request.id == 0 => {}
             Err(txn::Error::AlreadyExists { .. }) => return Err(Error::LeaseExists),
@@ -81,16 +81,39 @@ pub async fn time_to_live(
     })
 }
 
-pub async fn list(context: &Context, room: &mut Room<'_>) -> Result<LeaseLeasesResponse, Error> {
-    context.ready().await?;
-    let mut ids = Vec::new();
-    loop {
-        let page = context.leases.list(ids.last().copied(), PAGE_LEASES).await?;
-        room.take(size_of_val(&page[..]))?;
-        ids.extend(&page);
-        if page.len() < PAGE_LEASES {
-            let leases = ids.iter().map(|id| LeaseStatus { id: id.0 as i64 }).collect();
-            return Ok(LeaseLeasesResponse { header: context.newest_header(), leases });
-        }
+pub async fn list(context: &Context, owner: Option<&str>, room: &mut Room<'_>) -> Result<LeaseLeasesResponse, Error> {
+    let present = context.present().await?;
+    let mut leases = Vec::new();
+    let mut rest = Some(context.leases.records().all_living());
+    while let Some(range) = rest {
+        let (mut page, beyond) = present.scan_page(range).await?;
+        page.retain(|(_, stored)| owner.is_none_or(|owner| stored[..] == *owner.as_bytes()));
+        room.take(page.len() * size_of::<LeaseStatus>())?;
+        let ids = page.iter().filter_map(|(record, _)| record.last_chunk::<8>());
+        leases.extend(ids.map(|id| LeaseStatus { id: i64::from_be_bytes(*id) }));
+        rest = beyond;
     }
+    Ok(LeaseLeasesResponse { header: context.newest_header(), leases })
+}
+
+pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Option<bool>, Error> {
+    let lease = LeaseId(id as u64);
+    let records = context.leases.records();
+    let present = context.present().await?;
+    let Some(owner) = present.get(records.living(lease)).await? else { return Ok(None) };
+    if rights.user().is_some_and(|user| owner[..] == *user.as_bytes()) {
+        return Ok(Some(true));
+    }
+    let list = records.listed(lease, &[]);
+    let mut has_keys = false;
+    let mut rest = Some(KeyRange::prefix(&list));
+    while let Some(range) = rest {
+        let (page, beyond) = present.scan_page(range).await?;
+        if !page.iter().all(|(record, _)| rights.allows(Need::Write(Keys::One(&record[list.len()..])))) {
+            return Ok(Some(false));
+        }
+        has_keys |= !page.is_empty();
+        rest = beyond;
+    }
+    Ok(Some(has_keys || owner.is_empty()))
 }

@@ -44,4 +44,4 @@ pub use front::Front;
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
 pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased, stored_key, stored_range};
 pub use view::Budget;
-pub use watch::{Memory, WatchStream};
+pub use watch::{Memory, WatchJudge, WatchStream};

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use types::Timestamp;
+use types::range::copied;
 
 use crate::error::Error;
-use crate::lease_records::{LeaseId, Ownership, Reserved, Writer};
+use crate::lease_records::{LeaseId, Ownership, Records, Reserved, Writer};
 use crate::snapshot::{Pairs, Snapshot};
 
 /// How many values of leased keys are in memory at a time.
@@ -56,7 +57,7 @@ pub async fn leased(snapshot: &Snapshot, mut keys: Vec<Bytes>) -> Result<Vec<(By
     let records = snapshot.cluster.lease_records()?;
     keys.retain(|key| key.len() <= records.longest_key());
     let ownerships = snapshot.read_all(keys.iter().map(|key| records.ownership(key)).collect()).await?;
-    let judged = judge(snapshot, &Vec::from_iter(ownerships)).await?;
+    let judged = judge(snapshot, records, &Vec::from_iter(ownerships)).await?;
     Ok(judged.into_iter().filter_map(|(key, lease)| Some((key, lease?))).collect())
 }
 
@@ -64,17 +65,24 @@ pub async fn leased(snapshot: &Snapshot, mut keys: Vec<Bytes>) -> Result<Vec<(By
 /// would hold there again (K20).
 #[doc(hidden)]
 pub async fn without_freed(snapshot: &Snapshot, mut pairs: Pairs) -> Result<Pairs, Error> {
-    let Ok(records) = snapshot.cluster.lease_records() else { return Ok(pairs) };
-    let judged = judge(snapshot, &pairs).await?;
-    let freed = judged.iter().filter(|(_, lease)| lease.is_none());
-    let freed = BTreeSet::from_iter(freed.map(|(key, _)| records.ownership(key)));
-    pairs.retain(|(name, _)| !freed.contains(name));
+    let Ok(own) = snapshot.cluster.lease_records() else { return Ok(pairs) };
+    let spaces = BTreeSet::from_iter(pairs.iter().filter_map(|(name, _)| own.space_of_ownership(name).map(copied)));
+    for space in spaces {
+        let records = Records::new(space);
+        let judged = judge(snapshot, &records, &pairs).await?;
+        let freed = judged.iter().filter(|(_, lease)| lease.is_none());
+        let freed = BTreeSet::from_iter(freed.map(|(key, _)| records.ownership(key)));
+        pairs.retain(|(name, _)| !freed.contains(name));
+    }
     Ok(pairs)
 }
 
 /// For each record `o/key` among some pairs: the key, and its lease if the record still holds.
-async fn judge(snapshot: &Snapshot, pairs: &[(Bytes, Bytes)]) -> Result<Vec<(Bytes, Option<LeaseId>)>, Error> {
-    let records = snapshot.cluster.lease_records()?;
+async fn judge(
+    snapshot: &Snapshot,
+    records: &Records,
+    pairs: &[(Bytes, Bytes)],
+) -> Result<Vec<(Bytes, Option<LeaseId>)>, Error> {
     let head = records.ownership(&[]);
     let owned = Vec::from_iter(pairs.iter().filter_map(|(name, record)| {
         let key = name.strip_prefix(&head[..]).filter(|key| key.len() <= records.longest_key())?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
+use rights::SPACES;
 use types::{Instant, KeyRange, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -14,6 +15,8 @@ use xxhash_rust::xxh3::xxh3_128;
 pub const MIN_LEASE_TTL: Duration = Duration::from_secs(1);
 /// The longest time to live of a lease: about 285 years, as in etcd.
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(9_000_000_000);
+/// The most leases below one prefix. Each reaper keeps all of them in its memory.
+pub const MAX_LEASES: usize = 1_000_000;
 /// The most leases of `put_for` that a process remembers.
 const MAX_SHARED_LEASES: usize = 256;
 /// No transaction joins a lease of `put_for` with so many keys, so that its revoke is short.
@@ -52,6 +55,30 @@ impl Records {
 
     pub fn is_record(&self, key: &[u8]) -> bool {
         key.starts_with(&self.prefix)
+    }
+
+    /// The prefix of a record: this one, or that of another space (J14). `None` for any other key.
+    pub fn space_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        if self.is_record(key) {
+            return Some(&key[..self.prefix.len()]);
+        }
+        let name = key.strip_prefix(SPACES.as_bytes())?.iter().position(|byte| *byte == b'/')?;
+        Some(&key[..=SPACES.len() + name])
+    }
+
+    /// The keys of all those other spaces.
+    pub fn all_spaces() -> KeyRange {
+        KeyRange::prefix(SPACES)
+    }
+
+    /// The same as [`space_of`](Self::space_of), only for the records `r/`.
+    pub fn space_of_countdown<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        self.space_of(key).filter(|space| key[space.len()..].starts_with(b"r/"))
+    }
+
+    /// The same for the records `o/`.
+    pub fn space_of_ownership<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        self.space_of(key).filter(|space| key[space.len()..].starts_with(b"o/"))
     }
 
     fn key(&self, parts: &[&[u8]]) -> Bytes {

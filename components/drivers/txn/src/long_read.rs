@@ -26,6 +26,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct LongRead {
     cluster: ClusterSession,
     timestamp: Timestamp,
+    denial: Option<Error>,
     /// The task ends when this is dropped.
     stop: oneshot::Sender<()>,
     has_ended: oneshot::Receiver<()>,
@@ -40,22 +41,34 @@ impl LongRead {
         let cluster = client.cluster().clone();
         let first = cluster.timestamp().await?;
         let name = Bytes::from(format!("raftyard-backup-{first}"));
-        drop(cluster.oracle().barrier(&name, first, BARRIER_TTL).await);
+        let barrier = cluster.oracle().barrier(&name, first, BARRIER_TTL).await;
+        let denial = barrier.err().map(Error::from).filter(Error::is_denied);
+        let is_denied = denial.is_some();
         // After the barrier: an application may have advanced the safe point past the first timestamp.
         let timestamp = cluster.timestamp().await?;
         let (stop, is_stopped) = oneshot::channel();
         let (end, has_ended) = oneshot::channel::<()>();
         let held = hold(cluster.clone(), name, timestamp, is_stopped);
         cluster.host().spawn(async move {
-            held.await;
+            if !is_denied {
+                held.await;
+            }
             drop(end);
         });
-        Ok(Self { cluster, timestamp, stop, has_ended })
+        Ok(Self { cluster, timestamp, denial, stop, has_ended })
     }
 
     /// The timestamp for the reads.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
+    }
+
+    /// Fails if the caller may not set a barrier.
+    ///
+    /// # Errors
+    /// The coordinator's refusal.
+    pub fn check_may_hold(&self) -> Result<(), Error> {
+        self.denial.clone().map_or(Ok(()), Err)
     }
 
     /// Asks the leaders of a range whether a range delete has removed keys since the timestamp. They are sure to notice
@@ -77,7 +90,7 @@ impl LongRead {
     }
 
     /// The transaction of the first lock in a range that may block the reads. A store shows no lock to the reads of a
-    /// read-only certificate: they only time out.
+    /// caller that may not resolve it (J10): they only time out.
     ///
     /// # Errors
     /// `Request` when the lock could not be resolved anyway, because a needed region or the oracle does not answer.
@@ -87,7 +100,9 @@ impl LongRead {
         while let Some(locks) = old_locks.next(1).await? {
             let Some(lock) = locks.into_iter().next() else { continue };
             let primary = KeyRange::new(lock.primary_lock.clone(), successor(&lock.primary_lock));
-            OldLocks::new(&cluster, primary, self.timestamp).next(1).await?;
+            let looked = OldLocks::new(&cluster, primary, self.timestamp).next(1).await;
+            // The primary key may lie beyond the reader's rights.
+            looked.err().filter(|error| !error.is_denied()).map_or(Ok(()), Err)?;
             cluster.timestamp().await?;
             return Ok(Some(Timestamp(lock.lock_version)));
         }

@@ -40,6 +40,7 @@ impl PageSize {
     /// shorter.
     pub fn accept<T>(&mut self, asked: usize, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
+            Err(error) if error.is_denied() => Err(error),
             Err(Error::Request(RequestError::Invalid { .. })) if asked > 1 => {
                 self.0 = asked.div_ceil(SHRINKAGE);
                 Ok(None)

@@ -47,6 +47,7 @@ impl RangeLock {
     pub fn take(cluster: &ClusterSession, ranges: Vec<KeyRange>, mode: Mode) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
             let (_keeper, dropped) = oneshot::channel();
+            // Random, because any user that knows the name can lift the lock (J13).
             let lock = Self { owner: cluster.host().executor().seed() | 1 << 63, mode, asked: Arc::default(), _keeper };
             let ranges = joined(ranges);
             let mut keeper =

@@ -13,6 +13,7 @@ use types::{ClusterKind, ErrorCode, StoreId};
 
 use crate::config::ConfigError;
 use crate::data_dir::intent::IntentError;
+use crate::data_dir::policy::PolicyFileError;
 use crate::data_dir::role::RoleError;
 
 /// Why a process cannot start or go on. Each says what to do.
@@ -93,6 +94,9 @@ pub enum NodeError {
     /// The data directory is for something else.
     #[error(transparent)]
     Role(#[from] RoleError),
+    /// The store's copy of the users and roles cannot be used.
+    #[error("{0}; copy this file from another store of the cluster")]
+    Policy(#[from] PolicyFileError),
     /// The data directory belongs to another cluster.
     #[error(
         "{data_dir} belongs to cluster {found}, the coordinator serves cluster {expected}: \
@@ -151,6 +155,7 @@ impl NodeError {
             Self::OtherKind { .. } => ErrorCode("RY-SERVER-012"),
             Self::HostedAlready { .. } => ErrorCode("RY-SERVER-013"),
             Self::Removed { .. } => ErrorCode("RY-SERVER-014"),
+            Self::Policy(_) => ErrorCode("RY-SERVER-015"),
         }
     }
 }

@@ -19,13 +19,14 @@
 //! |---|---|
 //! | [`config`] | the settings of the services |
 //! | [`port`] | serves routes at a port |
-//! | [`health`], [`read_only`] | gRPC's health check; the rights of a read-only certificate |
+//! | [`health`], [`access`] | gRPC's health check; who may make which request |
 //! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
 //! | [`notices`] | the stream of a watch of raw keys |
 //! | [`pd`] | the coordinator's gRPC services |
 //! | [`http`] | the guard and the errors of all HTTP paths |
 //! | [`etcd`] | the etcd port: gRPC and the JSON gateway |
 
+pub mod access;
 #[cfg(feature = "jemalloc")]
 mod allocator;
 pub mod config;
@@ -36,4 +37,3 @@ pub mod kv;
 pub mod notices;
 pub mod pd;
 pub mod port;
-pub mod read_only;

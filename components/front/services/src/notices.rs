@@ -19,12 +19,15 @@ use node::notices::{Notice, Source};
 use proto::feed::notice::Kind;
 use proto::feed::notices_server::{Notices, NoticesServer};
 use proto::feed::{self, ChangedKey, NoticesRequest, Rescan};
+use rights::Need;
 use runtime::clock::Clock;
 use store::{StoreHandle, StoreState};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, StoreId};
+
+use crate::access::{Access, denied};
 
 /// The most streams of one server.
 const MAX_STREAMS: usize = 1024;
@@ -67,7 +70,10 @@ impl Notices for NoticesService {
         &self,
         request: Request<NoticesRequest>,
     ) -> Result<Response<tonic::codegen::BoxStream<feed::Notice>>, Status> {
+        let mut access = Access::of(request.extensions());
         let NoticesRequest { start_key, end_key, cf, with_pairs } = request.into_inner();
+        let range = KeyRange::new(start_key, end_key);
+        access.judge(Need::Read((&range).into())).map_err(denied)?;
         let family: ColumnFamily = cf.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
         let store = self.cluster.store.clone();
         // A watch only reads, and so leaves an open cluster undecided (T21).
@@ -77,8 +83,7 @@ impl Notices for NoticesService {
         let full =
             |_| Status::resource_exhausted(format!("this server has {MAX_STREAMS} watches: watch at another server"));
         let place = Arc::clone(&self.streams).try_acquire_owned().map_err(full)?;
-        let mut notices =
-            node::notices::watch(self.cluster.clone(), family, KeyRange::new(start_key, end_key), TIMEOUT).boxed();
+        let mut notices = node::notices::watch(self.cluster.clone(), family, range.clone(), TIMEOUT).boxed();
         if with_pairs {
             let raw = self.cluster.raw.with_column_family(family);
             notices = notices.map_ok(move |notice| and_pairs(raw.clone(), notice)).try_flatten().boxed();
@@ -93,7 +98,14 @@ impl Notices for NoticesService {
                 Ok(Some((feed::Notice { kind: notice.and_then(kind_of) }, (notices, place))))
             }
         });
-        Ok(Response::new(Box::pin(messages)))
+        // A revocation ends the stream at its next message, which may be an empty one (J7).
+        let judged = messages.map(move |message: Result<feed::Notice, Status>| {
+            if access.refresh() {
+                access.judge(Need::Read((&range).into())).map_err(denied)?;
+            }
+            message
+        });
+        Ok(Response::new(Box::pin(judged)))
     }
 }
 

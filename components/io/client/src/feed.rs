@@ -218,7 +218,7 @@ impl Servers {
 
     async fn next(&mut self) -> Result<String, FeedError> {
         if self.untried.is_empty() {
-            self.list_servers().await;
+            self.list_servers().await?;
         }
         self.untried.pop_front().ok_or_else(|| FeedError::Interrupted {
             server: self.preferred.join(","),
@@ -232,13 +232,16 @@ impl Servers {
     }
 
     /// Without an answer of the coordinator, the last list stays.
-    async fn list_servers(&mut self) {
+    async fn list_servers(&mut self) -> Result<(), FeedError> {
         if !self.servers.is_empty() {
             sleep(PAUSE).await;
         }
         match timeout(SILENCE, self.pd.get_all_stores()).await {
             Ok(Ok(stores)) if !stores.is_empty() => {
                 self.servers = stores.into_iter().map(|store| store.address).collect()
+            }
+            Ok(Err(error)) if error.is_denied() => {
+                return Err(FeedError::Refused { server: self.preferred.join(","), reason: error.to_string() });
             }
             _ => sleep(PAUSE).await,
         }
@@ -247,6 +250,7 @@ impl Servers {
         self.untried.rotate_left(entropy_seed() as usize % self.servers.len().max(1));
         let rank = |server: &String| self.preferred.iter().position(|given| given == server).unwrap_or(usize::MAX);
         self.untried.make_contiguous().sort_by_key(rank);
+        Ok(())
     }
 }
 

@@ -34,6 +34,12 @@ pub mod survey;
 /// Largest answer that is taken: a page of scanned pairs can be large.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
+/// The sentence of a call that was refused for a lack of rights (J12). Release 0.3 leaves its first words out.
+fn denial(status: &tonic::Status) -> Option<String> {
+    let sentence = status.message().trim_start_matches(rights::DENIED);
+    (status.code() == tonic::Code::PermissionDenied).then(|| format!("{}{sentence}", rights::DENIED))
+}
+
 pub use pd::{HeartbeatEvent, Layout, PdClient, PdConfig, PdError, RegionHeartbeats, RegionRoute, SplitReason};
 pub use raw::{Checksum, ClientConfig, ClientError, RawClient, ScanOptions, Swap};
 pub use survey::store_report;

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use observe::ConnectionMetrics;
+use rights::Identity;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -14,9 +15,9 @@ use tokio::time::{Instant, Sleep, sleep};
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
 
-use crate::caller::{Caller, ReadOnly};
+use crate::caller::Caller;
 use crate::explain;
-use crate::security::{Certificates, Security};
+use crate::security::Security;
 
 /// What tells the use of an accepted connection: its first bytes.
 pub type Preface = [u8; 8];
@@ -79,20 +80,18 @@ impl Connection {
         bytes
     }
 
-    /// Whether the other side has shown a certificate of one of the authorities, with a name that has all rights.
-    pub fn has_allowed_certificate(&self) -> bool {
-        self.certificates().is_some_and(|(own, shown)| own.files.allows(shown) && own.read_only(shown).is_none())
+    /// What the other side has proved.
+    pub fn identity(&self) -> Identity {
+        let (Io::Encrypted(stream), Some(own)) = (&self.io, self.security.certificates()) else {
+            return Identity::Plain;
+        };
+        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        shown.and_then(|shown| own.accept(shown)).map_or(Identity::Anonymous, Identity::Certificate)
     }
 
-    /// The other side's certificate, if it may only read.
-    pub fn read_only(&self) -> Option<ReadOnly> {
-        self.certificates().and_then(|(own, shown)| own.read_only(shown))
-    }
-
-    /// The certificates of this side, and the one that the other side has shown.
-    fn certificates(&self) -> Option<(&Certificates, &[u8])> {
-        let Io::Encrypted(stream) = &self.io else { return None };
-        Some((self.security.certificates()?, stream.get_ref().1.peer_certificates()?.first()?))
+    /// The other side, as the judge takes it.
+    pub fn caller(&self, port: rights::Port) -> rights::Caller {
+        rights::Caller { port, identity: self.identity(), token: None, address: self.tcp().peer_addr().ok() }
     }
 
     /// Whether the connection begins with these bytes, which are read then. Otherwise they are still to be read.
@@ -128,7 +127,7 @@ impl Connected for Connection {
     type ConnectInfo = Caller;
 
     fn connect_info(&self) -> Caller {
-        Caller { address: self.tcp().peer_addr().ok(), read_only: self.read_only(), notes: Arc::default() }
+        Caller { address: self.tcp().peer_addr().ok(), identity: self.identity(), notes: Arc::default() }
     }
 }
 

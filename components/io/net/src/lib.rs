@@ -9,7 +9,7 @@
 //! Invariants:
 //! - A port closes a connection at once if it is at its limit, and soon if the client sends nothing.
 //! - A refused client gets the reason, as far as its protocol allows, and the log has the reason too.
-//! - A [`ReadOnly`] certificate opens no connection of stores. The services judge its other requests.
+//! - A read-only certificate opens no connection of stores. The services judge its other requests.
 //!
 //! This crate must never look at more than the first eight bytes of a connection's data.
 //!
@@ -28,9 +28,9 @@ pub mod security;
 mod tls;
 mod x509;
 
-pub use caller::{Caller, READ_ONLY_PREFIX, ReadOnly};
+pub use caller::Caller;
 pub use connection::Connection;
 pub use dial::{DialError, Protocol, authority, connect, host_and_port};
-pub use port::{Bounds, Port, SPEAK_TLS};
+pub use port::{Bounds, Gate, Port, SPEAK_TLS};
 pub use security::{CertificateFiles, Security, SecurityError};
 pub use tls::end_of_authority;

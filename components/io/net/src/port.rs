@@ -1,6 +1,7 @@
 //! Accepts connections. It limits their number and the time without data, and checks the clients' certificates.
 
 use std::collections::BTreeMap;
+use std::future::{pending, ready};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, Stream};
 use observe::ConnectionMetrics;
 use parking_lot::Mutex;
+use rights::{Need, Rules};
 use rustix::process::{Resource, getrlimit};
 use slog::{Logger, debug, warn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -77,6 +79,9 @@ impl Bounds {
 /// Takes a connection that begins with a certain preface, and serves it to its end.
 pub type Taker = Arc<dyn Fn(Connection, SocketAddr) -> BoxFuture<'static, ()> + Send + Sync>;
 
+/// Gives the cause when a caller may not, or no longer, use a connection that was taken by its preface.
+pub type Gate = Arc<dyn Fn(rights::Caller) -> BoxFuture<'static, String> + Send + Sync>;
+
 /// Accepts connections within bounds. Dropping it ends those that are still being greeted, or were taken by their
 /// preface.
 pub struct Port {
@@ -95,7 +100,11 @@ impl Port {
         metrics: ConnectionMetrics,
         logger: Logger,
     ) -> Self {
-        let greeter = Greeter { bounds, security, metrics, logger, taker: None, warnings: Arc::default() };
+        let gate: Gate = Arc::new(|caller| match Rules::default().rights_of(&caller).judge(Need::Root) {
+            Ok(()) => Box::pin(pending()),
+            Err(refusal) => Box::pin(ready(refusal.to_string())),
+        });
+        let greeter = Greeter { bounds, security, metrics, logger, gate, taker: None, warnings: Arc::default() };
         Self { listener, slots: Arc::new(Semaphore::new(bounds.connections)), greeter, greeting: JoinSet::new() }
     }
 
@@ -103,6 +112,13 @@ impl Port {
     #[must_use]
     pub fn diverting(mut self, preface: Preface, taker: Taker) -> Self {
         self.greeter.taker = Some((preface, taker));
+        self
+    }
+
+    /// Replaces the default gate, which knows no policy.
+    #[must_use]
+    pub fn gated(mut self, gate: Gate) -> Self {
+        self.greeter.gate = gate;
         self
     }
 
@@ -175,6 +191,7 @@ struct Greeter {
     security: Security,
     metrics: ConnectionMetrics,
     logger: Logger,
+    gate: Gate,
     taker: Option<(Preface, Taker)>,
     warnings: Arc<Mutex<Warnings>>,
 }
@@ -187,8 +204,13 @@ impl Greeter {
             Ok(None) => return None,
             Ok(Some((connection, None))) => return Some((connection, address)),
             Ok(Some((connection, Some(taker)))) => {
-                taker(connection, address).await;
-                return None;
+                let refused = (self.gate)(connection.caller(rights::Port::Main));
+                tokio::select! {
+                    // The gate comes first, so that no byte of a refused caller is read.
+                    biased;
+                    cause = refused => format!("it acts as a store: {cause}"),
+                    () = async { taker(connection, address).await } => return None,
+                }
             }
             Err(cause) => cause,
         };
@@ -245,10 +267,6 @@ impl Greeter {
             Some((preface, taker)) if connection.begins_with(preface).await.map_err(gone)? => Some(Arc::clone(taker)),
             _ => None,
         };
-        // Only stores begin with the preface.
-        if let Some(read_only) = taker.as_ref().and_then(|_| connection.read_only()) {
-            return Err(format!("it acts as a store, but {}", read_only.refusal()));
-        }
         Ok(Some((connection, taker)))
     }
 }

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use observe::{Registry, day, discard_logger};
 use parking_lot::Mutex;
+use rights::{Certificate, READ_ONLY_PREFIX};
 use rustls::pki_types::UnixTime;
 use slog::{Logger, info, warn};
 use tokio::time::Instant;
 use types::StoreId;
 
-use crate::caller::{READ_ONLY_PREFIX, ReadOnly};
 use crate::dial::host_and_port;
 use crate::tls::{self, Configs};
 use crate::x509::Fields;
@@ -86,7 +86,7 @@ impl Security {
         Self::load(files.clone(), readers.clone(), Some(host.to_owned()), logger.clone())
     }
 
-    /// The same files, with common names that may connect beside the allowed ones, and count as [`ReadOnly`].
+    /// The same files, with common names that may connect beside the allowed ones, and may only read.
     ///
     /// # Errors
     /// When the files have become unusable.
@@ -104,8 +104,49 @@ impl Security {
         // In front of the reading: a change in between is seen later.
         let stamps = files.stamps();
         let configs = tls::load(&files, &readers, host.as_deref())?;
-        let seen = Seen { stamps, looked: Instant::now(), configs, failure: None, warned: None };
+        let seen = Seen {
+            stamps,
+            looked: Instant::now(),
+            configs,
+            failure: None,
+            warned: None,
+            stores: Vec::new(),
+            must_be_store: false,
+        };
         Ok(Self(Some(Arc::new(Certificates { files, readers, host, seen: Mutex::new(seen), logger }))))
+    }
+
+    /// Sets the common names of stores (J2). Call it last: the functions above give a new value without them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stores(self, names: Vec<String>) -> Self {
+        self.0.iter().for_each(|certificates| certificates.seen.lock().stores.clone_from(&names));
+        self
+    }
+
+    /// With `true`, a renewal must have the name of a store, or the old certificate stays.
+    #[doc(hidden)]
+    pub fn demand_store_name(&self, is_demanded: bool) {
+        self.0.iter().for_each(|certificates| certificates.seen.lock().must_be_store = is_demanded);
+    }
+
+    /// # Errors
+    /// When the certificate in use does not have the name of a store.
+    #[doc(hidden)]
+    pub fn check_store_name(&self) -> Result<(), SecurityError> {
+        self.0.iter().try_for_each(|own| own.check_store(&own.configs(), &own.seen.lock().stores))
+    }
+
+    /// The common name of the certificate in use.
+    #[doc(hidden)]
+    pub fn name(&self) -> Option<Arc<str>> {
+        Some(self.certificates()?.configs().name)
+    }
+
+    /// Why the files have changed, and the old certificate stays in use.
+    #[doc(hidden)]
+    pub fn failed_renewal(&self) -> Option<SecurityError> {
+        self.certificates()?.seen.lock().failure.clone()
     }
 
     /// Whether connections are encrypted.
@@ -158,6 +199,9 @@ struct Seen {
     failure: Option<SecurityError>,
     /// When the log warned last of the certificate's end.
     warned: Option<Instant>,
+    /// The common names of stores, and whether a renewed certificate must have one of them (J2).
+    stores: Vec<String>,
+    must_be_store: bool,
 }
 
 /// Tells one state of a file from another.
@@ -187,12 +231,27 @@ impl Certificates {
         seen.configs.clone()
     }
 
-    /// A certificate of one of the authorities, if its name may only read.
-    pub(crate) fn read_only(&self, certificate: &[u8]) -> Option<ReadOnly> {
-        let name = Fields::of(certificate)?.common_name()?;
+    /// The facts of a certificate of one of the authorities; `None` if its name may not connect.
+    pub(crate) fn accept(&self, certificate: &[u8]) -> Option<Certificate> {
+        let fields = Fields::of(certificate)?;
+        let name = fields.common_name().unwrap_or_default();
+        let is_among = |names: &[String]| !name.is_empty() && names.iter().any(|listed| listed == name);
+        let is_reader = is_among(&self.readers);
+        let is_read_only = is_reader || name.starts_with(READ_ONLY_PREFIX);
+        let is_store = !is_read_only && is_among(&self.seen.lock().stores) && fields.allows_server_auth();
         // The mark takes rights away, and gives none to a name that is not allowed.
-        let is_marked = name.starts_with(READ_ONLY_PREFIX) && self.files.allows(certificate);
-        (is_marked || self.readers.iter().any(|reader| reader == name)).then(|| ReadOnly { name: name.into() })
+        (is_reader || self.files.allows(certificate)).then(|| Certificate { name: name.into(), is_read_only, is_store })
+    }
+
+    fn check_store(&self, Configs { name, .. }: &Configs, stores: &[String]) -> Result<(), SecurityError> {
+        if stores.iter().any(|store| **store == **name) {
+            return Ok(());
+        }
+        let problem = format!(
+            "with rights on, the certificate {name:?} is not that of a store: \
+             add its name to security.cert-server-cn at all servers, or use one of {stores:?}"
+        );
+        Err(SecurityError::File { path: self.files.cert.clone(), problem })
     }
 
     fn renew(&self, seen: &mut Seen) {
@@ -203,7 +262,10 @@ impl Certificates {
         if !has_changed && seen.failure.is_none() {
             return;
         }
-        match tls::load(&self.files, &self.readers, self.host.as_deref()) {
+        let loaded = tls::load(&self.files, &self.readers, self.host.as_deref());
+        let check =
+            |configs: &Configs| if seen.must_be_store { self.check_store(configs, &seen.stores) } else { Ok(()) };
+        match loaded.and_then(|configs| check(&configs).map(|()| configs)) {
             Ok(configs) => {
                 (seen.configs, seen.failure) = (configs, None);
                 info!(self.logger, "new certificates are used from now on"; "cert" => %self.files.cert.display());

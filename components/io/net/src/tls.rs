@@ -29,6 +29,8 @@ pub(crate) struct Configs {
     pub(crate) lenient: Arc<ServerConfig>,
     /// The last second in which all certificates up to the authority are valid, since the Unix epoch.
     pub(crate) expires_at: u64,
+    /// The common name of the own certificate.
+    pub(crate) name: Arc<str>,
 }
 
 /// Reads the files of a client, or of a process that is also a server at `host`. `readers` may connect beside the
@@ -93,6 +95,7 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
         client: Arc::new(client),
         strict: server(Arc::new(NameCheck { inner: strict, allowed }))?,
         lenient: server(lenient)?,
+        name: Fields::of(&chain[0]).and_then(|fields| fields.common_name()).unwrap_or_default().into(),
         expires_at: expiry(&chain, &authorities).ok_or_else(|| refused("has no last day".to_owned()))?,
     })
 }

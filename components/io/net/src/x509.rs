@@ -1,4 +1,4 @@
-//! The fields of a certificate that rustls does not tell: the names of subject and issuer, and the last day.
+//! The fields of a certificate that rustls does not tell: the names of subject and issuer, the last day, and its use.
 //!
 //! TiKV's setting `cert-allowed-cn` goes by the subject's common name, and the warning before a certificate's end by
 //! the date.
@@ -8,6 +8,9 @@ use der::{Decode, Tag, Tagged};
 
 /// 2.5.4.3, the attribute "common name".
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+/// 2.5.29.37, the extension "extended key usage", and 1.3.6.1.5.5.7.3.1, its value `serverAuth`.
+const USAGES: &[u8] = &[0x55, 0x1D, 0x25];
+const SERVER_AUTH: &[u8] = &[0x2B, 6, 1, 5, 5, 7, 3, 1];
 
 /// The fields of a certificate, still encoded.
 pub(crate) struct Fields<'a> {
@@ -16,13 +19,16 @@ pub(crate) struct Fields<'a> {
     pub(crate) issuer: &'a [u8],
     validity: &'a [u8],
     pub(crate) subject: &'a [u8],
+    /// The extensions, if the certificate has any.
+    last: AnyRef<'a>,
 }
 
 impl<'a> Fields<'a> {
     /// `None` when the bytes are no certificate.
     pub(crate) fn of(certificate: &'a [u8]) -> Option<Self> {
         let signed = content(elements(certificate).next()?, Tag::Sequence)?;
-        let mut fields = elements(content(elements(signed).next()?, Tag::Sequence)?).peekable();
+        let all = content(elements(signed).next()?, Tag::Sequence)?;
+        let mut fields = elements(all).peekable();
         let version = fields.next_if(|field| field.tag().is_context_specific());
         // The serial number and the algorithm stand before the issuer.
         let mut sequences = fields.skip(2).map_while(|field| content(field, Tag::Sequence));
@@ -31,6 +37,7 @@ impl<'a> Fields<'a> {
             issuer: sequences.next()?,
             validity: sequences.next()?,
             subject: sequences.next()?,
+            last: elements(all).last()?,
         })
     }
 
@@ -43,6 +50,18 @@ impl<'a> Fields<'a> {
         });
         // A first name that cannot be read is no name: a later one must not take its place.
         std::str::from_utf8(names.next()??.value()).ok()
+    }
+
+    /// Whether clients take it from a server. As in TLS, a certificate that lists no usages has all.
+    pub(crate) fn allows_server_auth(&self) -> bool {
+        let extensions = elements(self.last.value()).filter(|_| self.last.tag().is_context_specific());
+        let usages = extensions.flat_map(|all| elements(all.value())).find_map(|extension| {
+            let mut parts = elements(extension.value());
+            (parts.next()?.value() == USAGES).then(|| parts.last())?
+        });
+        usages.is_none_or(|usages| {
+            elements(usages.value()).flat_map(|all| elements(all.value())).any(|usage| usage.value() == SERVER_AUTH)
+        })
     }
 
     /// The last second in which the certificate is valid, since the Unix epoch.
@@ -90,13 +109,24 @@ mod tests {
     }
 
     fn read(bytes: &[u8]) -> Option<(Option<&str>, Option<u64>)> {
-        Fields::of(bytes).map(|fields| (fields.common_name(), fields.not_after()))
+        Fields::of(bytes).filter(Fields::allows_server_auth).map(|fields| (fields.common_name(), fields.not_after()))
     }
 
     #[test]
     fn the_name_is_found() {
         for name in ["tikv-server", "", "ä name of more than 127 bytes ".repeat(9).as_str()] {
             assert_eq!(read(&certificate(name, 1)), Some((Some(name), Some(1))));
+        }
+    }
+
+    #[test]
+    fn only_a_list_of_usages_without_server_auth_bars_a_server() {
+        use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+        for (usages, is_allowed) in [(vec![], true), (vec![ClientAuth], false), (vec![ClientAuth, ServerAuth], true)] {
+            let mut params = CertificateParams::new(vec!["host".to_owned()]).expect("the name is one");
+            params.extended_key_usages = usages;
+            let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+            assert_eq!(Fields::of(certificate.der()).map(|fields| fields.allows_server_auth()), Some(is_allowed));
         }
     }
 

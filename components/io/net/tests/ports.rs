@@ -196,7 +196,7 @@ async fn a_port_for_people_asks_for_no_certificate_and_knows_who_has_one() {
         };
         let both = tokio::time::timeout(TIMEOUT, async { tokio::join!(port.next(), client) }).await;
         let ((connection, _), _client) = both.unwrap_or_else(|_| panic!("{name:?} is kept out"));
-        assert_eq!(connection.has_allowed_certificate(), is_allowed, "{name:?}");
+        assert_eq!(connection.identity().certificate().is_some(), is_allowed, "{name:?}");
     }
 }
 

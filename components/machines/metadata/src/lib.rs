@@ -60,6 +60,7 @@ pub use contract::config::{Admission, CoordinatorConfig, MAX_INITIAL_REGIONS, ev
 pub use contract::error::CoordinatorError;
 pub use contract::notice::Notice;
 pub use contract::pause::{MAX_PAUSE, Pause};
+pub use contract::policy::{PolicyRecord, PolicyStamp};
 pub use contract::request::{Change, IdBatch, LayoutAnswer, Moment, Reply, Request, StoreAnswer};
 pub use contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
 pub use contract::store_info::{StoreDescription, StoreHealth, StoreRecord, StoreView};

@@ -9,6 +9,7 @@ use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, Sto
 use crate::contract::config::CoordinatorConfig;
 use crate::contract::error::CoordinatorError;
 use crate::contract::pause::Pause;
+use crate::contract::policy::PolicyRecord;
 use crate::contract::request::Moment;
 use crate::contract::safe_point::{BIRTH, Barrier, is_log_backup};
 use crate::contract::store_info::{StoreHealth, StoreRecord, StoreView};
@@ -310,6 +311,11 @@ impl<'a> View<'a> {
     /// The cluster's level (C17).
     pub fn level(&self) -> u32 {
         self.leader.meta.level.reached
+    }
+
+    /// The users and roles (J5); the default without a record.
+    pub fn policy(&self) -> PolicyRecord {
+        self.leader.meta.policy.clone()
     }
 
     /// The cluster's safe points.

@@ -81,6 +81,14 @@ pub(crate) fn conflict(
     KeyError { conflict: Some(conflict), retryable, ..KeyError::default() }
 }
 
+/// Turns the error about a lock into a write conflict, for a client that may not resolve the lock (J10).
+pub fn turn_into_conflict(error: &mut KeyError) {
+    if let Some(lock) = error.locked.take() {
+        let write = ConflictingWrite { start_ts: Timestamp(lock.lock_version), commit_ts: Timestamp::ZERO };
+        *error = conflict(&lock.key, &Bytes::new(), Timestamp::ZERO, write, Reason::Optimistic);
+    }
+}
+
 /// The refusal by an advisory range lock: a conflict with transaction 0 (A2).
 pub(crate) fn range_locked(key: &Bytes, primary: &Bytes, start_ts: Timestamp) -> KeyError {
     let write = ConflictingWrite { start_ts: Timestamp::ZERO, commit_ts: Timestamp::ZERO };

@@ -64,6 +64,7 @@ mod whole_store;
 
 pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
 pub use credits::CREDIT;
+pub use errors::turn_into_conflict;
 pub use feed_reads::{MAX_HOLDERS, MAX_PUSHED, change_bytes};
 pub use gaps::GapBounds;
 pub use journal::{JournalBounds, Subscribed, Upkeep, Visit};

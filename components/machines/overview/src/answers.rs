@@ -185,6 +185,12 @@ pub struct StoreNow {
     /// In seconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires_at: Option<u64>,
+    /// Why the files of its certificate have changed, and the old one stays in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_renewal: Option<String>,
+    /// Only a store with a copy of the users and roles tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy_revision: Option<u64>,
     /// An earlier release tells none, and neither does a store that has not opened its data yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vitals: Option<Vitals>,

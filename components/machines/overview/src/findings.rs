@@ -108,7 +108,7 @@ fn find(poll: &Poll) -> BTreeMap<PendingFinding, Details> {
     let keyless =
         unproven.iter().copied().map(PendingFinding::Unserved).chain(about_members(poll)).chain(about_repairs(poll));
     let claims = owners::unexplained(poll).into_iter().map(|(store, region)| PendingFinding::Claim(store, region));
-    let keyless = keyless.chain(claims).chain(about_clients(poll));
+    let keyless = keyless.chain(claims).chain(about_clients(poll)).chain(late_policies(poll));
     let mut found: BTreeMap<PendingFinding, Details> = keyless.map(|finding| (finding, Details::default())).collect();
     for region in &poll.regions {
         let service = if unproven.contains(&region.id) { Service::Missing } else { service(poll, region) };
@@ -202,6 +202,14 @@ fn about_clients(poll: &Poll) -> Vec<PendingFinding> {
         );
     }
     findings
+}
+
+/// Stores that judge by an earlier policy than others (J6).
+fn late_policies(poll: &Poll) -> impl Iterator<Item = PendingFinding> {
+    let answers = &poll.probes.answers;
+    let newest = answers.values().filter_map(|now| now.policy_revision).max();
+    let late = answers.iter().filter(move |(_, now)| now.is_serving() && now.policy_revision < newest);
+    late.map(|(store, now)| PendingFinding::Policy(*store, now.policy_revision))
 }
 
 /// Drains, evictions and operators that stand still.

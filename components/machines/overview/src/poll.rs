@@ -22,6 +22,8 @@ pub(crate) const HANGS_MS: u64 = 1000;
 pub struct Poll {
     /// Why the coordinator gave no answer.
     pub pd_error: Option<String>,
+    /// Whether that error says that the caller lacks a right.
+    pub is_denied: bool,
     /// What else the coordinator did not tell, and why.
     pub unanswered: Vec<(&'static str, String)>,
     /// How the coordinator's process is.
@@ -154,6 +156,8 @@ pub enum PendingFinding {
     Client,
     /// The membership list of the first store lacks the second store.
     Membership(StoreId, StoreId),
+    /// A store has this revision of the policy, and another store has a newer one.
+    Policy(StoreId, Option<u64>),
 }
 
 impl PendingFinding {

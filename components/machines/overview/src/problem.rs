@@ -110,6 +110,8 @@ kinds! {
     NotIsolated = "not-isolated",
     /// A server's membership list lacks stores of the coordinator's records.
     MembershipDiffers = "roster-differs",
+    /// A store judges by an earlier policy than others.
+    PolicyLate = "policy-late",
     /// A store lacks the setting for keys that expire, and so gets no replica.
     TtlMissing = "ttl-missing",
     /// The wall clock of the coordinator, of one of its voters, or of a store with TTL differs from the clocks of the
@@ -149,6 +151,8 @@ kinds! {
     ExpiryBehind = "expiry-behind",
     /// A certificate ends soon, or has ended.
     CertificateExpires = "certificate-expires",
+    /// A store cannot use its new certificate, and keeps the old one.
+    RenewalFailed = "renewal-failed",
     /// Leaders have not heard of members for long.
     MembersDown = "members-down",
     /// A store's status cannot be asked, though the store runs.

@@ -13,6 +13,7 @@ pub const DETERMINISTIC: &[&str] = &[
     "types",
     "engine",
     "lease",
+    "rights",
     "region",
     "apply",
     "placement",

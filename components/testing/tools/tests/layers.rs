@@ -21,7 +21,12 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ("base", &[&["types"], &["proto", "observe", "engine"], &["runtime"]]),
     (
         "machines",
-        &[&["lease", "routes"], &["layer"], &["region", "apply", "placement", "overview", "mvcc"], &["metadata"]],
+        &[
+            &["lease", "routes", "rights"],
+            &["layer"],
+            &["region", "apply", "placement", "overview", "mvcc"],
+            &["metadata"],
+        ],
     ),
     ("drivers", &[&["snapshot", "txn"], &["store", "backup", "etcd"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
@@ -105,7 +110,7 @@ const RESERVED: &[Reserved] = &[
 const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash", "chrono", "time", "tempfile"];
 
 /// The machines that perform no IO, and what would let them.
-const SANS_IO: &[&str] = &["types", "routes", "region", "apply", "placement", "overview", "metadata"];
+const SANS_IO: &[&str] = &["types", "routes", "rights", "region", "apply", "placement", "overview", "metadata"];
 const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "rustix", "engine_rocks"];
 
 /// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of

@@ -47,9 +47,12 @@ pub(super) fn renew(
             Record::TimestampBound(bound) => old_bound_ms = bound,
             Record::SafePoints(known) => safe_points = known,
             Record::Store(store) => drop(members.insert(store.description.id, store)),
-            Record::Setting(..) | Record::Pause(..) | Record::Rule(_) | Record::Barrier(..) | Record::Level(_) => {
-                records.push(record)
-            }
+            Record::Setting(..)
+            | Record::Pause(..)
+            | Record::Rule(_)
+            | Record::Barrier(..)
+            | Record::Level(_)
+            | Record::Policy(_) => records.push(record),
             // An evicted store may be the only survivor, and a founding may never get its copies.
             Record::Eviction(_) | Record::Founding => {}
             Record::Claim(_)

@@ -13,5 +13,5 @@ mod stream;
 mod watchers;
 
 pub use self::hub::Hub;
-pub use self::stream::WatchStream;
+pub use self::stream::{WatchJudge, WatchStream};
 pub use self::watchers::Memory;

@@ -12,7 +12,7 @@ use futures::{FutureExt, StreamExt};
 use layer::BoxFuture;
 use observe::metrics::etcd::EtcdFailure;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use types::planted;
 use types::range::copied;
 
@@ -44,6 +44,15 @@ enum Prepared {
     Progress(i64),
 }
 
+/// Knows the rights of a stream's client (J7).
+pub trait WatchJudge: Send {
+    /// Whether the policy has changed since the last call. An error ends the stream.
+    fn has_new_policy(&mut self) -> Result<bool, Error>;
+
+    /// Why the client may not have this watch now.
+    fn refusal(&self, request: &WatchCreateRequest) -> Option<String>;
+}
+
 /// The answers of one call of Watch. It works only while it is read, and goes on after the end of the requests.
 pub struct WatchStream {
     hub: Arc<Hub>,
@@ -63,6 +72,7 @@ pub struct WatchStream {
     requires_leader: bool,
     tick: Option<BoxFuture<'static, ()>>,
     ticks: u64,
+    judge: Option<Box<dyn WatchJudge>>,
 }
 
 impl WatchStream {
@@ -80,7 +90,14 @@ impl WatchStream {
             requires_leader,
             tick: None,
             ticks: 0,
+            judge: None,
         }
+    }
+
+    /// Has each watch judged at its start, and after each new policy: before its next event, or at the next tick.
+    #[must_use]
+    pub fn judged(self, judge: Box<dyn WatchJudge>) -> Self {
+        Self { judge: Some(judge), ..self }
     }
 
     /// The next answers. The stream keeps no events between two calls, and a call may be cancelled without a loss.
@@ -130,13 +147,27 @@ impl WatchStream {
         if let Some(position) = self.subscription.as_ref().and_then(Subscription::wake) {
             self.watchers.position = position;
         }
+        self.judge_again()?;
         self.cancel_broken();
         let has_request = self.take_request(task)?;
         let has_followed = self.follow(&mut *memory);
         let has_caught_up = self.catch_up(task, memory);
+        // Once more: the events of this step may be younger than a policy that has come meanwhile.
+        self.judge_again()?;
         self.answer_progress();
         let has_ticked = self.tick(task)?;
         Ok(has_request || has_followed || has_caught_up || has_ticked)
+    }
+
+    fn judge_again(&mut self) -> Result<(), Error> {
+        let Some(judge) = &mut self.judge else { return Ok(()) };
+        let is_new = judge.has_new_policy()?;
+        if is_new {
+            let all = self.watchers.all.iter();
+            let refused = Vec::from_iter(all.filter_map(|(id, watcher)| Some((*id, judge.refusal(&watcher.request)?))));
+            refused.into_iter().for_each(|(id, reason)| self.watchers.expel(id, reason));
+        }
+        Ok(())
     }
 
     fn take_request(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
@@ -160,6 +191,11 @@ impl WatchStream {
         let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(task) else { return Ok(false) };
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => {
+                // A stranger must not open the hub's reader.
+                if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
+                    self.refuse(context.newest_header(), EtcdFailure::Refused, reason);
+                    return Ok(true);
+                }
                 self.subscription.get_or_insert_with(|| self.hub.subscribe());
                 self.waiting = Some(request);
             }
@@ -185,21 +221,23 @@ impl WatchStream {
                     self.cancel_compacted(watch_id, compacted);
                 }
             }
-            Err((label, cancel_reason)) => {
-                context.metrics.failures[label].inc();
-                self.watchers.ready.push_back(WatchResponse {
-                    watch_id: NO_WATCH,
-                    canceled: true,
-                    cancel_reason,
-                    ..created
-                });
-            }
+            Err((label, reason)) => self.refuse(created.header, label, reason),
         }
+    }
+
+    fn refuse(&mut self, header: Option<ResponseHeader>, label: EtcdFailure, cancel_reason: String) {
+        self.hub.context.metrics.failures[label].inc();
+        let created = WatchResponse { header, watch_id: NO_WATCH, created: true, ..Default::default() };
+        self.watchers.ready.push_back(WatchResponse { canceled: true, cancel_reason, ..created });
     }
 
     /// Adds a watcher, and gives its id.
     fn admit(&mut self, mut request: WatchCreateRequest, done: i64) -> Result<i64, (EtcdFailure, String)> {
         let refused = |reason: &dyn ToString| (EtcdFailure::Refused, reason.to_string());
+        // The policy may have changed while the watch was prepared.
+        if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
+            return Err((EtcdFailure::Refused, reason));
+        }
         // Copies: the request's bytes may be a part of a large buffer.
         request.key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copied(&request.key) };
         request.range_end = copied(&request.range_end);

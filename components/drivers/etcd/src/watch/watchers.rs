@@ -99,6 +99,13 @@ impl Watchers {
         });
     }
 
+    /// Ends a watcher whose client may no longer read its keys. The events that wait for it go too (J7).
+    pub fn expel(&mut self, id: i64, reason: String) {
+        self.ready.retain(|answer| answer.watch_id != id || answer.events.is_empty());
+        self.cancel(id, 0);
+        self.ready.back_mut().expect("the watcher has existed").cancel_reason = reason;
+    }
+
     fn set_behind(&mut self, id: i64, is_behind: bool) {
         let before = self.behind.len() as i64;
         if is_behind {

@@ -113,7 +113,9 @@ impl Notices {
             drop(table);
             return send(answer);
         }
-        let replaced = table.subscriptions.remove(&poll.subscription).or_else(|| table.evict(now));
+        // Numbers are easy to guess, and the caller was judged only for its range (J3).
+        let is_own = table.subscriptions.get(&poll.subscription).is_some_and(|known| known.range == range);
+        let replaced = if is_own { table.subscriptions.remove(&poll.subscription) } else { table.evict(now) };
         if table.subscriptions.len() == MAX_SUBSCRIPTIONS {
             drop(table);
             return responder

@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::kvrpcpb::BatchGetRequest;
 use types::ClusterId;
 
 pub use self::leases::LeaseRegistry;
@@ -75,7 +76,9 @@ impl Database {
             let began = client.host().now();
             let timestamp = client.with_timeout(timeout).timestamp().await?;
             let left = timeout.saturating_sub(client.host().now().since(began));
-            client.with_timeout(left).snapshot(timestamp).get(&[0][..]).await.map(drop)
+            // A read of no key needs no right on any.
+            let request = BatchGetRequest { version: timestamp.get(), ..Default::default() };
+            Error::check(client.with_timeout(left).cluster().call(&[0], request).await?.error)
         };
         Pending(Box::pin(async move {
             read.await.map_err(|error: Error| match parts.and_then(|parts| (parts.missing_members)()) {

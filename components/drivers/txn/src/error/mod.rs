@@ -156,6 +156,10 @@ impl Error {
         matches!(self, Self::Undetermined { .. })
     }
 
+    pub(crate) fn is_denied(&self) -> bool {
+        self.kind() == ErrorKind::Denied
+    }
+
     /// Whether a task that waits through outages must give up.
     pub(crate) fn is_final(&self) -> bool {
         match self {

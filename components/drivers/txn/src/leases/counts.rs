@@ -80,6 +80,10 @@ impl Counts {
         self.leases.len()
     }
 
+    pub fn has(&self, id: LeaseId) -> bool {
+        self.leases.contains_key(&id)
+    }
+
     /// When the last rising mark came.
     pub fn heard_at(&self) -> Instant {
         self.mark.1

@@ -102,8 +102,8 @@ impl Keeper {
         Pending(lost.boxed())
     }
 
-    /// Completes when the keeper stops for good: with `LeaseEnded`, or with the error of a closed store. An outage does
-    /// not stop it.
+    /// Completes when the keeper stops for good: with `LeaseEnded`, a lack of rights, or the error of a closed store.
+    /// An outage does not stop it.
     pub fn ended(&self) -> Pending<dyn Future<Output = Error> + Send> {
         let closed = |_| Error::Request(types::RequestError::closed("open it again"));
         Pending(self.stopped.clone().map(move |error| error.unwrap_or_else(closed)).boxed())

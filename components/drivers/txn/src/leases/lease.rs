@@ -45,15 +45,21 @@ impl Leases {
     /// # Errors
     /// The same, and `AlreadyExists`.
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
+        self.grant_to(id, ttl, &[])
+    }
+
+    /// The same, with the name of a user as the value of `l/id` (J15).
+    #[doc(hidden)]
+    pub fn grant_to<'a>(&'a self, id: LeaseId, ttl: Duration, owner: &'a [u8]) -> BoxFuture<'a, Result<Lease, Error>> {
         Box::pin(async move {
             // Only a process with a reaper knows the number of leases.
             check_grant(&self.records, ttl)?;
             let footprint =
                 Footprint { keys: vec![self.records.living(id), self.records.countdown(id)], ranges: Vec::new() };
-            let done =
-                self.submit(GRANT, encode([id.0, ttl.as_nanos().div_ceil(1_000_000) as u64]), &footprint).await?;
+            let numbers = encode([id.0, ttl.as_nanos().div_ceil(1_000_000) as u64]);
+            let done = self.submit(GRANT, [&numbers[..], owner].concat().into(), &footprint).await?;
             if done.is_none() {
-                self.client.transact_with(options(), |txn| async move { txn.grant(id, ttl).await }).await?;
+                self.client.transact_with(options(), |txn| async move { txn.grant_to(id, ttl, owner).await }).await?;
             }
             Ok(self.lease(id))
         })

@@ -19,7 +19,7 @@ use types::{Instant, planted};
 use super::counts::{Counts, Due};
 use super::registry::{Leases, foreign, options};
 use crate::error::Error;
-use crate::lease_records::{Countdown, id_in};
+use crate::lease_records::{Countdown, MAX_LEASES, id_in};
 use crate::transaction::Transaction;
 use crate::watch::{Batch, Start, WatchError, WatchOptions};
 
@@ -52,13 +52,26 @@ impl Reaper {
 impl Leases {
     /// Starts a task on the client's host that revokes each lease after its time.
     pub fn start_reaper(&self, metrics: LeaseMetrics, logger: &Logger) -> Reaper {
+        self.start_reaper_within(MAX_LEASES, metrics, logger)
+    }
+
+    pub(crate) fn start_reaper_within(&self, limit: usize, metrics: LeaseMetrics, logger: &Logger) -> Reaper {
         let (running, dropped) = oneshot::channel();
         let trouble = Arc::default();
         let host = self.client.host();
         let counts = Counts::new(host.now());
         let report = Report { metrics, logger: logger.clone(), trouble: Arc::clone(&trouble) };
-        let task =
-            Task { leases: self.clone(), counts, report, lacks_countdowns: false, watch_error: None, last_error: None };
+        let task = Task {
+            leases: self.clone(),
+            counts,
+            report,
+            limit,
+            has_uncounted: false,
+            has_warned: false,
+            lacks_countdowns: false,
+            watch_error: None,
+            last_error: None,
+        };
         host.spawn(async move {
             unless(dropped, task.run()).await;
         });
@@ -124,6 +137,12 @@ struct Task {
     leases: Leases,
     counts: Counts,
     report: Report,
+    /// Clients grant no lease beyond this number. They learn the count late, so the reaper takes a tenth more (J14).
+    limit: usize,
+    /// Whether it has left leases out. It counts anew when the others are fewer than the limit.
+    has_uncounted: bool,
+    /// The log names only the first key that is no record: a user can write any number of them.
+    has_warned: bool,
     /// Whether a restore or an import holds countdowns back (X15).
     lacks_countdowns: bool,
     /// Why the watch does not advance.
@@ -151,6 +170,7 @@ impl Task {
         let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
         self.counts = Counts::new(host.now());
         self.lacks_countdowns = false;
+        self.has_uncounted = false;
         let mut delay = FOLLOWER_DELAY;
         let mut questions = FuturesUnordered::new();
         let mut waiting = VecDeque::new();
@@ -206,6 +226,9 @@ impl Task {
                 Either::Right(None) => return Ok(()),
                 Either::Right(Some(batch)) => {
                     self.take(batch?, host.now());
+                    if self.has_uncounted && self.counts.len() < self.limit {
+                        return Ok(());
+                    }
                     let leads = self.counts.len() > 0 && leases.leads().await;
                     delay = if leads { Duration::ZERO } else { FOLLOWER_DELAY };
                 }
@@ -227,10 +250,16 @@ impl Task {
             }
             let id = id_in(&change.key).filter(|id| records.countdown(*id) == change.key);
             let countdown = change.value.as_deref().and_then(Countdown::decode);
-            if change.value.is_some() && id.zip(countdown).is_none() {
+            if change.value.is_some() && id.zip(countdown).is_none() && !self.has_warned {
+                self.has_warned = true;
                 warn!(self.report.logger, "the reaper of key leases skips a key"; "reason" => %foreign(&change.key));
             }
-            id.into_iter().for_each(|id| self.counts.see(id, countdown, now));
+            let Some(id) = id else { continue };
+            if self.counts.len() < self.limit + self.limit / 10 || self.counts.has(id) {
+                self.counts.see(id, countdown, now);
+            } else {
+                self.has_uncounted |= countdown.is_some();
+            }
         }
     }
 
@@ -247,6 +276,11 @@ impl Task {
             Some(format!("the watch of the leases has stood still for {} s: {cause}", silence.as_secs()))
         } else if self.lacks_countdowns {
             Some("a restore or an import is unfinished: if it has stopped, repeat it, a restore with `replace`".into())
+        } else if self.has_uncounted {
+            Some(format!(
+                "there are more than {} leases, and the further ones are not counted: revoke some",
+                self.limit
+            ))
         } else if first.is_some() && self.counts.has_only_late_marks() {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records or the coordinator is slow");
             Some(format!("the watch of the leases advances so seldom that their time stands still: {cause}"))

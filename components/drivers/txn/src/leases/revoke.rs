@@ -72,8 +72,11 @@ impl Leases {
             while !last.is_done {
                 // Another process may finish the revoke, and the id may then be granted again.
                 let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await;
-                // A conflict would say that the revoke has had no effect.
-                let next = next.map_err(|error| if error.is_conflict() { error.undetermined() } else { error })?;
+                // A conflict or a refusal would say that the revoke has had no effect.
+                let next =
+                    next.map_err(
+                        |error| if error.is_conflict() || error.is_denied() { error.undetermined() } else { error },
+                    )?;
                 last = next.unwrap_or(Step { is_done: true, ..last });
             }
             Ok(was_living.then_some(last.commit_ts))

@@ -6,6 +6,7 @@ mod collection;
 mod commands;
 mod commits;
 mod consumers;
+mod denials;
 mod elections;
 mod history;
 mod leases;

@@ -38,6 +38,7 @@ pub enum Fate {
     Serve,
     Refuse,
     TooLarge,
+    Deny,
     LoseAnswer,
     /// Only a caller that would wait for four seconds is served.
     Slow,
@@ -61,6 +62,7 @@ pub struct WorldState {
     rule: Mutex<Option<Rule>>,
     last_timestamp: Mutex<Timestamp>,
     barriers: Mutex<BTreeMap<Bytes, (Timestamp, Instant)>>,
+    pub denies_barriers: AtomicBool,
     pub safe_points: Mutex<SafePoints>,
     pub timestamp_questions: AtomicU64,
     pub scarce_bytes: Mutex<Option<u64>>,
@@ -198,6 +200,10 @@ impl World {
     }
 }
 
+pub fn denial() -> RequestError {
+    RequestError::Invalid { reason: rights::Refusal::NoUser("one".to_owned()).to_string() }
+}
+
 pub fn text(pairs: Vec<(Bytes, Bytes)>) -> String {
     let pair = |(key, value): &(Bytes, Bytes)| format!("{}={}", key.escape_ascii(), value.escape_ascii());
     pairs.iter().map(pair).collect::<Vec<_>>().join(" ")
@@ -300,6 +306,7 @@ impl WorldState {
             Fate::Serve | Fate::Slow => return serve(region, call.request, call.is_background),
             Fate::Refuse => RequestError::ServerIsBusy { reason: "the region has no quorum" },
             Fate::TooLarge => RequestError::Invalid { reason: "the answer would be too large".to_owned() },
+            Fate::Deny => denial(),
             Fate::LoseAnswer => return serve(region, call.request, call.is_background).map(|_| Err(unknown)).boxed(),
             Fate::Delay => {
                 self.delayed.lock().push(call.request);
@@ -399,6 +406,9 @@ impl Oracle for Wire {
     }
 
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
+        if self.0.denies_barriers.load(Ordering::SeqCst) {
+            return ready(Err(denial())).boxed();
+        }
         self.0.barriers.lock().insert(name, (at, self.0.now() + ttl));
         self.answer(())
     }

@@ -14,12 +14,10 @@ use super::Transaction;
 use super::buffer::Tie;
 use crate::error::Error;
 use crate::lease_records::{
-    Countdown, LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
+    Countdown, LeaseId, MAX_LEASE_TTL, MAX_LEASES, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
 };
 use crate::pending::{Pending, TxnOperation};
 
-/// The most leases below one prefix. Each reaper keeps all of them in its memory.
-const MAX_LEASES: usize = 1_000_000;
 /// The longest value of a reserved key. One transaction of a revoke puts thousands of them back.
 const MAX_RESERVED_BYTES: usize = 64 << 10;
 
@@ -249,10 +247,14 @@ impl Transaction {
 
     /// Writes a new lease. If the id is in use, the commit fails with `AlreadyExists`.
     pub(crate) async fn grant(&self, id: LeaseId, ttl: Duration) -> Result<(), Error> {
+        self.grant_to(id, ttl, &[]).await
+    }
+
+    pub(crate) async fn grant_to(&self, id: LeaseId, ttl: Duration, owner: &[u8]) -> Result<(), Error> {
         let records = self.records()?;
         check_grant(records, ttl)?;
         let start_ts = self.start().await?;
-        self.insert(records.living(id), []);
+        self.insert(records.living(id), owner);
         self.insert(records.countdown(id), Countdown::full(ttl, start_ts).encode());
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Holds: named barriers that keep the history of a cursor at rest (W14).
 
-use std::task::Context;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use futures::FutureExt;
 use layer::BoxFuture;
 use mvcc::history;
 use proto::kvrpcpb::ScanRequest;
-use types::{Instant, KeyRange, Timestamp, successor};
+use types::{Instant, KeyRange, RequestError, Timestamp, successor};
 
 use super::cursor::Cursor;
 use crate::client::Client;
@@ -123,7 +123,7 @@ pub(super) struct Renewal {
     due: Instant,
     /// The cursor's timestamp at the last renewal.
     earlier: Timestamp,
-    question: Option<BoxFuture<'static, ()>>,
+    question: Option<BoxFuture<'static, Result<(), RequestError>>>,
 }
 
 impl Renewal {
@@ -136,8 +136,8 @@ impl Renewal {
     }
 
     /// Called whenever the consumer asks for a batch. `given` is the timestamp of the last cursor that the consumer has
-    /// got.
-    pub(super) fn poll(&mut self, given: Timestamp, context: &mut Context<'_>) {
+    /// got. Gives the refusal if the caller has lost the right to hold.
+    pub(super) fn poll(&mut self, given: Timestamp, context: &mut Context<'_>) -> Option<Error> {
         let now = self.cluster.host().now();
         if now >= self.due {
             self.due = now + period(self.ttl);
@@ -146,10 +146,11 @@ impl Renewal {
             let name = self.name.clone();
             let ttl = self.ttl;
             // A later renewal may succeed. If the safe point passes in between, the cursor gets `HistoryGone`.
-            self.question = Some(Box::pin(async move { drop(cluster.oracle().barrier(&name, at, ttl).await) }));
+            self.question = Some(Box::pin(async move { cluster.oracle().barrier(&name, at, ttl).await }));
         }
-        let answered = self.question.as_mut().map(|question| question.poll_unpin(context));
-        self.question.take_if(|_| answered.is_some_and(|answered| answered.is_ready()));
+        let Poll::Ready(answer) = self.question.as_mut()?.poll_unpin(context) else { return None };
+        self.question = None;
+        answer.err().map(Error::from).filter(Error::is_denied)
     }
 }
 

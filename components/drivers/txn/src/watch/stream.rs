@@ -188,10 +188,14 @@ impl Stream for ByteWatch {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let watch = self.get_mut();
         let Some(batches) = &mut watch.batches else { return Poll::Ready(None) };
-        if let Some(renewal) = &mut watch.renewal {
-            renewal.poll(watch.repeat.as_ref().map_or(watch.start, |last| last.cursor.timestamp()), context);
-        }
-        let next = match batches.poll_next_unpin(context) {
+        let refusal = watch.renewal.as_mut().and_then(|renewal| {
+            renewal.poll(watch.repeat.as_ref().map_or(watch.start, |last| last.cursor.timestamp()), context)
+        });
+        let polled = match refusal {
+            Some(refusal) => Poll::Ready(Some(Err(WatchError::Failed(refusal)))),
+            None => batches.poll_next_unpin(context),
+        };
+        let next = match polled {
             Poll::Ready(next) => next,
             Poll::Pending => Some(Ok(ready!(watch.poll_beat(context)))),
         };

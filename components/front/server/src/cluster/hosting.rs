@@ -10,8 +10,10 @@ use coordinator::discovery::{Destination, DiscoveryEnv, Hosted};
 use metadata::Admission;
 use net::Security;
 use observe::{CoordinatorMetrics, Registry};
+use proto::cluster::policies_server::PoliciesServer;
 use proto::metapb;
 use runtime::clock::{Clock, SystemWallClock};
+use services::access::Judge;
 use services::pd::PdServices;
 use slog::{Logger, o};
 use store::Engines;
@@ -20,6 +22,7 @@ use tonic::service::Routes;
 
 use super::founder::Founder;
 use super::new_cluster_id;
+use super::policy::{Changes, PolicyKeeper};
 use super::wire::{ClusterService, GrpcWire};
 use crate::config::Config;
 use crate::data_dir::intent;
@@ -36,6 +39,9 @@ pub(crate) struct Parts<'a> {
     /// The store's clock.
     pub(crate) clock: &'a Arc<dyn Clock>,
     pub(crate) security: &'a Security,
+    pub(crate) judge: &'a Judge,
+    /// Whether the main port and the status port both listen on loopback.
+    pub(crate) is_loopback: bool,
     pub(crate) guard: Guard,
     pub(crate) watch: Arc<Watch>,
     pub(crate) logger: &'a Logger,
@@ -44,11 +50,12 @@ pub(crate) struct Parts<'a> {
 /// [`Hosted`], and what a server shows of it.
 pub(crate) struct Hosting {
     pub(crate) hosted: Hosted,
-    /// For the main port, before the store has an ident and afterwards: the coordinator's services, `Cluster`, and
-    /// `init`.
+    /// For the main port, before the store has an ident and afterwards: the coordinator's services, `Cluster`,
+    /// `init`, and those of the policy.
     pub(crate) routes: Routes,
     pub(crate) services: PdServices,
     pub(crate) metrics: HostedMetrics,
+    pub(crate) policy: PolicyKeeper,
 }
 
 impl Hosting {
@@ -57,7 +64,7 @@ impl Hosting {
     /// # Errors
     /// When the membership list cannot be read, the store runs already, or the data directory does not fit `--single`.
     pub(crate) async fn open(parts: Parts<'_>) -> Result<Self, NodeError> {
-        let Parts { config, engines, description, clock, security, guard, watch, logger } = parts;
+        let Parts { config, engines, description, clock, security, logger, .. } = parts;
         let server = &config.server;
         let runtime = Handle::current();
         let registry = Registry::new();
@@ -86,6 +93,8 @@ impl Hosting {
         let intent = intent::read(&server.data_dir)?;
         let hosted = Hosted::new(env, engines, intent)?;
         hosted.check_original().await?;
+        let policy = PolicyKeeper::open(&parts, &hosted, hosted.ident().or(intent).is_none())?;
+        let Parts { guard, watch, .. } = parts;
         let store = store_description(description.clone());
         let founder = Founder { hosted: hosted.clone(), engines: engines.clone(), store, kind, replicas };
         if server.single {
@@ -96,10 +105,15 @@ impl Hosting {
         }
         let metrics = HostedMetrics::new(hosted.clone(), Arc::clone(&machine.metrics), registry, watch);
         let services = PdServices::hosted(hosted.clone(), seeds, security.clone(), machine);
+        let changes = Changes::new(policy.clone(), services.bridge.clone(), config.txn.lease_prefix.clone());
+        tokio::spawn(policy.clone().gossip());
+        tokio::spawn(Arc::clone(&changes).follow_record());
         let routes = http::pd::routes(&services, None, guard.clone())
             .add_service(ClusterService::server(hosted.clone()))
-            .into_axum_router();
-        Ok(Self { hosted, routes: routes.merge(founder.routes(guard)).into(), services, metrics })
+            .add_service(PoliciesServer::new(policy.clone()))
+            .into_axum_router()
+            .merge(changes.routes(guard.clone()));
+        Ok(Self { hosted, routes: routes.merge(founder.routes(guard)).into(), services, metrics, policy })
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use types::{ClusterId, ClusterKind};
 
 use super::calls::call;
+use super::policy::PolicyKeeper;
 use super::store_id;
 use crate::data_dir::intent;
 use crate::error::NodeError;
@@ -36,6 +37,7 @@ pub(crate) struct Joiner<'a> {
     pub(crate) data_dir: &'a Path,
     pub(crate) engines: &'a Engines,
     pub(crate) hosted: &'a Hosted,
+    pub(crate) policy: &'a PolicyKeeper,
     pub(crate) config: PdConfig,
     pub(crate) starting: &'a Starting,
     /// Called once, if the store finds no cluster at first.
@@ -119,11 +121,24 @@ impl Joiner<'_> {
                 JoinOutput::Write(JoinWrite::Intent(ident)) => intent::write(data_dir, ident)?,
                 JoinOutput::Write(JoinWrite::FirstRegion(region)) => intent::write_first(data_dir, &region)?,
                 JoinOutput::Write(JoinWrite::ForgetFirstRegion) => intent::remove_first(data_dir)?,
-                JoinOutput::Write(JoinWrite::Bootstrap(ident, regions)) => store::bootstrap(engines, ident, &regions)?,
+                JoinOutput::Write(JoinWrite::Bootstrap(ident, regions)) => {
+                    // After the registration, so each later change waits for this store. Before the bootstrap, so no
+                    // member starts without its copy (J6).
+                    self.fetch_policy(pd).await;
+                    store::bootstrap(engines, ident, &regions)?;
+                }
                 JoinOutput::Write(JoinWrite::ForgetIntent) => intent::remove(data_dir)?,
                 JoinOutput::Pause(pause) => sleep(pause).await,
                 JoinOutput::Joined(membership) => return Ok(Ok(membership)),
             }
+        }
+    }
+
+    async fn fetch_policy(&self, pd: &PdClient) {
+        while let Err(status) = self.policy.fetch(pd).await {
+            warn!(self.logger, "the store waits for the users and roles"; "reason" => status.message());
+            self.starting.wait_for(format!("the store waits for the users and roles: {}", status.message()));
+            sleep(CONNECT_PAUSE).await;
         }
     }
 

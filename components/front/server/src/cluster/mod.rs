@@ -6,6 +6,7 @@
 //! | How does a cluster begin? | `hosting`, `founder`, `wire` |
 //! | How does a store join, and report afterwards? | `join`, `store_id`, `agent`, `calls`, `standing` |
 //! | Where are the other stores? | `peers`, `address_cache` |
+//! | How do users and roles reach all stores? | `policy` |
 //! | How does a single coordinator move into the stores? | `move_in` |
 //! | How is a lost coordinator rebuilt? | `recovery` asks, `survey` answers |
 
@@ -19,6 +20,7 @@ pub(crate) mod join;
 pub(crate) mod level;
 pub(crate) mod move_in;
 pub(crate) mod peers;
+mod policy;
 pub(crate) mod recovery;
 pub(crate) mod standing;
 mod store_id;

@@ -61,7 +61,8 @@ impl MoveIn {
             let stores = sealed.stores.iter().filter(|store| store.is_live());
             let addresses = voter_addresses(&sealed).into_iter();
             let addresses = addresses.chain(stores.map(|store| store.description.address.clone()));
-            let config = PdConfig { security: self.security.clone(), ..PdConfig::new(addresses) };
+            let config =
+                PdConfig { security: self.security.clone(), retries_denials: true, ..PdConfig::new(addresses) };
             PdClient::of_cluster(config, sealed.cluster, self.logger.clone())
         };
         Some(self.successor.get_or_init(connect).clone())

@@ -9,7 +9,8 @@ use net::{DialError, Security, grpc, limits};
 use parking_lot::Mutex;
 use proto::cluster::cluster_client::ClusterClient;
 use proto::cluster::cluster_server::{Cluster, ClusterServer};
-use proto::cluster::{Answer, Question};
+use proto::cluster::policies_client::PoliciesClient;
+use proto::cluster::{Answer, PolicyCopy, Question};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use types::RequestError;
@@ -18,6 +19,7 @@ use types::RequestError;
 const MAX_IDLE: usize = 1024;
 
 /// Carries questions to the main ports of servers.
+#[derive(Clone)]
 pub struct GrpcWire {
     security: Security,
     /// Only connections whose last question was answered. After a silence the address is dialled anew: another machine
@@ -30,26 +32,41 @@ impl GrpcWire {
     pub fn new(security: Security) -> Self {
         Self { security, idle: Arc::default() }
     }
+
+    async fn channel(&self, address: &str) -> Result<Channel, DialError> {
+        let known = self.idle.lock().remove(address);
+        match known {
+            Some(channel) => Ok(channel),
+            None => grpc::connect(address, limits::CONNECT_TIMEOUT, &self.security).await,
+        }
+    }
+
+    fn keep(&self, address: String, channel: Channel) {
+        let mut idle = self.idle.lock();
+        if idle.len() >= MAX_IDLE {
+            idle.pop_first();
+        }
+        idle.insert(address, channel);
+    }
+
+    /// One call of a comparison of two policies (J6).
+    pub(super) async fn compare(&self, address: &str, own: PolicyCopy) -> Result<PolicyCopy, Status> {
+        let channel = self.channel(address).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let answer = PoliciesClient::new(channel.clone()).compare(own).await?;
+        self.keep(address.to_owned(), channel);
+        Ok(answer.into_inner())
+    }
 }
 
 impl Wire for GrpcWire {
     fn ask(&self, to: &Destination, question: Question) -> Reply<Answer> {
         let address = to.address.clone();
-        let security = self.security.clone();
-        let idle = Arc::clone(&self.idle);
+        let wire = self.clone();
         Box::pin(async move {
-            let known = idle.lock().remove(&address);
-            let channel = match known {
-                Some(channel) => channel,
-                None => grpc::connect(&address, limits::CONNECT_TIMEOUT, &security).await.map_err(not_connected)?,
-            };
+            let channel = wire.channel(&address).await.map_err(not_connected)?;
             let mut stub = ClusterClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
             let answer = stub.ask(question).await.map_err(unanswered)?;
-            let mut idle = idle.lock();
-            if idle.len() >= MAX_IDLE {
-                idle.pop_first();
-            }
-            idle.insert(address, channel);
+            wire.keep(address, channel);
             Ok(answer.into_inner())
         })
     }
@@ -69,7 +86,7 @@ fn unanswered(status: Status) -> RequestError {
             RequestError::ServerIsBusy { reason: "the program is no server, or is of an earlier release" }
         }
         Code::PermissionDenied => RequestError::ServerIsBusy {
-            reason: "the caller's certificate may only read; use one with a name in security.cert-allowed-cn",
+            reason: "permission denied: the caller's certificate may only read, or is not root; use that of a server",
         },
         _ => RequestError::Undetermined { reason: "the connection to the server broke" },
     }

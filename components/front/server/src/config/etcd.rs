@@ -16,6 +16,8 @@ section! {
         /// Where clients reach this port, when that is not `addr`. Empty for `addr`, or, when that is every address of
         /// the machine, for its port at the host of `server.advertise-addr`.
         advertise_addr: String = String::new();
+        /// Whether a port with TLS demands a certificate of each client. If not, a password is enough with rights on.
+        client_cert_auth: bool = true;
         /// The largest write.
         max_request_bytes: usize = etcd::MAX_REQUEST_BYTES;
         /// The most compares of a Txn, and the most operations in each of its branches.

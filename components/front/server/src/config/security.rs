@@ -9,7 +9,7 @@ use slog::Logger;
 use super::{ConfigError, paths};
 
 /// Certificates for all connections. Without any, nothing is encrypted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct SecurityConfig {
     /// The authorities whose certificates are taken: a PEM file.
@@ -23,6 +23,16 @@ pub struct SecurityConfig {
     pub cert_allowed_cn: Vec<String>,
     /// The common names of further clients, which may only read.
     pub cert_read_only_cn: Vec<String>,
+    /// The common names of the servers' certificates. With rights on, only these act as stores.
+    pub cert_server_cn: Vec<String>,
+}
+
+impl Default for SecurityConfig {
+    fn default() -> Self {
+        let (ca_path, cert_path, key_path, cert_allowed_cn, cert_read_only_cn) = Default::default();
+        let cert_server_cn = vec!["raftyard".to_owned()];
+        Self { ca_path, cert_path, key_path, cert_allowed_cn, cert_read_only_cn, cert_server_cn }
+    }
 }
 
 impl SecurityConfig {
@@ -68,6 +78,7 @@ impl SecurityConfig {
             key: self.key_path.clone(),
             allowed_names: self.cert_allowed_cn.clone(),
         };
-        Security::open(files, logger.clone())?.with_readers(self.cert_read_only_cn.clone())?.for_server(address)
+        let security = Security::open(files, logger.clone())?.with_readers(self.cert_read_only_cn.clone())?;
+        Ok(security.for_server(address)?.with_stores(self.cert_server_cn.clone()))
     }
 }

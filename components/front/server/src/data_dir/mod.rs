@@ -2,6 +2,7 @@
 
 pub mod intent;
 pub(crate) mod lease_prefixes;
+pub mod policy;
 pub mod role;
 
 use std::fs::{self, File};

@@ -3,7 +3,9 @@
 use std::io;
 use std::path::Path;
 
+use net::Security;
 use observe::discard_logger;
+use rights::Policy;
 use rustix::fs::{Access, access};
 
 use super::listen::listen;
@@ -48,9 +50,10 @@ impl<'a> Place<'a> {
 /// restart. Its ports are then in use by right, and are not looked at.
 pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
     let Place { data_dir, addr, advertised, status_addr, .. } = Place::of(config, role);
-    let security = config.security.open(advertised, &discard_logger()).map(drop).map_err(Into::into);
-    let mut problems: Vec<NodeError> =
-        [security, self::data_dir(data_dir, role)].into_iter().filter_map(Result::err).collect();
+    let security = config.security.open(advertised, &discard_logger());
+    let usable = security.clone().unwrap_or_default();
+    let data = self::data_dir(data_dir, role).and_then(|()| policy(data_dir, &usable));
+    let mut problems = Vec::from_iter(security.err().map(NodeError::from).into_iter().chain(data.err()));
     if !is_running(data_dir) {
         let etcd = Some(config.etcd.addr.as_str()).filter(|_| role == NodeRole::Store && config.etcd.is_on());
         problems.extend(ports([addr, status_addr].into_iter().chain(etcd)));
@@ -82,6 +85,18 @@ pub(super) fn data_dir(path: &Path, role: NodeRole) -> Result<(), NodeError> {
     may_write_in(there).map_err(|source| NodeError::DataDir { data_dir: path.display().to_string(), source })?;
     is_claimed(path, role)?;
     Ok(())
+}
+
+/// Reads the store's copy of the policy. With rights on, the other stores must take its certificate for a store (J2).
+///
+/// # Errors
+/// `Policy`, `Security`.
+pub(super) fn policy(data_dir: &Path, security: &Security) -> Result<Option<Policy>, NodeError> {
+    let policy = crate::data_dir::policy::read(data_dir)?.map(|(_, policy)| policy);
+    if policy.as_ref().is_some_and(|policy| policy.enabled) {
+        security.check_store_name()?;
+    }
+    Ok(policy)
 }
 
 /// Checks that a file can be appended to, or made.

@@ -19,8 +19,8 @@ use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
+use services::access;
 use services::pd::{Member, PdServices};
-use services::read_only;
 use slog::{Logger, info, warn};
 use store::{Engines, Outbox, Store, StoreConfig, StoreEnv, StoreError, StoreHandle, StoreObserver, StoreState};
 use types::{ClusterId, ClusterKind, StoreId};
@@ -105,7 +105,7 @@ async fn start(
     runtime: &NodeRuntime,
 ) -> Result<Started<CoordinatorRole>, NodeError> {
     let settings = &config.coordinator;
-    let Opening { ports, listener, security, guard, starting, shown, started, logger } =
+    let Opening { ports, listener, security, judge, guard, starting, shown, started, logger } =
         Opening::new(NodeRole::Coordinator, config, registry, logger, runtime).await?;
     let own = AdminClient::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
@@ -177,7 +177,7 @@ async fn start(
     runtime.spawn(Arc::clone(&move_in).deliver(TokioExecutor::new(runtime.handle().clone(), inside.clock.clone())));
     let services = PdServices::new(coordinator, member, inside).succeeded_by(move || move_in.successor());
     let routes = http::pd::routes(&services, Some(Arc::clone(&source)), guard).into_axum_router().merge(move_in_routes);
-    let routes = read_only::guard(routes.into(), &security);
+    let routes = access::guard(routes.into(), &judge);
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
     runtime.serve(

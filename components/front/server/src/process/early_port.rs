@@ -8,9 +8,9 @@ use axum::Json;
 use axum::http::{StatusCode, Version};
 use axum::response::IntoResponse;
 use futures::stream;
-use net::{Bounds, Port, Security};
+use net::{Bounds, Port};
 use observe::ConnectionMetrics;
-use services::read_only;
+use services::access::{Judge, guard};
 use slog::Logger;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -29,14 +29,15 @@ const STARTING: &str = "the store is starting";
 pub(super) fn serve(
     routes: Routes,
     listener: &TcpListener,
-    security: Security,
+    judge: &Judge,
     runtime: &NodeRuntime,
     logger: &Logger,
 ) -> io::Result<oneshot::Sender<()>> {
     // The store's server goes on with the same socket.
     let listener = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
     let listener = TcpListener::from_std(listener)?;
-    let port = Port::new(listener, Bounds::clients(), security.clone(), ConnectionMetrics::default(), logger.clone());
+    let port =
+        Port::new(listener, Bounds::clients(), judge.security().clone(), ConnectionMetrics::default(), logger.clone());
     // Another store would read an answer in HTTP as a huge frame. It connects again.
     let port = port.diverting(transport::PREFACE, Arc::new(|_, _| Box::pin(async {})));
     let (end, ended) = oneshot::channel();
@@ -55,12 +56,7 @@ pub(super) fn serve(
         _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let serving = services::port::serve(
-        net::grpc::server(),
-        read_only::guard(routes.into(), &security),
-        Box::pin(incoming),
-        None,
-    );
+    let serving = services::port::serve(net::grpc::server(), guard(routes.into(), judge), Box::pin(incoming), None);
     runtime.spawn(async {
         let _ends_with_the_last_connection = serving.await;
     });

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::PdClient;
+use client::admin::AdminClient;
 use etcd::Front;
 use futures::{FutureExt, StreamExt};
 use net::{Bounds, Port, Security};
 use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;
 use observe::{ConnectionMetrics, LeaseMetrics, Registry};
+use services::access::Judge;
 use services::etcd::{Member, routes};
 use services::kv::SharedBounds;
 use slog::{Logger, error, warn};
@@ -65,6 +67,8 @@ pub(super) struct EtcdParts<'a> {
     pub(super) pd: &'a PdClient,
     pub(super) bounds: SharedBounds,
     pub(super) security: Security,
+    pub(super) judge: &'a Judge,
+    pub(super) admin: &'a AdminClient,
     pub(super) connections: ConnectionMetrics,
     pub(super) used_bytes: IntGauge,
     pub(super) logger: &'a Logger,
@@ -90,6 +94,8 @@ impl EtcdPort {
             pd,
             bounds,
             security,
+            judge,
+            admin,
             connections,
             used_bytes,
             logger,
@@ -111,7 +117,7 @@ impl EtcdPort {
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
-        let routes = routes(Arc::clone(&member), bounds, guard);
+        let routes = routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone());
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {
@@ -122,7 +128,7 @@ impl EtcdPort {
         }
         let port = Port::new(
             self.listener,
-            Bounds { silence: None, ..Bounds::clients() },
+            Bounds { silence: None, strict: config.etcd.client_cert_auth, ..Bounds::clients() },
             security,
             connections,
             logger.clone(),

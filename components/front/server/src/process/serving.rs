@@ -7,6 +7,7 @@ use net::Security;
 use observe::{LevelControl, Registry};
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::Value;
+use services::access::Judge;
 use slog::{Logger, info, o, warn};
 use store::{Engines, RunningStore, StopProgress};
 use tokio::net::TcpListener;
@@ -28,6 +29,7 @@ pub(super) struct Opening {
     /// The main port, which does not serve yet.
     pub(super) listener: TcpListener,
     pub(super) security: Security,
+    pub(super) judge: Judge,
     pub(super) guard: Guard,
     pub(super) starting: Arc<Starting>,
     /// The configuration as the status port shows it.
@@ -42,6 +44,8 @@ pub(super) struct Ports {
     pub(super) address: String,
     pub(super) status_address: String,
     pub(super) status: StatusPort,
+    /// Whether both ports listen on loopback.
+    pub(super) is_loopback: bool,
 }
 
 impl Opening {
@@ -58,8 +62,11 @@ impl Opening {
         let security = config.security.open(place.advertised, logger)?;
         security.show_in(registry, None);
         check::data_dir(place.data_dir, role)?;
+        let policy = check::policy(place.data_dir, &security)?;
         let (listener, address) = listen(place.addr, place.advertised).await?;
         let (status_listener, status_address) = listen(place.status_addr, &place.advertised_status).await?;
+        let is_local = |port: &TcpListener| port.local_addr().is_ok_and(|own| own.ip().to_canonical().is_loopback());
+        let is_loopback = is_local(&listener) && is_local(&status_listener);
         let logger = match role {
             NodeRole::Store => logger.clone(),
             NodeRole::Coordinator => logger.new(o!("component" => "coordinator")),
@@ -71,11 +78,17 @@ impl Opening {
         let starting = Starting::new(registry.clone(), shown.clone(), started);
         let guard = Guard::new([place.addr, place.status_addr, &address, &status_address]);
         let status = StatusPort::new(starting.clone(), Router::new(), guard.clone());
-        runtime.serve("status", status.clone().serve(status_listener, security.clone(), logger.clone()), &logger);
+        let judge = Judge::new(security.clone(), logger.clone());
+        // Before any port answers (J6).
+        if let Some(policy) = policy {
+            judge.install(policy);
+        }
+        runtime.serve("status", status.clone().serve(status_listener, judge.clone(), logger.clone()), &logger);
         Ok(Self {
-            ports: Ports { address, status_address, status },
+            ports: Ports { address, status_address, status, is_loopback },
             listener,
             security,
+            judge,
             guard,
             starting,
             shown,

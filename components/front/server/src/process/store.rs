@@ -14,10 +14,10 @@ use proto::metapb;
 use proto::txn::HelloResponse;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
+use services::access;
 use services::kv::moves::Splits;
 use services::kv::{Forwarder, TikvService, Transactions};
 use services::pd::PdServices;
-use services::read_only;
 use services::{health, notices};
 use slog::{Logger, info, o};
 use store::{StopProgress, Store, StoreConfig, StoreEnv, StoreHandle};
@@ -140,7 +140,7 @@ impl StoreNode {
 
     /// What it tells a client of its transactions.
     pub(crate) fn hello(&self) -> HelloResponse {
-        self.started.role.transactions.as_ref().map(Transactions::hello).unwrap_or_default()
+        self.started.role.transactions.as_ref().and_then(|own| own.hello(rights::DEFAULT_SPACE)).unwrap_or_default()
     }
 
     /// Connects to the address that it advertises, and blocks meanwhile.
@@ -205,7 +205,7 @@ async fn start(
     through: &Through<'_>,
 ) -> Result<Started<StoreRole>, NodeError> {
     let server = &config.server;
-    let Opening { ports, listener, security, guard, starting, shown, started, .. } =
+    let Opening { ports, listener, security, judge, guard, starting, shown, started, .. } =
         Opening::new(NodeRole::Store, config, registry, logger, runtime).await?;
     let etcd_port = EtcdPort::listen(config).await?;
     let etcd_address = etcd_port.as_ref().map(|port| port.address.clone());
@@ -230,28 +230,33 @@ async fn start(
         description: &description,
         clock: &clock,
         security: &security,
+        judge: &judge,
+        is_loopback: ports.is_loopback,
         guard,
         watch,
         logger,
     };
-    let Hosting { hosted, routes, services, metrics: hosted_metrics } = Hosting::open(parts).await?;
+    let Hosting { hosted, routes, services, metrics: hosted_metrics, policy } = Hosting::open(parts).await?;
     let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
     let routes = routes.add_service(survey.into_server());
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
-    let early = early_port::serve(routes.clone(), &listener, security.clone(), runtime, logger);
+    let early = early_port::serve(routes.clone(), &listener, &judge, runtime, logger);
     let early = early.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
-    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(endpoints) };
+    let pd_config = PdConfig { security: security.clone(), retries_denials: true, ..PdConfig::new(endpoints) };
     let data_dir = &server.data_dir;
     let joiner = Joiner {
         data_dir,
         engines: &engines,
         hosted: &hosted,
+        policy: &policy,
         config: pd_config,
         starting: &starting,
         on_wait,
         logger,
     };
     let (pd, membership) = joiner.join(description.clone(), api).await?;
+    // While the early port still answers: other stores may start at the same time (J6).
+    policy.catch_up().await;
     drop(early);
     let objection = standing::objection(&hosted, &pd, &membership);
     let Membership { ident, unregistered } = membership;
@@ -318,6 +323,7 @@ async fn start(
             data_dir: &config.server.data_dir,
             txn: config.txn.clone(),
             history_bytes: config.etcd.history_bytes,
+            judge: judge.clone(),
         }
         .attach(&handle, &pd, config.gc)
     });
@@ -365,6 +371,8 @@ async fn start(
             client: transactions.client(),
             pd: &pd,
             bounds: kv.bounds(),
+            judge: &judge,
+            admin: &cluster,
             security: security.clone(),
             connections: connections.clone(),
             used_bytes,
@@ -389,9 +397,9 @@ async fn start(
         .add_service(notices::service(handle.clone(), pd.clone(), Arc::clone(&clock)))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
-    let routes = read_only::guard(routes, &security);
+    let routes = access::guard(routes, &judge);
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
-    let port = transport.serve(port);
+    let port = transport.serve(port.gated(judge.raft_gate()));
     let serving = services::port::serve(
         net::grpc::server(),
         routes,

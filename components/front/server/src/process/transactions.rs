@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use client::PdClient;
 use client::layer::{GrpcLinks, TokioExecutor};
-use futures::future::{join, join_all};
 use layer::{BoxFuture, Executor};
 use mvcc::LockBounds;
 use observe::Registry;
 use observe::metrics::txn::{LeaseMetrics, TxnMetrics};
 use runtime::clock::Clock;
+use services::access::Judge;
 use services::kv::{Transactions, TxnDependencies, links_of_transactions};
 use slog::{Logger, info, warn};
 use store::StoreHandle;
 use tokio::time::sleep;
-use types::{ClusterKind, Instant, StoreId};
+use types::{ClusterKind, Instant};
 
 use super::observer::NodeObserver;
 use super::runtime::NodeRuntime;
@@ -44,6 +44,7 @@ pub(super) struct Attachment<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) txn: TxnConfig,
     pub(super) history_bytes: u64,
+    pub(super) judge: Judge,
 }
 
 impl Attachment<'_> {
@@ -64,21 +65,19 @@ impl Attachment<'_> {
             lock_bounds: self.lock_bounds,
             config: self.txn,
             life_time: config.life_time(),
+            judge: self.judge,
         };
         let transactions = Transactions::attach(store, dependencies);
         let started =
             start(transactions.clone(), store.clone(), pd.clone(), config, self.history_bytes, self.logger.clone());
-        let reaped = start_reapers(
-            transactions.clone(),
-            store.ident().store,
-            former,
-            self.registry.clone(),
-            self.logger.clone(),
-        );
+        let reaping = transactions.clone();
+        let id = store.ident().store;
+        let registry = self.registry.clone();
+        let logger = self.logger.clone();
         executor.spawn(Box::pin(async move {
             let is_transactional = started.await;
             if is_transactional {
-                reaped.await;
+                reaping.leases().reap(&former, LeaseMetrics::of_database(&registry, id), &logger).await;
             }
         }));
         transactions
@@ -113,18 +112,6 @@ async fn start(
     transactions.start(txn::GcConfig { life_time, walks, history_bytes }, &logger);
     info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);
     true
-}
-
-async fn start_reapers(
-    transactions: Transactions,
-    store: StoreId,
-    former: Vec<String>,
-    registry: Registry,
-    logger: Logger,
-) {
-    let leases = transactions.leases();
-    let former = join_all(former.into_iter().map(|prefix| leases.start_former_reaper(prefix, &logger)));
-    join(leases.start_reaper(LeaseMetrics::of_database(&registry, store), &logger), former).await;
 }
 
 /// Waits for the coordinator without a limit, because the tasks can do little without it.

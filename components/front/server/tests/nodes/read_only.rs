@@ -173,7 +173,8 @@ fn a_status_port_shows_keys_only_to_known_certificates() {
         for path in private.split(' ').chain(of_region.iter().map(String::as_str)) {
             let (status, text) = get(path, &stranger).await;
             assert!(status == 403 && text.contains("needs_certificate"), "{path}: {status} {text}");
-            assert_ne!(get(path, &reader).await.0, 403, "{path}");
+            // A path that the table does not list needs root (J3).
+            assert_eq!(get(path, &reader).await.0 == 403, path == "/new", "{path}");
         }
     });
 }
@@ -275,7 +276,8 @@ fn the_store_resolves_locks_for_a_reader_of_transactions() {
 
         let roll_back = ResolveLockRequest { context: context.clone(), start_version: half_done, ..Default::default() };
         let mut at_reader = TikvClient::new(channel(node.address(), &reader).await);
-        assert_refused(at_reader.kv_resolve_lock(roll_back.clone()).await.map_err(said));
+        let answer = at_reader.kv_resolve_lock(roll_back.clone()).await.unwrap().into_inner();
+        assert_refused(Err::<(), _>(answer.error.unwrap().abort));
         let mut answers = at_reader.batch_commands(batch(Cmd::ResolveLock(roll_back))).await.unwrap().into_inner();
         assert_refused(Err::<(), _>(format!("{:?}", answers.message().await.unwrap().unwrap())));
 

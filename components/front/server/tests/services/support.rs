@@ -282,7 +282,7 @@ async fn serve(
         let serving = server.serve_with_incoming(TcpListenerStream::new(grpc_listener));
         let status = StatusPort::new(source, operations, server::http::Guard::default()).serve(
             http_listener,
-            net::Security::plain(),
+            services::access::Judge::new(net::Security::plain(), observe::discard_logger()),
             observe::discard_logger(),
         );
         tokio::select! {

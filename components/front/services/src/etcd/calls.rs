@@ -5,31 +5,40 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::Uri;
+use axum::http::header::AUTHORIZATION;
 use axum::response::Response;
 use bytes::Bytes;
 use etcd::{Budget, Candidate, Error, Front};
-use futures::future::{BoxFuture, FutureExt, ok, ready};
+use futures::future::{BoxFuture, FutureExt, ok, ready, select};
 use futures::stream::{self, BoxStream, StreamExt};
-use net::ReadOnly;
 use observe::metrics::etcd::{EtcdCall, EtcdFailure};
 use parking_lot::Mutex;
 use prost::Message;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb};
+use rights::{Change, Key, Need, Port, Scope};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
+use super::auth::Auth;
 use super::json::{FromJson, ToJson};
 use super::member::Member;
 use super::memory::Pool;
+use super::needs::{Check, of_refusal, of_stream, revocation};
 use super::outbox::Outbox;
+use super::owners::Owners;
 use super::wire::{Messages, Wire, status};
+use crate::access::Access;
 use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
 
 /// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
 const SPARE_BYTES: usize = 512 << 10;
 /// The largest request on a stream.
 const MAX_STREAMED_BYTES: usize = 64 << 10;
+/// The largest message of a login.
+const MAX_LOGIN_BYTES: usize = 8 << 10;
 /// How long a call that is no stream may take to send its message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most renewals of one stream that are in progress.
@@ -46,10 +55,12 @@ pub(crate) struct Service {
     /// The memory for the answers about ranges, and that for all others.
     pub(super) lists: Pool,
     pub(super) singles: Pool,
+    pub(super) owners: Owners,
+    pub(super) auth: Auth,
 }
 
 type Answers = BoxStream<'static, Result<Bytes, Status>>;
-pub(super) type Handler = fn(Arc<Service>, Wire, Request) -> BoxFuture<'static, Response>;
+pub(super) type Handler = fn(Arc<Service>, Caller, Request) -> BoxFuture<'static, Response>;
 
 /// Each call with its path in gRPC, and its paths in the gateway behind `/v3`.
 #[rustfmt::skip]
@@ -68,7 +79,6 @@ pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/etcdserverpb.Cluster/MemberList", &["/cluster/member/list"], unary::<pb::MemberListRequest>),
     ("/etcdserverpb.Maintenance/Status", &["/maintenance/status"], unary::<pb::StatusRequest>),
     ("/etcdserverpb.Maintenance/Alarm", &["/maintenance/alarm"], unary::<pb::AlarmRequest>),
-    ("/etcdserverpb.Auth/Authenticate", &["/auth/authenticate"], authenticate),
     ("/etcdserverpb.Maintenance/Defragment", &["/maintenance/defragment"], unary::<pb::DefragmentRequest>),
     ("/v3lockpb.Lock/Lock", &["/lock/lock"], lock),
     ("/v3lockpb.Lock/Unlock", &["/lock/unlock"], unary::<pb::UnlockRequest>),
@@ -77,21 +87,52 @@ pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/v3electionpb.Election/Leader", &["/election/leader"], unary::<pb::LeaderRequest>),
     ("/v3electionpb.Election/Observe", &["/election/observe"], observe),
     ("/v3electionpb.Election/Resign", &["/election/resign"], unary::<pb::ResignRequest>),
+    ("/etcdserverpb.Auth/Authenticate", &["/auth/authenticate"], authenticate),
+    ("/etcdserverpb.Auth/AuthEnable", &["/auth/enable"], unary::<pb::AuthEnableRequest>),
+    ("/etcdserverpb.Auth/AuthDisable", &["/auth/disable"], unary::<pb::AuthDisableRequest>),
+    ("/etcdserverpb.Auth/AuthStatus", &["/auth/status"], unary::<pb::AuthStatusRequest>),
+    ("/etcdserverpb.Auth/UserAdd", &["/auth/user/add"], unary::<pb::AuthUserAddRequest>),
+    ("/etcdserverpb.Auth/UserGet", &["/auth/user/get"], unary::<pb::AuthUserGetRequest>),
+    ("/etcdserverpb.Auth/UserList", &["/auth/user/list"], unary::<pb::AuthUserListRequest>),
+    ("/etcdserverpb.Auth/UserDelete", &["/auth/user/delete"], unary::<pb::AuthUserDeleteRequest>),
+    ("/etcdserverpb.Auth/UserChangePassword", &["/auth/user/changepw"], unary::<pb::AuthUserChangePasswordRequest>),
+    ("/etcdserverpb.Auth/UserGrantRole", &["/auth/user/grant"], unary::<pb::AuthUserGrantRoleRequest>),
+    ("/etcdserverpb.Auth/UserRevokeRole", &["/auth/user/revoke"], unary::<pb::AuthUserRevokeRoleRequest>),
+    ("/etcdserverpb.Auth/RoleAdd", &["/auth/role/add"], unary::<pb::AuthRoleAddRequest>),
+    ("/etcdserverpb.Auth/RoleGet", &["/auth/role/get"], unary::<pb::AuthRoleGetRequest>),
+    ("/etcdserverpb.Auth/RoleList", &["/auth/role/list"], unary::<pb::AuthRoleListRequest>),
+    ("/etcdserverpb.Auth/RoleDelete", &["/auth/role/delete"], unary::<pb::AuthRoleDeleteRequest>),
+    ("/etcdserverpb.Auth/RoleGrantPermission", &["/auth/role/grant"], unary::<pb::AuthRoleGrantPermissionRequest>),
+    ("/etcdserverpb.Auth/RoleRevokePermission", &["/auth/role/revoke"], unary::<pb::AuthRoleRevokePermissionRequest>),
 ];
 
 /// What a request's connection and headers say.
-#[derive(Clone, Copy)]
-struct Caller {
+#[derive(Clone)]
+pub(super) struct Caller {
     wire: Wire,
-    is_reader: bool,
+    access: Access,
     requires_leader: bool,
 }
 
-impl Caller {
-    fn of(wire: Wire, request: &Request) -> Self {
-        let name = if wire == Wire::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
-        let requires_leader = request.headers().get(name).is_some_and(|value| value == "true");
-        Self { wire, is_reader: ReadOnly::of(request.extensions()).is_some(), requires_leader }
+/// Gives a request to its handler, if its caller may use the path `call` of gRPC.
+pub(super) fn enter(
+    service: Arc<Service>,
+    wire: Wire,
+    call: &Uri,
+    handler: Handler,
+    request: Request,
+) -> BoxFuture<'static, Response> {
+    let name = if wire == Wire::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
+    let requires_leader = request.headers().get(name).is_some_and(|value| value == "true");
+    match service.admit(&request, call) {
+        Ok(access) => handler(service, Caller { wire, access, requires_leader }, request),
+        Err(status) => answer(wire, async move {
+            // An unread body would end a connection of HTTP/1, and its client might not learn that it must log in.
+            if wire == Wire::Json {
+                let _ = service.bounded_message(wire, request, MAX_STREAMED_BYTES).await;
+            }
+            Err(status)
+        }),
     }
 }
 
@@ -100,28 +141,33 @@ trait Call: Message + Default + FromJson + 'static {
     type Answer: Send;
     const LABEL: EtcdCall;
 
-    /// Whether a read-only certificate is refused.
-    fn may_write(&self) -> bool;
+    /// Judges what the message needs beyond its path.
+    fn judge(&self, check: &mut Check<'_>) -> Result<(), Error>;
 
     /// Whether the answer may have any number of keys.
     fn is_list(&self) -> bool;
 
-    fn serve<'a>(self, member: &'a Member, budget: Budget<'a>) -> BoxFuture<'a, Result<Self::Answer, Error>>;
+    fn serve<'a>(
+        self,
+        service: &'a Service,
+        access: &'a Access,
+        budget: Budget<'a>,
+    ) -> BoxFuture<'a, Result<Self::Answer, Error>>;
 }
 
 macro_rules! calls {
     (
-        |$request:ident, $member:ident, $front:ident, $budget:ident|
-        $($call:ident -> $answer:ty, $label:ident, $writes:expr, $serve:expr $(, list if $is_list:expr)?;)*
+        |$request:ident, $check:ident, $access:ident, $budget:ident, $member:ident, $front:ident, $owners:ident, $auth:ident|
+        $($call:ident -> $answer:ty, $label:ident, $judge:expr, $serve:expr $(, list if $is_list:expr)?;)*
     ) => {$(
         #[allow(unused_variables, reason = "each call takes the parts that it needs")]
         impl Call for pb::$call {
             type Answer = $answer;
             const LABEL: EtcdCall = EtcdCall::$label;
 
-            fn may_write(&self) -> bool {
+            fn judge(&self, $check: &mut Check<'_>) -> Result<(), Error> {
                 let $request = self;
-                $writes
+                $judge
             }
 
             fn is_list(&self) -> bool {
@@ -129,7 +175,13 @@ macro_rules! calls {
                 [$($is_list)?].contains(&true)
             }
 
-            fn serve<'a>(self, $member: &'a Member, $budget: Budget<'a>) -> BoxFuture<'a, Result<Self::Answer, Error>> {
+            fn serve<'a>(
+                self,
+                service: &'a Service,
+                $access: &'a Access,
+                $budget: Budget<'a>,
+            ) -> BoxFuture<'a, Result<Self::Answer, Error>> {
+                let ($member, $owners, $auth) = (&service.member, &service.owners, &service.auth);
                 let ($request, $front) = (self, &$member.front);
                 $serve.boxed()
             }
@@ -137,41 +189,84 @@ macro_rules! calls {
     )*};
 }
 
-calls! { |request, member, front, budget|
-    RangeRequest -> pb::RangeResponse, Range, false, front.range(request, budget),
+calls! { |request, check, access, budget, member, front, owners, auth|
+    RangeRequest -> pb::RangeResponse, Range, check.read(&request.key, &request.range_end), front.range(request, budget),
         list if !request.range_end.is_empty();
-    TxnRequest -> pb::TxnResponse, Txn, Front::may_write(request), front.txn(request, budget),
+    TxnRequest -> pb::TxnResponse, Txn, check.txn(request), front.txn(request, budget),
         list if Front::has_range(request);
-    PutRequest -> pb::PutResponse, Put, true, front.put(request, budget);
-    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, true, front.delete_range(request, budget),
+    PutRequest -> pb::PutResponse, Put, check.put(request), front.put(request, budget);
+    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, check.delete(request), front.delete_range(request, budget),
         list if !request.range_end.is_empty();
-    CompactionRequest -> pb::CompactionResponse, Compact, true, front.compact(request);
-    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, true, front.grant(request);
-    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, true, front.revoke(request);
-    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, true, front.keep_alive(request);
-    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, false, front.time_to_live(request, budget),
+    CompactionRequest -> pb::CompactionResponse, Compact, Ok(()), front.compact(request);
+    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, Ok(()), owners.grant(access, request);
+    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, Ok(()), owners.revoke(access, request);
+    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, check.lease(request.id).need(Need::Writer),
+        front.keep_alive(request);
+    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, Ok(()), owners.time_to_live(access, request, budget),
         list if request.keys;
-    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease, false, front.leases(budget),
+    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease, Ok(()),
+        front.leases(access.rights().user().filter(|_| !access.rights().is_root()), budget),
         list if true;
-    MemberListRequest -> pb::MemberListResponse, Other, false, member.members(request);
-    StatusRequest -> pb::StatusResponse, Other, false, member.status().map(Ok);
-    AlarmRequest -> pb::AlarmResponse, Other, false, ready(member.alarms(request));
+    MemberListRequest -> pb::MemberListResponse, Other, Ok(()), member.members(request);
+    StatusRequest -> pb::StatusResponse, Other, Ok(()), member.status().map(Ok);
+    AlarmRequest -> pb::AlarmResponse, Other, check.root_unless(request.action() == AlarmAction::Get),
+        ready(member.alarms(request));
     // The stores give their space back by themselves.
-    DefragmentRequest -> pb::HeaderResponse, Other, true, ok(pb::HeaderResponse { header: front.header() });
-    LockRequest -> Candidate, Txn, true,
-        front.enlist(pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() });
-    UnlockRequest -> pb::HeaderResponse, DeleteRange, true, front.unlock(request.key);
-    CampaignRequest -> Candidate, Txn, true, front.enlist(request);
-    ProclaimRequest -> pb::HeaderResponse, Txn, true, front.proclaim(request);
-    LeaderRequest -> pb::LeaderResponse, Range, false, front.leader(request.name, budget);
-    ResignRequest -> pb::HeaderResponse, Txn, true, front.resign(request.leader);
+    DefragmentRequest -> pb::HeaderResponse, Other, Ok(()), ok(pb::HeaderResponse { header: front.header() });
+    LockRequest -> Candidate, Txn, check.lease(request.lease).compete(&request.name),
+        owners.enlist(access, pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() });
+    UnlockRequest -> pb::HeaderResponse, DeleteRange, check.write(&request.key, &[]), front.unlock(request.key);
+    CampaignRequest -> Candidate, Txn, check.lease(request.lease).compete(&request.name), owners.enlist(access, request);
+    ProclaimRequest -> pb::HeaderResponse, Txn,
+        request.leader.iter().try_for_each(|own| check.lease(own.lease).swap(&own.key, &[])), front.proclaim(request);
+    LeaderRequest -> pb::LeaderResponse, Range, check.observe(&request.name), front.leader(request.name, budget);
+    ResignRequest -> pb::HeaderResponse, Txn, request.leader.iter().try_for_each(|own| check.swap(&own.key, &[])),
+        front.resign(request.leader);
+
+    AuthStatusRequest -> pb::AuthStatusResponse, Other, Ok(()), ok(auth.status());
+    AuthUserGetRequest -> pb::AuthUserGetResponse, Other, Ok(()), ready(auth.user(access, &request.name));
+    AuthRoleGetRequest -> pb::AuthRoleGetResponse, Other, Ok(()), ready(auth.role(access, &request.role));
+    AuthUserListRequest -> pb::AuthUserListResponse, Other, Ok(()), ok(auth.users());
+    AuthRoleListRequest -> pb::AuthRoleListResponse, Other, Ok(()), ok(auth.roles());
+    AuthEnableRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(access, Change::Enable { force: false });
+    AuthDisableRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(access, Change::Disable);
+    AuthUserAddRequest -> pb::HeaderResponse, Other, Ok(()), auth.add_user(access, request);
+    AuthUserChangePasswordRequest -> pb::HeaderResponse, Other, Ok(()), auth.set_password(access, request);
+    AuthUserDeleteRequest -> pb::HeaderResponse, Other, Ok(()),
+        auth.change(access, Change::DeleteUser { user: request.name });
+    AuthUserGrantRoleRequest -> pb::HeaderResponse, Other, Ok(()),
+        auth.change(access, Change::GrantRole { user: request.user, role: request.role });
+    AuthUserRevokeRoleRequest -> pb::HeaderResponse, Other, Ok(()),
+        auth.change(access, Change::RevokeRole { user: request.name, role: request.role });
+    AuthRoleAddRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(access, Change::AddRole { role: request.name });
+    AuthRoleDeleteRequest -> pb::HeaderResponse, Other, Ok(()),
+        auth.change(access, Change::DeleteRole { role: request.role });
+    AuthRoleGrantPermissionRequest -> pb::HeaderResponse, Other, Ok(()), auth.grant(access, request);
+    AuthRoleRevokePermissionRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(
+        access,
+        Change::Revoke { role: request.role, scope: Scope::Etcd(Key(request.key), Key(request.range_end)) },
+    );
 }
 
 impl Service {
+    /// Finds a request's caller (J1), and judges it by a path.
+    pub(super) fn admit(&self, request: &Request, path: &Uri) -> Result<Access, Status> {
+        let headers = request.headers();
+        let header = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        let shown = header.map(|value| value.as_bytes()).filter(|shown| !shown.is_empty());
+        let token = shown.map(|shown| Bytes::copy_from_slice(shown.strip_prefix(b"Bearer ").unwrap_or(shown)));
+        let caller = rights::Caller { token, ..net::Caller::at(Port::Etcd, request.extensions()) };
+        let admitted = self.auth.judge.admit(caller, request.method(), path);
+        admitted.map_err(|refusal| self.member.failure(&of_refusal(refusal)))
+    }
+
     /// The message of a call that has only one.
-    async fn message(&self, wire: Wire, request: Request) -> Result<Bytes, Status> {
-        let mut messages =
-            self.messages(wire, request.into_body(), self.member.front.config().max_request_bytes + SPARE_BYTES);
+    fn message(&self, wire: Wire, request: Request) -> impl Future<Output = Result<Bytes, Status>> {
+        self.bounded_message(wire, request, self.member.front.config().max_request_bytes + SPARE_BYTES)
+    }
+
+    async fn bounded_message(&self, wire: Wire, request: Request, max_bytes: usize) -> Result<Bytes, Status> {
+        let mut messages = self.messages(wire, request.into_body(), max_bytes);
         let silent = |_| Status::deadline_exceeded("raftyard: the request's message has not come");
         let message = timeout(MESSAGE_TIMEOUT, messages.next()).await.map_err(silent)??;
         // The gateway takes an empty body for an empty request.
@@ -181,22 +276,26 @@ impl Service {
     /// Waits for a lock or an election. The wait takes no part of the bound of requests.
     async fn compete<C: Call<Answer = Candidate>>(
         &self,
-        wire: Wire,
+        caller: Caller,
         request: Request,
     ) -> Result<pb::CampaignResponse, Status> {
-        let caller = Caller::of(wire, &request);
-        let (candidate, _) = self.serve::<C>(caller, self.message(wire, request).await?).await?;
+        let message = self.message(caller.wire, request).await?;
+        let (candidate, _) = self.serve::<C>(caller.clone(), message).await?;
+        let name = candidate.name();
+        let revoked = revocation(caller.access, move |check| check.compete(&name));
         let result = tokio::select! {
             biased;
+            error = revoked => Err(error),
             result = candidate.win() => result,
             error = self.member.dismissal(caller.requires_leader) => Err(error),
         };
         result.map_err(|error| self.member.failure(&error))
     }
 
-    /// Ends the answers of a stream when its client must go to another server.
-    fn until_dismissal(&self, caller: Caller, answers: Answers) -> Answers {
-        let mut answers = answers.take_until(self.member.dismissal(caller.requires_leader).boxed());
+    /// Ends the answers of a stream when its client loses its rights, or must go to another server.
+    fn until_dismissal(&self, requires_leader: bool, revoked: BoxFuture<'static, Error>, answers: Answers) -> Answers {
+        let end = select(revoked, self.member.dismissal(requires_leader).boxed());
+        let mut answers = answers.take_until(end.map(|end| end.factor_first().0).boxed());
         stream::poll_fn(move |task| {
             answers.poll_next_unpin(task).map(|next| next.or_else(|| Some(Err(status(&answers.take_result()?)))))
         })
@@ -210,7 +309,7 @@ impl Service {
     /// Serves one message of a call within the server's bounds. Gives the answer's memory too.
     async fn serve<C: Call>(
         &self,
-        Caller { wire, is_reader, requires_leader }: Caller,
+        Caller { wire, mut access, requires_leader }: Caller,
         message: Bytes,
     ) -> Result<(C::Answer, Arc<Reservation>), Status> {
         let metrics = self.member.front.metrics();
@@ -218,17 +317,25 @@ impl Service {
         let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
         let mut request = decode()?;
         let mut claim = if request.is_list() { self.lists.claim() } else { self.singles.claim() };
-        let answer = match self.bounds.admission.admit(message.len()) {
-            _ if is_reader && request.may_write() => Err(Error::PermissionDenied),
+        // The message may come long after the headers.
+        let is_new = access.refresh();
+        let mut check = Check::new(&access);
+        let of_path = if is_new { check.need(access.need_of_call()) } else { Ok(()) };
+        let verdict = if access.rights().is_root() { Ok(()) } else { of_path.and_then(|()| request.judge(&mut check)) };
+        let answer = match verdict.map(|()| self.bounds.admission.admit(message.len())) {
+            Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
-            Ok(_ticket) => loop {
-                let answer = request.serve(&self.member, &|bytes| claim.take(bytes)).await;
+            Ok(Ok(_ticket)) => loop {
+                if let Err(refusal) = self.owners.judge(&access, &check.leases).await {
+                    break Err(refusal);
+                }
+                let answer = request.serve(self, &access, &|bytes| claim.take(bytes)).await;
                 if !matches!(answer, Err(Error::TooManyRequests)) || !Box::pin(claim.wait()).await {
                     break answer;
                 }
                 request = decode()?;
             },
-            Err(busy) => Err(Error::of_bound(busy)),
+            Ok(Err(busy)) => Err(Error::of_bound(busy)),
         };
         metrics.request_duration[C::LABEL].observe(began.elapsed().as_secs_f64());
         Ok((answer.map_err(|error| self.member.failure(&error))?, claim.reservation))
@@ -237,11 +344,11 @@ impl Service {
 
 fn unary<C: Call<Answer: Message + ToJson>>(
     service: Arc<Service>,
-    wire: Wire,
+    caller: Caller,
     request: Request,
 ) -> BoxFuture<'static, Response> {
+    let wire = caller.wire;
     answer(wire, async move {
-        let caller = Caller::of(wire, &request);
         let message = service.message(wire, request).await?;
         let (answer, reservation) = service.serve::<C>(caller, message).await?;
         let mut response = wire.answer(wire.encode(&answer, false));
@@ -256,28 +363,36 @@ fn unary<C: Call<Answer: Message + ToJson>>(
     })
 }
 
-fn lock(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
+fn lock(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let wire = caller.wire;
     answer(wire, async move {
-        let pb::CampaignResponse { header, leader } = service.compete::<pb::LockRequest>(wire, request).await?;
+        let pb::CampaignResponse { header, leader } = service.compete::<pb::LockRequest>(caller, request).await?;
         Ok(wire.answer(wire.encode(&pb::LockResponse { header, key: leader.unwrap_or_default().key }, false)))
     })
 }
 
-fn campaign(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
+fn campaign(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let wire = caller.wire;
     answer(wire, async move {
-        Ok(wire.answer(wire.encode(&service.compete::<pb::CampaignRequest>(wire, request).await?, false)))
+        Ok(wire.answer(wire.encode(&service.compete::<pb::CampaignRequest>(caller, request).await?, false)))
     })
 }
 
-fn observe(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
+fn observe(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let Caller { wire, mut access, requires_leader } = caller;
     answer(wire, async move {
-        let caller = Caller::of(wire, &request);
         let pb::LeaderRequest { name } = wire.decode(service.message(wire, request).await?)?;
         let leaders = service.member.front.observe(&name);
+        let observed = name.clone();
+        let revoked = revocation(access.clone(), move |check| check.observe(&observed));
         let member = Arc::clone(&service.member);
-        let answers =
-            leaders.map(move |leader| Ok(wire.encode(&leader.map_err(|error| member.failure(&error))?, true)));
-        Ok(respond(wire, service.until_dismissal(caller, answers.boxed())).await)
+        let answers = leaders.map(move |leader| {
+            // The answer may be younger than a policy that `revoked` has not seen yet.
+            access.refresh();
+            let leader = Check::new(&access).observe(&name).map_err(of_stream).and(leader);
+            Ok(wire.encode(&leader.map_err(|error| member.failure(&error))?, true))
+        });
+        Ok(respond(wire, service.until_dismissal(requires_leader, revoked, answers.boxed())).await)
     })
 }
 
@@ -295,12 +410,15 @@ fn streamed(service: &Service, wire: Wire, request: Request) -> BoxStream<'stati
         .boxed()
 }
 
-fn keep_alive(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
-    let caller = Caller::of(wire, &request);
+fn keep_alive(service: Arc<Service>, mut caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let Caller { wire, requires_leader, .. } = caller;
+    let revoked = revocation(caller.access.clone(), |check| check.need(Need::Writer));
     let shared = Arc::clone(&service);
     let messages = streamed(&service, wire, request);
     let renew = move |message: Result<Bytes, Status>| {
         let service = Arc::clone(&shared);
+        caller.access.refresh();
+        let caller = caller.clone();
         // A task, because a renewal must end and give its ticket back also when its client reads no answers.
         let renewal = tokio::spawn(async move {
             let _place = service.renewals.acquire().await;
@@ -310,11 +428,11 @@ fn keep_alive(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<
         renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
     };
     // The answers keep the order of the requests, and so does the error for a request without sense.
-    respond(wire, service.until_dismissal(caller, messages.map(renew).buffered(MAX_RENEWALS).boxed()))
+    respond(wire, service.until_dismissal(requires_leader, revoked, messages.map(renew).buffered(MAX_RENEWALS).boxed()))
 }
 
-fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'static, Response> {
-    let Caller { requires_leader, .. } = Caller::of(wire, &request);
+fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let Caller { wire, access, requires_leader } = caller;
     let version = request.version();
     // A request without sense ends the stream, and the client gets the reason.
     let (failure, failed) = futures::channel::oneshot::channel();
@@ -323,7 +441,7 @@ fn watch(service: Arc<Service>, wire: Wire, request: Request) -> BoxFuture<'stat
         let request = message.and_then(|message| wire.decode::<pb::WatchRequest>(message));
         ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
     });
-    let stream = service.member.front.watch(requests.boxed(), requires_leader);
+    let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access));
     // A watch has a longer patience of its own, because "no leader" ends it for good (E6).
     let stopped = service.member.dismissal(false);
     let failed = async move {
@@ -351,7 +469,12 @@ fn respond(wire: Wire, mut answers: Answers) -> BoxFuture<'static, Response> {
     .boxed()
 }
 
-/// A client with a password goes on without one after this error.
-fn authenticate(_: Arc<Service>, wire: Wire, _: Request) -> BoxFuture<'static, Response> {
-    ready(wire.refusal(Status::failed_precondition("etcdserver: authentication is not enabled"))).boxed()
+/// A login takes no part of the bound of requests: wrong passwords must not keep other calls out (J17).
+fn authenticate(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let Caller { wire, access, .. } = caller;
+    answer(wire, async move {
+        let login = wire.decode(service.bounded_message(wire, request, MAX_LOGIN_BYTES).await?)?;
+        let token = service.auth.log_in(&access, login).await.map_err(|error| status(&error))?;
+        Ok(wire.answer(wire.encode(&pb::AuthenticateResponse { header: service.member.front.header(), token }, false)))
+    })
 }

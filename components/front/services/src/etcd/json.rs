@@ -55,6 +55,12 @@ impl FromJson for i64 {
     }
 }
 
+impl FromJson for String {
+    fn from_json(value: &Value) -> Result<Self, String> {
+        value.as_str().map(str::to_owned).ok_or_else(|| "give a string".to_owned())
+    }
+}
+
 impl FromJson for bool {
     fn from_json(value: &Value) -> Result<Self, String> {
         value.as_bool().ok_or_else(|| "give true or false".to_owned())
@@ -178,6 +184,25 @@ requests! {
     LeaderRequest { name }
     ResignRequest { leader }
     LeaderKey { name, key, rev, lease }
+    AuthEnableRequest {}
+    AuthDisableRequest {}
+    AuthStatusRequest {}
+    AuthenticateRequest { name, password }
+    AuthUserAddRequest { name, password, options, hashed_password }
+    UserAddOptions { no_password }
+    AuthUserGetRequest { name }
+    AuthUserListRequest {}
+    AuthUserDeleteRequest { name }
+    AuthUserChangePasswordRequest { name, password, hashed_password }
+    AuthUserGrantRoleRequest { user, role }
+    AuthUserRevokeRoleRequest { name, role }
+    AuthRoleAddRequest { name }
+    AuthRoleGetRequest { role }
+    AuthRoleListRequest {}
+    AuthRoleDeleteRequest { role }
+    AuthRoleGrantPermissionRequest { name, perm }
+    AuthRoleRevokePermissionRequest { role, key, range_end }
+    Permission { key, range_end, perm_type by |value| variant(value, pb::permission::Type::from_str_name) }
 }
 
 macro_rules! scalars {
@@ -271,6 +296,12 @@ answers! {
     CampaignResponse { header, leader }
     LeaderResponse { header, kv }
     LeaderKey { name, key, rev, lease }
+    AuthStatusResponse { header, enabled, auth_revision = "authRevision" }
+    AuthenticateResponse { header, token }
+    AuthUserGetResponse { header, roles }
+    AuthUserListResponse { header, users }
+    AuthRoleGetResponse { header, perm }
+    AuthRoleListResponse { header, roles }
     StatusResponse {
         header, version, db_size = "dbSize", leader, raft_index = "raftIndex", raft_term = "raftTerm",
         raft_applied_index = "raftAppliedIndex", errors, db_size_in_use = "dbSizeInUse"
@@ -294,6 +325,13 @@ impl ToJson for pb::ResponseOp {
 impl ToJson for pb::AlarmMember {
     fn write_json(&self, out: &mut String) {
         object(out, &[("memberID", &self.member_id), ("alarm", &self.alarm().as_str_name().to_owned())]);
+    }
+}
+
+impl ToJson for pb::Permission {
+    fn write_json(&self, out: &mut String) {
+        let kind = (self.perm_type != 0).then(|| self.perm_type().as_str_name().to_owned());
+        object(out, &[("permType", &kind), ("key", &self.key), ("range_end", &self.range_end)]);
     }
 }
 

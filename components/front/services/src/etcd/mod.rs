@@ -6,15 +6,20 @@
 //! - Errors have etcd's codes and texts. A call that is not served says so.
 //! - Requests and answers count against the same bounds as those of the main port. The answers of watches and of
 //!   single keys have their own.
-//! - A read-only certificate changes no key and no lease.
+//! - A call is judged by its path, and then by its keys and leases. Only then does the front act, as a store (J3).
 //!
-//! Reading order: [`json`], `wire`, `outbox`, `memory`, `member`, `calls`, `routes`.
+//! Reading order: [`json`], `wire`, `outbox`, `memory`, `member`, `needs`, `owners`, `logins`, `auth`, `calls`,
+//! `routes`.
 
+mod auth;
 mod calls;
 pub mod json;
+mod logins;
 mod member;
 mod memory;
+mod needs;
 mod outbox;
+mod owners;
 mod routes;
 mod wire;
 

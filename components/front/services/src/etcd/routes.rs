@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
+use client::admin::AdminClient;
 use etcd::Error;
 use futures::FutureExt;
 use proto::etcdserverpb::RangeRequest;
@@ -17,11 +18,14 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::service::Routes;
 
-use super::calls::{CALLS, Service};
+use super::auth::Auth;
+use super::calls::{CALLS, Service, enter};
 use super::member::Member;
 use super::memory::Pool;
 use super::outbox::Outbox;
+use super::owners::Owners;
 use super::wire::{Wire, status};
+use crate::access::Judge;
 use crate::health::HealthService;
 use crate::http::guard::{Guard, keep_out};
 use crate::kv::SharedBounds;
@@ -29,18 +33,20 @@ use crate::kv::SharedBounds;
 /// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
 const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];
 /// The parts of etcd's gateway that have calls which are not served.
-const UNSERVED: [&str; 3] = ["auth", "cluster", "maintenance"];
+const UNSERVED: [&str; 2] = ["cluster", "maintenance"];
 /// How long a health check waits for its read.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// All routes of the port.
-pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard) -> Routes {
+/// All routes of the port. `admin` changes the policy, as a store.
+pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard, judge: Judge, admin: AdminClient) -> Routes {
     let front = &member.front;
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
     let service = Arc::new(Service {
         renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
         lists: Pool::new(Arc::clone(&bounds.answers)),
         singles: Pool::new(bounds.answers.quarter()),
+        owners: Owners::new(front.clone()),
+        auth: Auth::new(front.clone(), judge, admin),
         bounds,
         outbox,
         member,
@@ -50,20 +56,39 @@ pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard) -> Routes
         .route("/metrics", get(async |State(service): State<Arc<Service>>| service.member.metrics()))
         .route("/health", get(health))
         .route("/readyz", get(readiness))
-        .route("/livez", get(async || "ok\n"));
+        .route("/livez", get(async || "ok\n"))
+        .fallback(any(unserved))
+        .layer(from_fn_with_state(Arc::clone(&service), admit));
     let mut grpc = Router::new();
     for &(grpc_path, paths, handler) in CALLS {
-        let call = move |wire| move |State(service), request: Request| handler(service, wire, request);
+        let call = move |wire: Wire| {
+            let call = Uri::from_static(grpc_path);
+            move |State(service): State<Arc<Service>>, request: Request| enter(service, wire, &call, handler, request)
+        };
         grpc = grpc.route(grpc_path, post(call(Wire::Grpc)));
         for path in PREFIXES.iter().flat_map(|prefix| paths.iter().map(move |path| format!("{prefix}{path}"))) {
             http = http.route(&path, post(call(Wire::Json)));
         }
     }
     // The paths of gRPC too: a foreign web page can post any bytes.
-    let router = http.merge(grpc).layer(from_fn_with_state(guard, keep_out)).fallback(any(unserved));
+    let router = http.merge(grpc).layer(from_fn_with_state(guard, keep_out));
     let probe = Arc::clone(&service);
     let health = HealthService::server(&[], move || check(Arc::clone(&probe)).map(|checked| checked.is_ok()).boxed());
     Routes::from(router.with_state(service)).add_service(health)
+}
+
+/// Judges each path that is no call.
+async fn admit(State(service): State<Arc<Service>>, request: Request, next: Next) -> Response {
+    let admitted = service.admit(&request, request.uri());
+    match admitted {
+        Ok(_) => next.run(request).await,
+        Err(status) => wire_of(&request).refusal(status),
+    }
+}
+
+fn wire_of(request: &Request) -> Wire {
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) { Wire::Grpc } else { Wire::Json }
 }
 
 async fn version(State(service): State<Arc<Service>>) -> Json<Value> {
@@ -107,11 +132,9 @@ async fn readiness(State(service): State<Arc<Service>>) -> (StatusCode, String) 
 
 async fn unserved(request: Request) -> Response {
     let path: String = request.uri().path().chars().take(100).collect();
-    let kind = request.headers().get(header::CONTENT_TYPE);
-    let wire =
-        if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) { Wire::Grpc } else { Wire::Json };
+    let wire = wire_of(&request);
     let reason = format!(
-        "the etcd port does not serve {path}: it has KV, Watch, Lease, Lock, Election, Status and MemberList of etcd's API 3; \
+        "the etcd port does not serve {path}: it has KV, Watch, Lease, Lock, Election, Auth, Status and MemberList of etcd's API 3; \
          `raftyard ctl` manages members and backups"
     );
     let is_of_etcd =

@@ -16,11 +16,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, Stream, StreamExt};
 use futures::task::AtomicWaker;
-use net::ReadOnly;
 use observe::metrics::server::RequestType;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::convert::Refusal;
 use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::Response;
@@ -29,17 +27,17 @@ use proto::tikvpb::{
     BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse,
     BroadcastTxnStatusResponse,
 };
+use rights::Need;
 use tonic::Status;
 
 use super::evaluate::Evaluator;
-use super::header::WrongCluster;
 use super::limits::answers::Reservation;
 use super::limits::outgoing::Reservations;
-use super::raw::plan::{RawRequest, RawResponse};
+use super::raw::plan::RawRequest;
 use super::service::HealthFeedbacks;
 use super::txn::messages;
 use super::unserved;
-use crate::read_only::allows_command;
+use crate::access::{Access, denied};
 
 /// Most answers in one message.
 const MAX_ANSWERS_PER_MESSAGE: usize = 256;
@@ -83,8 +81,7 @@ impl Inbox {
 pub(super) struct BatchStream<S> {
     evaluator: Arc<Evaluator>,
     health: HealthFeedbacks,
-    /// The client's certificate, if it may only read.
-    read_only: Option<ReadOnly>,
+    access: Access,
     inbound: S,
     inbound_ended: bool,
     /// What is left of the newest message.
@@ -102,17 +99,12 @@ pub(super) struct BatchStream<S> {
 }
 
 impl<S> BatchStream<S> {
-    pub(super) fn new(
-        evaluator: Arc<Evaluator>,
-        health: HealthFeedbacks,
-        inbound: S,
-        read_only: Option<ReadOnly>,
-    ) -> Self {
+    pub(super) fn new(evaluator: Arc<Evaluator>, health: HealthFeedbacks, inbound: S, access: Access) -> Self {
         evaluator.metrics.batch_streams.inc();
         Self {
             evaluator,
             health,
-            read_only,
+            access,
             inbound,
             inbound_ended: false,
             waiting: Vec::new().into_iter().zip(Vec::new()),
@@ -133,25 +125,21 @@ impl<S> BatchStream<S> {
     /// Begins one request.
     ///
     /// # Errors
-    /// When it is for another cluster.
-    fn begin(&mut self, id: u64, command: Option<Command>) -> Result<(), WrongCluster> {
+    /// When it is for another cluster; or it has no keys, and its caller no user.
+    fn begin(&mut self, id: u64, command: Option<Command>) -> Result<(), Status> {
         self.in_flight += 1;
+        self.access.refresh();
         let Some(command) = command else {
             // A command that this build does not know. client-go takes the empty answer for an error, and panics at one
             // of another kind.
-            self.unserved(id, None);
-            return Ok(());
+            return self.unserved(id, None);
         };
-        let refused = self.read_only.as_ref().filter(|_| !allows_command(&command));
         macro_rules! evaluate {
             ($request:ident, $reply:ident) => {
-                self.evaluate(id, $request, refused, |response| Some(Reply::$reply(response)))
+                self.evaluate(id, $request, |response| Some(Reply::$reply(response)))
             };
         }
-        let refuse = |reply| {
-            self.unserved(id, Some(reply));
-            Ok(())
-        };
+        let refuse = |reply| self.unserved(id, Some(reply));
         match command {
             Command::RawGet(request) => evaluate!(request, RawGet),
             Command::RawBatchGet(request) => evaluate!(request, RawBatchGet),
@@ -164,14 +152,17 @@ impl<S> BatchStream<S> {
             Command::RawBatchScan(request) => evaluate!(request, RawBatchScan),
             Command::RawCoprocessor(request) => evaluate!(request, RawCoprocessor),
             Command::GetHealthFeedback(_) => {
+                self.check_user()?;
                 self.answer(id, Some(Reply::GetHealthFeedback(self.health.next())));
                 Ok(())
             }
             Command::Empty(request) => {
+                self.check_user()?;
                 self.delayed.push(Box::pin(async move { (id, Some(delayed(request).await)) }));
                 Ok(())
             }
             Command::BroadcastTxnStatus(_) => {
+                self.check_user()?;
                 self.answer(id, Some(Reply::BroadcastTxnStatus(BroadcastTxnStatusResponse {})));
                 Ok(())
             }
@@ -180,7 +171,7 @@ impl<S> BatchStream<S> {
                 let deliver =
                     move |response, reservation| inbox.put(Some((id, Some(Reply::Layer(response)), reservation)));
                 let is_from_store = !request.is_from_client;
-                let begun = self.evaluator.serve_layer(request, None, self.read_only.clone(), is_from_store, deliver);
+                let begun = self.evaluator.serve_layer(request, None, &self.access, is_from_store, deliver);
                 if begun.is_err() {
                     // The end of the stream would leave the outcome unknown. The caller asks again alone, and then gets
                     // the cause.
@@ -199,9 +190,10 @@ impl<S> BatchStream<S> {
                 let request = messages::request(other);
                 let inbox = Arc::clone(&self.inbox);
                 let request = request.expect("all other commands belong to transactions");
-                self.evaluator.transact(request, None, self.read_only.clone(), move |answer, reservation| {
+                self.evaluator.transact(request, None, &self.access, move |answer, reservation| {
                     inbox.put(answer.ok().map(|answer| (id, messages::reply(answer), reservation)));
-                })
+                })?;
+                Ok(())
             }
         }
     }
@@ -210,21 +202,21 @@ impl<S> BatchStream<S> {
         &self,
         id: u64,
         request: C,
-        refused: Option<&ReadOnly>,
         wrap: fn(C::Response) -> Option<Reply>,
-    ) -> Result<(), WrongCluster> {
-        if let Some(read_only) = refused {
-            self.unserved(id, wrap(C::Response::refused(Refusal::Text(read_only.refusal()))));
-            return Ok(());
-        }
+    ) -> Result<(), Status> {
         let inbox = Arc::clone(&self.inbox);
-        self.evaluator
-            .evaluate(request, None, wrap, move |reply, reservation| inbox.put(Some((id, reply, reservation))))
+        let deliver = move |reply, reservation| inbox.put(Some((id, reply, reservation)));
+        Ok(self.evaluator.evaluate(request, None, &self.access, wrap, deliver)?)
     }
 
-    fn unserved(&self, id: u64, reply: Option<Reply>) {
+    /// For the commands that no evaluator judges. Some of their answers have no place for a refusal.
+    fn check_user(&self) -> Result<(), Status> {
+        self.access.judge(Need::User).map_err(denied)
+    }
+
+    fn unserved(&self, id: u64, reply: Option<Reply>) -> Result<(), Status> {
         self.evaluator.metrics.failures[RequestType::Other].inc();
-        self.answer(id, reply);
+        self.check_user().map(|()| self.answer(id, reply))
     }
 
     fn answer(&self, id: u64, reply: Option<Reply>) {

@@ -9,6 +9,7 @@ use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
+use rights::Need;
 use store::{MemoryBudget, StoreHandle, StoreState};
 use types::{ClusterId, ClusterKind, RegionId, RequestError, RequestHeader, Responder, StoreId};
 
@@ -17,9 +18,14 @@ use super::header::{WrongCluster, check_cluster, request_header};
 use super::limits::admission::{Admission, Ticket};
 use super::limits::answers::{Answers, Reservation};
 use super::moves::KindCheck;
+use super::raw::needs;
 use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
 use super::txn::Transactions;
+use crate::access::Access;
 use crate::config::KvConfig;
+
+/// A raw request that may start.
+type Prepared<R> = (RequestHeader, Plan<R>, Option<EntryKey>, Ticket);
 
 /// Carries requests out.
 pub(super) struct Evaluator {
@@ -67,19 +73,28 @@ impl Evaluator {
         self: &Arc<Self>,
         request: C,
         left: Option<Duration>,
+        access: &Access,
         wrap: fn(C::Response) -> T,
         deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         self.check_cluster(request.context())?;
         let deadline = self.deadline(request.context(), left);
         if self.store.kind() == ClusterKind::Raw {
-            self.start(request, deadline, wrap, deliver);
+            self.start(request, deadline, access, wrap, deliver);
             return Ok(());
         }
+        // Before the check of the kind, which may decide the kind, or answer for the region.
+        if !access.rights().is_root()
+            && let Err(error) = self.prepare(request.clone(), access)
+        {
+            deliver(wrap(InFlight::new(self, C::KIND).refuse(&error)), None);
+            return Ok(());
+        }
+        let access = access.clone();
         let evaluator = Arc::clone(self);
         let bytes = request.write_bytes();
         let go_on = Responder::new(move |checked| match checked {
-            Ok(true) => evaluator.start(request, deadline, wrap, deliver),
+            Ok(true) => evaluator.start(request, deadline, &access, wrap, deliver),
             Ok(false) => deliver(wrap(InFlight::new(&evaluator, C::KIND).served(C::Response::default())), None),
             Err(error) => deliver(wrap(InFlight::new(&evaluator, C::KIND).refuse(&error)), None),
         });
@@ -106,21 +121,20 @@ impl Evaluator {
         self: &Arc<Self>,
         request: C,
         deadline: Option<types::Instant>,
+        access: &Access,
         wrap: fn(C::Response) -> T,
         deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
     ) {
         let replica_read = request.context().is_some_and(|context| context.replica_read);
         let mut in_flight = InFlight::new(self, C::KIND);
-        let (header, Plan { request, answer }) = match self.prepare(request) {
-            Ok((header, plan, ticket)) => {
+        let (header, Plan { request, answer }, entry) = match self.prepare(request, access) {
+            Ok((header, plan, entry, ticket)) => {
                 in_flight.ticket = Some(ticket);
-                (header, plan)
+                (header, plan, entry)
             }
             Err(error) => return deliver(wrap(in_flight.refuse(&error)), None),
         };
-        let query = if let Request::Read(query) = &request { Some(query) } else { None };
-        let is_read = query.is_some();
-        let entry = query.and_then(EntryKey::of);
+        let is_read = matches!(request, Request::Read(_));
         let reservation = is_read.then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
         serve(&self.store, Call { header, request, deadline, replica_read, budget }, move |result| {
@@ -174,11 +188,23 @@ impl Evaluator {
         &self.store
     }
 
-    fn prepare<C: RawRequest>(&self, request: C) -> Result<(RequestHeader, Plan<C::Response>, Ticket), RequestError> {
+    #[inline]
+    fn prepare<C: RawRequest>(&self, request: C, access: &Access) -> Result<Prepared<C::Response>, RequestError> {
+        let is_root = access.rights().is_root();
+        if !is_root {
+            // Also for a request without keys, or without a plan.
+            let need = if matches!(C::PURPOSE, Purpose::RawRead) { Need::User } else { Need::Writer };
+            access.judge(need).map_err(refused)?;
+        }
         let header = request_header(request.context(), self.store_id)?;
         let ticket = self.admit_for(header.region_id, request.write_bytes())?;
-        let plan = request.plan(&Target { header: &header, store: &self.store })?;
-        Ok((header, plan, ticket))
+        let mut plan = request.plan(&Target { header: &header, store: &self.store })?;
+        // Before a scan is confined: the client has chosen the region by its own key.
+        let entry = if let Request::Read(query) = &plan.request { EntryKey::of(query) } else { None };
+        if !is_root {
+            needs::judge(access, &mut plan.request).map_err(refused)?;
+        }
+        Ok((header, plan, entry, ticket))
     }
 
     /// A store that stops or has failed is not busy, which some clients take for final: others lead its regions soon.
@@ -199,6 +225,11 @@ impl Evaluator {
     pub(super) fn store_id(&self) -> StoreId {
         self.store_id
     }
+}
+
+/// A lack of rights as the final error in an answer (J12).
+pub(super) fn refused(refusal: rights::Refusal) -> RequestError {
+    RequestError::Invalid { reason: refusal.to_string() }
 }
 
 /// How long the client says that it waits.

@@ -12,6 +12,8 @@ use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 use types::causes::with_causes;
 
+use crate::access::{CALLER, caller_header};
+
 /// Whether an address is that of a store of this cluster.
 type Known = dyn Fn(&str) -> bool + Send + Sync;
 
@@ -39,6 +41,8 @@ impl Forwarder {
     pub(super) async fn forward(&self, address: &str, mut request: http::Request<Body>) -> http::Response<Body> {
         // The next store is the one that is meant.
         request.headers_mut().remove(HOST);
+        let caller = caller_header(request.extensions());
+        request.headers_mut().insert(CALLER, caller);
         let mut channel = match self.channel(address) {
             Ok(channel) => channel,
             Err(refused) => return not_sent(refused).into_http(),

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, FutureExt};
-use net::ReadOnly;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -47,8 +46,10 @@ where
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(host) = request.headers().get(client::forwarding::HOST) {
             let host = String::from_utf8_lossy(host.as_bytes()).into_owned();
-            // The next store would see the certificate of this store.
-            let forwarder = self.forwarder.clone().filter(|_| ReadOnly::of(request.extensions()).is_none());
+            // A store of release 0.3 would see only the certificate of this store.
+            let caller = net::Caller::at(rights::Port::Main, request.extensions());
+            let is_read_only = caller.identity.certificate().is_some_and(|shown| shown.is_read_only);
+            let forwarder = self.forwarder.clone().filter(|_| !is_read_only);
             let answer = async move {
                 match forwarder {
                     Some(forwarder) => Ok(forwarder.forward(&host, request).await),

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - Every request is answered exactly once, except as T13 says.
-//! - A request is served only if it fits the cluster's kind (T21).
+//! - A request is served only if it fits the caller's rights (J3) and the cluster's kind (T21).
 //! - A raw request with an unknown outcome never gets a region error, because clients repeat it then.
 //! - A page of a scan has the requested length, unless the region ends before, or the scan is refused.
 //! - Everything that waits is bounded ([`KvConfig`](crate::config::KvConfig)).

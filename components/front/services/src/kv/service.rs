@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use net::ReadOnly;
 use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
 use proto::backup::exports_server::ExportsServer;
@@ -37,6 +36,7 @@ use super::raw::export::ExportsService;
 use super::raw::plan::RawRequest;
 use super::txn::{LayersService, Transactions, destroy_range, safe_ts};
 use super::{split, unserved};
+use crate::access::Access;
 use crate::config::KvConfig;
 
 /// Serves `tikvpb.Tikv` for one store.
@@ -103,8 +103,8 @@ impl TikvService {
     }
 
     /// A stream of answers to the requests of `inbound`.
-    pub(super) fn open_stream<S>(&self, inbound: S, read_only: Option<ReadOnly>) -> BatchStream<S> {
-        BatchStream::new(Arc::clone(&self.evaluator), self.health.clone(), inbound, read_only)
+    pub(super) fn open_stream<S>(&self, inbound: S, access: Access) -> BatchStream<S> {
+        BatchStream::new(Arc::clone(&self.evaluator), self.health.clone(), inbound, access)
     }
 
     /// Not generic, so that it is compiled once for all requests of transactions.
@@ -112,10 +112,10 @@ impl TikvService {
         &self,
         request: mvcc::Request,
         left: Option<Duration>,
-        read_only: Option<ReadOnly>,
+        access: Access,
     ) -> Result<(mvcc::Answer, Reservations), Status> {
         let (deliver, delivered) = delivery();
-        self.evaluator.transact(request, left, read_only, deliver)?;
+        self.evaluator.transact(request, left, &access, deliver)?;
         let (answer, reservations) = delivered.await;
         Ok((answer.map_err(|unknown| Status::unavailable(unknown.to_string()))?, reservations))
     }
@@ -129,7 +129,8 @@ impl Evaluator {
     ) -> Result<Response<C::Response>, Status> {
         let left = deadline::left(request.extensions())?;
         let (deliver, delivered) = delivery();
-        self.evaluate(request.into_inner(), left, identity, deliver)?;
+        let access = Access::of(request.extensions());
+        self.evaluate(request.into_inner(), left, &access, identity, deliver)?;
         let (response, reservations) = delivered.await;
         Ok(with_reservations(response, reservations))
     }
@@ -181,8 +182,8 @@ macro_rules! tikv {
             $(
                 async fn $method(&self, request: Request<$command>) -> Result<Response<$answer>, Status> {
                     let left = deadline::left(request.extensions())?;
-                    let read_only = ReadOnly::of(request.extensions()).cloned();
-                    let (answer, reservations) = self.transact(request.into_inner().into(), left, read_only).await?;
+                    let access = Access::of(request.extensions());
+                    let (answer, reservations) = self.transact(request.into_inner().into(), left, access).await?;
                     let response = <$command as mvcc::Command>::response(answer);
                     Ok(with_reservations(response.expect("an answer is of its request's kind"), reservations))
                 }
@@ -207,9 +208,10 @@ macro_rules! tikv {
                 request: Request<UnsafeDestroyRangeRequest>,
             ) -> Result<Response<UnsafeDestroyRangeResponse>, Status> {
                 deadline::left(request.extensions())?;
+                let access = Access::of(request.extensions());
                 let request = request.into_inner();
                 self.evaluator.check_cluster(request.context.as_ref())?;
-                Ok(Response::new(destroy_range(&self.evaluator, request).await))
+                Ok(Response::new(destroy_range(&self.evaluator, &access, request).await))
             }
 
             async fn get_store_safe_ts(
@@ -224,9 +226,10 @@ macro_rules! tikv {
                 request: Request<SplitRegionRequest>,
             ) -> Result<Response<SplitRegionResponse>, Status> {
                 deadline::left(request.extensions())?;
+                let access = Access::of(request.extensions());
                 let request = request.into_inner();
                 self.evaluator.check_cluster(request.context.as_ref())?;
-                Ok(Response::new(split::split(&self.evaluator, &self.splits, request).await))
+                Ok(Response::new(split::split(&self.evaluator, &self.splits, &access, request).await))
             }
 
             async fn get_health_feedback(
@@ -240,8 +243,8 @@ macro_rules! tikv {
                 &self,
                 request: Request<Streaming<BatchCommandsRequest>>,
             ) -> Result<Response<BoxStream<BatchCommandsResponse>>, Status> {
-                let read_only = ReadOnly::of(request.extensions()).cloned();
-                let stream = self.open_stream(request.into_inner(), read_only);
+                let access = Access::of(request.extensions());
+                let stream = self.open_stream(request.into_inner(), access);
                 let reservations = stream.reservations();
                 Ok(with_reservations(Box::pin(stream), reservations))
             }

@@ -5,15 +5,26 @@ use proto::convert::Refusal;
 use proto::kvrpcpb::{KeyError, SplitRegionRequest, SplitRegionResponse};
 use proto::metapb;
 use region::Role;
+use rights::Need;
 use store::{RegionView, StoreHandle};
 use types::{RegionDescriptor, RequestError, RequestHeader};
 
-use super::evaluate::Evaluator;
+use super::evaluate::{self, Evaluator};
 use super::header::request_header;
 use super::moves::Splits;
+use crate::access::Access;
 
 /// Splits a region as a client asks.
-pub(super) async fn split(evaluator: &Evaluator, splits: &Splits, request: SplitRegionRequest) -> SplitRegionResponse {
+pub(super) async fn split(
+    evaluator: &Evaluator,
+    splits: &Splits,
+    access: &Access,
+    request: SplitRegionRequest,
+) -> SplitRegionResponse {
+    // client-go splits before a large commit. After an answer without regions and without a region error, it goes on.
+    if let Err(refusal) = access.judge(Need::Root) {
+        return refused(&evaluate::refused(refusal));
+    }
     match try_split(evaluator, splits, request).await {
         Ok(regions) => {
             let regions: Vec<metapb::Region> = regions.iter().map(metapb::Region::from).collect();

@@ -23,9 +23,10 @@ use types::ClusterId;
 
 use super::bridge::Bridge;
 use super::refusal::{failure, status};
-use super::relay::{FORWARDED, Miss, Relay, not_leader};
+use super::relay::{Miss, Relay, not_leader};
 use super::services::MAX_REQUEST_BYTES;
 use super::wrong_kind::TRANSACTIONAL;
+use crate::access::{CALLER, FORWARDED, caller_header};
 
 /// Marks the answer of a server that has not begun a forwarded request.
 const DECLINED: &str = "raftyard-declined";
@@ -107,6 +108,7 @@ async fn send(mut channel: Channel, cluster: ClusterId, head: &Parts, body: Byte
         }
     }
     request.headers_mut().insert(FORWARDED, cluster.0.into());
+    request.headers_mut().insert(CALLER, caller_header(&head.extensions));
     std::future::poll_fn(|context| channel.poll_ready(context)).await.map_err(|_| Miss::Unreachable)?;
     match channel.call(request).await {
         Ok(response) if response.headers().contains_key(DECLINED) => Err(Miss::Declined),
@@ -129,16 +131,26 @@ pub(super) struct Conversation {
     pub(super) bridge: Bridge,
     pub(super) cluster: ClusterId,
     is_forwarded: bool,
+    caller: HeaderValue,
 }
 
 impl Conversation {
     /// Begins at the single coordinator only while it serves, and at a store at any time.
-    pub(super) async fn begin(bridge: &Bridge, headers: &tonic::metadata::MetadataMap) -> Result<Self, Status> {
+    pub(super) async fn begin(
+        bridge: &Bridge,
+        headers: &tonic::metadata::MetadataMap,
+        extensions: &tonic::Extensions,
+    ) -> Result<Self, Status> {
         let cluster = match bridge.relay().and_then(Relay::cluster) {
             Some(cluster) => cluster,
             None => bridge.cluster().await.map_err(|error| status(&error))?,
         };
-        Ok(Self { bridge: bridge.clone(), cluster, is_forwarded: headers.contains_key(FORWARDED) })
+        Ok(Self {
+            bridge: bridge.clone(),
+            cluster,
+            is_forwarded: headers.contains_key(FORWARDED),
+            caller: caller_header(extensions),
+        })
     }
 
     /// Answers a message: by `here` if the coordinator of this server serves, or else by the call `there` at the
@@ -184,6 +196,7 @@ impl Conversation {
     ) -> Result<A, Status> {
         let mut request = tonic::Request::new(stream::iter(std::iter::once(message)));
         request.metadata_mut().insert(FORWARDED, self.cluster.0.into());
+        request.metadata_mut().as_mut().insert(CALLER, self.caller.clone());
         let leader = PdClient::new(channel).max_decoding_message_size(usize::MAX);
         call(leader, request).await?.into_inner().message().await?.ok_or_else(not_leader)
     }

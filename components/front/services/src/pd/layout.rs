@@ -8,6 +8,7 @@ use proto::coordinator::{
     DecideKindRequest, DecideKindResponse, GetLayoutRequest, GetLayoutResponse,
 };
 use proto::metapb;
+use rights::Need;
 use slog::info;
 use tonic::{Request, Response, Status};
 use types::{ClusterKind, InstanceId, StoreId, Timestamp};
@@ -15,6 +16,7 @@ use types::{ClusterKind, InstanceId, StoreId, Timestamp};
 use super::bridge::Bridge;
 use super::call::check_cluster_id;
 use super::refusal::status;
+use crate::access::{Access, denied};
 
 /// The service that hands the first regions out.
 pub(super) struct LayoutService(pub(super) Bridge);
@@ -73,6 +75,10 @@ impl LayoutService {
 #[tonic::async_trait]
 impl Coordinator for LayoutService {
     async fn get_layout(&self, request: Request<GetLayoutRequest>) -> Result<Response<GetLayoutResponse>, Status> {
+        // The call ties a new store to a disk (D14). A client names no cluster, and only learns that the call exists.
+        if request.get_ref().cluster_id != 0 {
+            Access::of(request.extensions()).judge(Need::Root).map_err(denied)?;
+        }
         let measure = self.0.measure(CoordinatorRequest::Bootstrap);
         self.layout(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
     }

@@ -1,9 +1,10 @@
 //! `pdpb.PD`: which call goes where.
 
-use net::ReadOnly;
+use metadata::contract::safe_point::COLLECTOR;
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb::pd_server::Pd;
 use proto::pdpb::*;
+use rights::Need;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -16,6 +17,7 @@ use super::services::PdServices;
 use super::timestamps::TimestampExchange;
 use super::wrong_kind::{LookUp, Watched};
 use super::{operators, regions, safe_points, stores, timestamps};
+use crate::access::{Access, denied};
 
 /// Implements the service. Each row is a call with one answer: its messages, its label in the metrics, and its handler.
 macro_rules! pd {
@@ -26,17 +28,17 @@ macro_rules! pd {
                 &self,
                 requests: Request<Streaming<TsoRequest>>,
             ) -> Result<Response<BoxStream<TsoResponse>>, Status> {
-                let conversation = Conversation::begin(&self.bridge, requests.metadata()).await?;
-                let is_reader = ReadOnly::of(requests.extensions()).is_some();
+                let conversation = Conversation::begin(&self.bridge, requests.metadata(), requests.extensions()).await?;
+                let access = Access::of(requests.extensions());
                 let watched = requests.extensions().get::<Watched>().cloned();
-                Ok(hold(TimestampExchange { conversation, is_reader, watched, requests: requests.into_inner() }))
+                Ok(hold(TimestampExchange { conversation, access, watched, requests: requests.into_inner() }))
             }
 
             async fn query_region(
                 &self,
                 requests: Request<Streaming<QueryRegionRequest>>,
             ) -> Result<Response<BoxStream<QueryRegionResponse>>, Status> {
-                let conversation = Conversation::begin(&self.bridge, requests.metadata()).await?;
+                let conversation = Conversation::begin(&self.bridge, requests.metadata(), requests.extensions()).await?;
                 Ok(hold(QueryExchange { conversation, requests: requests.into_inner() }))
             }
 
@@ -68,6 +70,17 @@ macro_rules! pd {
             async fn get_region(&self, request: Request<GetRegionRequest>) -> Result<Response<GetRegionResponse>, Status> {
                 let look_up = LookUp::new(&request.get_ref().region_key, request.metadata());
                 Ok(look_up.adapt(self.bridge.call(CoordinatorRequest::Region, request, regions::by_key).await?))
+            }
+
+            async fn update_service_gc_safe_point(
+                &self,
+                request: Request<UpdateServiceGcSafePointRequest>,
+            ) -> Result<Response<UpdateServiceGcSafePointResponse>, Status> {
+                // This name holds nothing back: it moves the safe point.
+                if request.get_ref().service_id == COLLECTOR {
+                    Access::of(request.extensions()).judge(Need::Root).map_err(denied)?;
+                }
+                self.bridge.call(CoordinatorRequest::Other, request, safe_points::update_service).await
             }
 
             $(
@@ -104,7 +117,6 @@ pd! {
     get_operator(GetOperatorRequest) -> GetOperatorResponse = Other, operators::operator;
     get_gc_safe_point(GetGcSafePointRequest) -> GetGcSafePointResponse = Other, safe_points::gc;
     update_gc_safe_point(UpdateGcSafePointRequest) -> UpdateGcSafePointResponse = Other, safe_points::update_gc;
-    update_service_gc_safe_point(UpdateServiceGcSafePointRequest) -> UpdateServiceGcSafePointResponse = Other, safe_points::update_service;
     get_gc_state(GetGcStateRequest) -> GetGcStateResponse = Other, safe_points::state;
     advance_txn_safe_point(AdvanceTxnSafePointRequest) -> AdvanceTxnSafePointResponse = Other, safe_points::advance_txn;
     advance_gc_safe_point(AdvanceGcSafePointRequest) -> AdvanceGcSafePointResponse = Other, safe_points::advance_gc;

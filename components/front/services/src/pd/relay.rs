@@ -16,9 +16,6 @@ use tonic::Status;
 use tonic::transport::Channel;
 use types::ClusterId;
 
-/// Marks a forwarded request. The value is the id of the cluster.
-pub(crate) const FORWARDED: &str = "raftyard-forwarded";
-
 /// How long a request waits for a leader that serves.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The pause between two attempts.

@@ -17,10 +17,12 @@ use super::exchange::Exchange;
 use super::forward::Conversation;
 use super::refusal::{Refusal, status};
 use super::wrong_kind::Watched;
+use crate::access::Access;
 
-/// A reader gets so many timestamps at once, and waits so long for each one of a larger batch.
-const READERS_FREE_BATCH: u32 = 64;
-const READERS_PAUSE: Duration = Duration::from_nanos(100);
+/// A caller other than root gets so many timestamps at once, and waits so long for each one of a larger batch. A pause
+/// lasts at least a millisecond, so the batches of a busy client must be free.
+const FREE_BATCH: u32 = 256;
+const PAUSE: Duration = Duration::from_nanos(100);
 
 async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError> {
     bridge.ask(|reply| Request::Timestamps { count, reply }).await
@@ -30,19 +32,19 @@ async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError
 /// timestamps take any answer for one. So every error ends it.
 pub(super) struct TimestampExchange {
     pub(super) conversation: Conversation,
-    /// Whether the client has a read-only certificate.
-    pub(super) is_reader: bool,
+    pub(super) access: Access,
     pub(super) watched: Option<Watched>,
     pub(super) requests: Streaming<pdpb::TsoRequest>,
 }
 
 /// Each 262,144 timestamps move the cluster's time by a millisecond. A client that took them without a limit could make
-/// locks expire and old versions go. So all readers of a process take turns for their larger batches.
-async fn pace_reader(count: u32) {
-    static TURN: Mutex<()> = Mutex::const_new(());
-    if count > READERS_FREE_BATCH {
-        let _turn = TURN.lock().await;
-        sleep(READERS_PAUSE * count.min(1 << 18)).await;
+/// locks expire and old versions go. So the streams of a user take turns for their larger batches.
+async fn pace(access: &Access, count: u32) {
+    static TURNS: [Mutex<()>; 8] = [const { Mutex::const_new(()) }; 8];
+    if count > FREE_BATCH && !access.rights().is_root() {
+        let user: usize = access.rights().user().unwrap_or_default().bytes().map(usize::from).sum();
+        let _turn = TURNS[user % TURNS.len()].lock().await;
+        sleep(PAUSE * count.min(1 << 18)).await;
     }
 }
 
@@ -64,10 +66,9 @@ impl Exchange for TimestampExchange {
         if let Some(watched) = &self.watched {
             watched.check_timestamps(&request, self.conversation.bridge.logger())?;
         }
-        // Before the request is forwarded, which hides the certificate.
-        if self.is_reader {
-            pace_reader(request.count).await;
-        }
+        // Before the request is forwarded: a leader of release 0.3 does not learn the caller.
+        self.access.refresh();
+        pace(&self.access, request.count).await;
         let conversation = &self.conversation;
         let measure = conversation.bridge.measure(CoordinatorRequest::Timestamp);
         let here = || answer(conversation, &request);

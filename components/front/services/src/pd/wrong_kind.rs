@@ -25,7 +25,7 @@ use proto::pdpb::{GetRegionResponse, TsoRequest};
 use slog::{Logger, warn};
 use tonic::Status;
 
-use super::relay::FORWARDED;
+use crate::access::FORWARDED;
 
 /// Marks a look-up on a connection that has asked for timestamps.
 pub(super) const TRANSACTIONAL: &str = "raftyard-transactional";

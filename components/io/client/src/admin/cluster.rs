@@ -41,7 +41,7 @@ const MAX_MESSAGE_BYTES: usize = 2048;
 pub struct AdminClient {
     /// The coordinator's addresses; the first that answers is asked.
     pub(super) pd: Vec<String>,
-    timeout: Duration,
+    pub(super) timeout: Duration,
     pub(super) security: Security,
 }
 
@@ -369,11 +369,12 @@ pub fn read<T: DeserializeOwned>(who: Whom, answer: Value) -> Result<T, AskError
     serde_json::from_value(answer).map_err(|error| AskError::Answer { who, problem: error.to_string() })
 }
 
-/// The reason of a refusal: the coordinator says it as a text, a store as `{"error": …}`.
+/// The reason of a refusal: the coordinator says it as a text, a store as `{"error": …}`. A refused
+/// change of the policy stays JSON.
 fn message(answer: Option<Value>, body: &[u8]) -> String {
     let said = match &answer {
         Some(Value::String(text)) => Some(text.clone()),
-        Some(other) => other["error"].as_str().map(str::to_owned),
+        Some(other) => other["error"].as_str().map(str::to_owned).or(other.get("refused").map(Value::to_string)),
         None => None,
     };
     said.unwrap_or_else(|| String::from_utf8_lossy(&body[..body.len().min(MAX_MESSAGE_BYTES)]).trim().to_owned())
@@ -511,6 +512,17 @@ mod tests {
             assert_eq!(cluster.kind().await.unwrap().name(), expected);
             server.abort();
         }
+    }
+
+    #[tokio::test]
+    async fn a_refused_caller_sees_no_outage() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let cluster = AdminClient::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
+        let server = tokio::spawn(serve(listener, |_| (403, json!("permission denied: no role"))));
+        let overview = crate::admin::Watch::new(&cluster, Vec::new).overview().await;
+        let texts = Vec::from_iter(overview.problems.iter().map(|problem| problem.text.as_str()));
+        assert_eq!(texts, ["The caller may not examine the cluster: permission denied: no role."]);
+        server.abort();
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's
 //! runtime.
 
+mod auth;
 mod balance;
 mod borders;
 mod cluster;
@@ -21,6 +22,7 @@ mod reach;
 mod trial;
 mod watch;
 
+pub use auth::{AUTH_PATH, AuthState};
 pub use borders::Borders;
 pub use cluster::{AdminClient, NOT_HOSTED, read};
 pub use error::{AskError, Whom};

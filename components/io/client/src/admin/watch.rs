@@ -123,6 +123,10 @@ impl Watch {
             self.cluster.upgrade(),
             probe(&mut poll.probes, &self.cluster, known)
         );
+        // The stores refuse this caller too, and must not look silent.
+        if let Err(AskError::Refused { status: 403, message, .. }) = &stores {
+            return Poll { pd_error: Some(message.clone()), is_denied: true, ..Poll::default() };
+        }
         let regions = stores.and_then(|stores| {
             *known = stores;
             regions

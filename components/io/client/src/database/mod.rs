@@ -37,6 +37,9 @@ pub struct ConnectOptions {
     /// there hands each call on, which costs a hop. The servers must host their coordinator, and their certificates
     /// must name that address. A read-only certificate is refused.
     pub one_address: bool,
+    /// The space of the program's leases, locks and elections, as `raftyard ctl role grant --leases` has named it;
+    /// `default` without a name. All programs that share a lock or a leased key must use the same space.
+    pub lease_space: Option<String>,
     /// Gets the client's search for the coordinator, at the level `debug`.
     pub logger: Logger,
 }
@@ -47,6 +50,7 @@ impl Default for ConnectOptions {
             security: Security::plain(),
             timeout: Duration::from_secs(10),
             one_address: false,
+            lease_space: None,
             logger: observe::discard_logger(),
         }
     }
@@ -56,7 +60,7 @@ impl Default for ConnectOptions {
 ///
 /// # Errors
 /// `Unreachable` if no server answers within ten seconds. `Request` for a wrong address, a raw cluster, or servers of
-/// an earlier release.
+/// an earlier release; of the kind `Denied` for a certificate without a user.
 pub fn connect(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> TxnOperation<'static, Database> {
     connect_with(addresses, ConnectOptions::default())
 }
@@ -64,7 +68,7 @@ pub fn connect(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> TxnOpera
 /// [`connect`] with options.
 ///
 /// # Errors
-/// The same.
+/// The same, and `Request` for an unknown space of leases.
 pub fn connect_with(
     addresses: impl IntoIterator<Item = impl AsRef<str>>,
     options: ConnectOptions,
@@ -74,21 +78,27 @@ pub fn connect_with(
 
 /// Not generic, so that programs do not compile it again.
 fn dial(addresses: Vec<String>, options: ConnectOptions) -> TxnOperation<'static, Database> {
-    let ConnectOptions { security, timeout, one_address, logger } = options;
+    let ConnectOptions { security, timeout, one_address, lease_space, logger } = options;
     let config = PdConfig { security, one_address, ..PdConfig::new(addresses) };
     Pending::new(Box::pin(async move {
         let background = Background::start()?;
-        let (links, hello) = background.entered(Box::pin(await_servers(config, timeout, logger))).await?;
-        Ok(open(Connection::new(background, links, None), &hello, timeout, Arc::new(())))
+        let servers = await_servers(config, lease_space.clone(), timeout, logger);
+        let (links, hello) = background.entered(Box::pin(servers)).await?;
+        Ok(open(Connection::new(background, links, None), &hello, lease_space, timeout, Arc::new(())))
     }))
 }
 
-async fn await_servers(config: PdConfig, limit: Duration, logger: Logger) -> Result<(GrpcLinks, HelloResponse), Error> {
+async fn await_servers(
+    config: PdConfig,
+    space: Option<String>,
+    limit: Duration,
+    logger: Logger,
+) -> Result<(GrpcLinks, HelloResponse), Error> {
     let mut cause = format!("no answer from {}", config.endpoints.join(", "));
     let tries = async {
         loop {
             match PdClient::try_connect(config.clone(), logger.clone()).await.map(links_to) {
-                Ok(links) => match links.hello().await {
+                Ok(links) => match links.hello(space.as_deref()).await {
                     Err(Error::Unreachable { reason }) => cause = reason,
                     answer => return Ok((links.clone(), check(answer?)?)),
                 },
@@ -113,7 +123,7 @@ async fn await_servers(config: PdConfig, limit: Duration, logger: Logger) -> Res
 /// # Errors
 /// Those of [`GrpcLinks::hello`].
 pub async fn hello(pd: &PdClient) -> Result<Option<HelloResponse>, Error> {
-    GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new())).hello().await
+    GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new())).hello(None).await
 }
 
 /// Refuses servers that cannot serve a [`Database`].
@@ -145,7 +155,7 @@ pub fn of_server(
     server: Arc<dyn Send + Sync>,
 ) -> Result<Database, Error> {
     let connection = Connection::new(Background::start()?, links_to(pd), Some(own));
-    Ok(open(connection, hello, ConnectOptions::default().timeout, server))
+    Ok(open(connection, hello, None, ConnectOptions::default().timeout, server))
 }
 
 /// The database of a tool, which runs in a tokio runtime. Without `hello` it has no leases, and works with all
@@ -175,19 +185,20 @@ fn note_leases(parts: &DatabaseParts, hello: Option<&HelloResponse>) {
 fn open(
     connection: Arc<Connection>,
     hello: &HelloResponse,
+    space: Option<String>,
     timeout: Duration,
     server: Arc<dyn Send + Sync>,
 ) -> Database {
     let client = Client::new(Host::new(connection.clone(), connection.clone()), connection.clone());
     let parts = parts(client.with_timeout(timeout), &connection.links.pd, Some(hello));
-    connection.spawn(Box::pin(follow_leases(connection.links.clone(), Arc::downgrade(&parts))));
+    connection.spawn(Box::pin(follow_leases(connection.links.clone(), space, Arc::downgrade(&parts))));
     Database::new(Some(Arc::clone(&parts)), Arc::new(Closer { parts, _server: server }))
 }
 
-async fn follow_leases(links: GrpcLinks, parts: Weak<DatabaseParts>) {
+async fn follow_leases(links: GrpcLinks, space: Option<String>, parts: Weak<DatabaseParts>) {
     loop {
         sleep(HELLO_PERIOD).await;
-        let hello = links.hello().await.unwrap_or_default();
+        let hello = links.hello(space.as_deref()).await.unwrap_or_default();
         let Some(parts) = parts.upgrade() else { return };
         note_leases(&parts, hello.as_ref());
     }

@@ -20,6 +20,7 @@ use txn::Error;
 use types::{Peer, RegionDescriptor, RequestError, RequestHeader, StoreId};
 
 use super::wire;
+use crate::denial;
 use crate::forwarding::REFUSED;
 use crate::pd::PdClient;
 use crate::raw::ClientConfig;
@@ -73,12 +74,16 @@ impl GrpcLinks {
     /// The first answer of any store; `None` if those that answer are of a release without this call.
     ///
     /// # Errors
-    /// `Unreachable` with the last cause, if no store has answered. `Request` if the entrance forwards no calls.
-    pub async fn hello(&self) -> Result<Option<HelloResponse>, Error> {
-        let stores =
-            self.pd.get_all_stores().await.map_err(|error| Error::Unreachable { reason: error.to_string() })?;
+    /// `Unreachable` with the last cause, if no store has answered. `Request` for a lack of rights, for an unknown
+    /// space of leases, or if the entrance forwards no calls.
+    pub async fn hello(&self, space: Option<&str>) -> Result<Option<HelloResponse>, Error> {
+        let stores = self.pd.get_all_stores().await.map_err(|error| match error {
+            error if error.is_denied() => Error::Request(error.into()),
+            error => Error::Unreachable { reason: error.to_string() },
+        })?;
         let mut outcome = Err("the cluster has no store yet".to_owned());
-        let ask = |store: metapb::Store| async move { (self.greet(store.id.into()).await, store.address) };
+        let mut refusal = None;
+        let ask = |store: metapb::Store| async move { (self.greet(store.id.into(), space).await, store.address) };
         let mut answers = in_parallel(GREETED_AT_ONCE, stores.into_iter().map(ask));
         while let Some((answer, address)) = answers.next().await {
             match answer {
@@ -88,18 +93,28 @@ impl GrpcLinks {
                     let reason = "the certificate may only read: leave one_address out".to_owned();
                     return Err(Error::Request(RequestError::Invalid { reason }));
                 }
+                // Another store may have a newer policy (J6).
+                Err(status) if matches!(status.code(), Code::PermissionDenied | Code::NotFound) => {
+                    refusal = Some(RequestError::Invalid { reason: status.message().to_owned() });
+                }
                 Err(status) => outcome = outcome.map_err(|_| format!("the store at {address}: {}", status.message())),
             }
         }
-        outcome.map_err(|reason| Error::Unreachable { reason })
+        refusal.map_or(outcome.map_err(|reason| Error::Unreachable { reason }), |error| Err(Error::Request(error)))
     }
 
-    async fn greet(&self, id: StoreId) -> Result<HelloResponse, Status> {
+    async fn greet(&self, id: StoreId, space: Option<&str>) -> Result<HelloResponse, Status> {
         let store = self.stores.get(id).await.map_err(|_| Status::unavailable("its address is unknown"))?;
-        let request = store.host.request(HelloRequest { cluster_id: self.pd.cluster_id().0 });
+        let lease_space = space.filter(|name| *name != rights::DEFAULT_SPACE).map(str::to_owned);
+        let is_default = lease_space.is_none();
+        let request = store.host.request(HelloRequest { cluster_id: self.pd.cluster_id().0, lease_space });
         let answer = timeout(HELLO_TIMEOUT, LayersClient::new(store.channel()).hello(request)).await;
         let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))?;
-        Ok(answer.inspect_err(|_| self.stores.forget(&store))?.into_inner())
+        let hello = answer.inspect_err(|_| self.stores.forget(&store))?.into_inner();
+        // Such a store names the default space, where a lock would get a second holder (J14).
+        let ignores_space =
+            !hello.lease_prefix.is_empty() && !hello.lease_prefix.starts_with(rights::SPACES.as_bytes());
+        if is_default || !ignores_space { Ok(hello) } else { Err(Status::unimplemented("it knows no spaces")) }
     }
 
     fn find_region(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
@@ -192,7 +207,7 @@ async fn exchange(store: &Store, request: LayerRequest) -> Result<LayerResponse,
 fn refused(store: StoreId, status: &Status) -> RequestError {
     let reason = match status.code() {
         Code::Unimplemented => format!("store {store} is of a release that serves raw requests only: use a raw client"),
-        _ => format!("store {store}: {}", status.message()),
+        _ => denial(status).unwrap_or_else(|| format!("store {store}: {}", status.message())),
     };
     RequestError::Invalid { reason }
 }

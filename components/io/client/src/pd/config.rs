@@ -26,6 +26,8 @@ pub struct PdConfig {
     pub security: Security,
     /// Whether only the endpoints can be reached. The server there forwards all calls, also those for stores.
     pub one_address: bool,
+    /// Whether a refusal for a lack of rights counts as no answer. A store must outlast another server's wrong setting.
+    pub retries_denials: bool,
 }
 
 impl PdConfig {
@@ -41,6 +43,7 @@ impl PdConfig {
             heartbeat_queue: 64 << 10,
             security: Security::plain(),
             one_address: false,
+            retries_denials: false,
         }
     }
 }

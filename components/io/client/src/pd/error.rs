@@ -46,7 +46,7 @@ pub enum PdError {
         message: String,
     },
     /// The call itself failed and would fail again.
-    #[error("coordinator refused {call}: {code:?}: {message}")]
+    #[error("{}{message}", status_head(.call, .code))]
     Status {
         /// The call.
         call: &'static str,
@@ -85,9 +85,22 @@ impl PdError {
         matches!(self, Self::Status { code: tonic::Code::Unimplemented, .. })
     }
 
+    /// Whether the caller lacks a right. The error's text is then the server's sentence (J12).
+    pub const fn is_denied(&self) -> bool {
+        matches!(self, Self::Status { code: tonic::Code::PermissionDenied, .. })
+    }
+
     /// Whether the same call may succeed later.
     pub const fn is_retryable(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::NoPd(_))
+    }
+}
+
+fn status_head(call: &str, code: &tonic::Code) -> String {
+    if *code == tonic::Code::PermissionDenied {
+        String::new()
+    } else {
+        format!("coordinator refused {call}: {code:?}: ")
     }
 }
 

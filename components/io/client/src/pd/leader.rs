@@ -17,6 +17,7 @@ use tonic::{Code, Response, Status};
 use types::backoff::Backoff;
 use types::causes::with_causes;
 
+use crate::denial;
 use crate::pd::answer::checked;
 use crate::pd::config::PdConfig;
 use crate::pd::error::PdError;
@@ -139,9 +140,7 @@ impl LeaderCaller {
                 let limit = (Instant::now() + self.config.attempt_timeout).min(deadline);
                 match timeout_at(limit, send(channel)).await {
                     Ok(Ok(answer)) => Ok(Ok(answer.into_inner())),
-                    Ok(Err(status)) if !may_pass(&status) => {
-                        Ok(Err(PdError::Status { call, code: status.code(), message: status.message().to_owned() }))
-                    }
+                    Ok(Err(status)) if !may_pass(&self.config, &status) => Ok(Err(refusal(call, &status))),
                     Ok(Err(status)) => Err(Some(told(&status))),
                     Err(_) => Err(Some("no answer".to_owned())),
                 }
@@ -210,6 +209,7 @@ impl LeaderCaller {
                 Ok(true)
             }
             Err(error @ PdError::OtherCluster { .. }) => Err(error),
+            Err(error) if error.is_denied() => Err(error),
             Err(error) => {
                 slog::debug!(self.logger, "coordinator's leader was not found"; "cause" => %error);
                 Ok(false)
@@ -229,7 +229,7 @@ async fn pause(backoff: &mut Backoff, deadline: Instant) {
 }
 
 /// Whether the call may succeed when it is repeated, perhaps at another member.
-fn may_pass(status: &Status) -> bool {
+fn may_pass(config: &PdConfig, status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Unavailable
@@ -239,7 +239,15 @@ fn may_pass(status: &Status) -> bool {
             | Code::Aborted
             | Code::Internal
             | Code::ResourceExhausted
-    )
+    ) || config.retries_denials && status.code() == Code::PermissionDenied
+}
+
+fn refusal(call: &'static str, status: &Status) -> PdError {
+    PdError::Status {
+        call,
+        code: status.code(),
+        message: denial(status).unwrap_or_else(|| status.message().to_owned()),
+    }
 }
 
 /// Asks the endpoints one after the other who leads, and connects to the leader. The leader of another cluster than
@@ -256,6 +264,7 @@ async fn find(config: &PdConfig, endpoints: &[String], expected: Option<u64>) ->
         match found {
             Ok(found) => return Ok(found),
             Err(error @ PdError::BadEndpoint(_)) => return Err(error),
+            Err(error) if error.is_denied() => return Err(error),
             // A coordinator that is silent may come back.
             Err(PdError::NoPd(_) | PdError::OtherCluster { .. }) if last.is_some() => {}
             Err(error) => last = Some(error),
@@ -281,6 +290,7 @@ pub(crate) async fn members_at(config: &PdConfig, address: &str) -> Result<(Chan
     let channel = connect(config, address).await?;
     let members = match get_members(channel.clone(), config.attempt_timeout).await {
         Err(status) if is_stranger(&status) => return Err(PdError::NoPd(address.to_owned())),
+        Err(status) if denial(&status).is_some() && !config.retries_denials => return Err(refusal(CALL, &status)),
         members => checked(CALL, members.map_err(|status| unreachable(CALL, told(&status), address))?),
     };
     // A member that is about to begin or to end refuses even this.

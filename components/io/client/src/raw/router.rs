@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Status};
 use types::{Peer, RegionDescriptor};
 
+use crate::denial;
 use crate::pd::PdClient;
 use crate::raw::call::Call;
 use crate::raw::config::ClientConfig;
@@ -130,7 +131,9 @@ impl Router {
         let (status, failure) = match &error {
             SendError::NotSent(status) => (status, Failure::NotServed(describe(status))),
             SendError::Refused(status) => {
-                return Failure::Fatal(ClientError::Refused { reason: describe(status) });
+                return Failure::Fatal(ClientError::Refused {
+                    reason: denial(status).unwrap_or_else(|| describe(status)),
+                });
             }
             SendError::Broken(status) => (status, Failure::Unknown(describe(status))),
         };

@@ -5,6 +5,7 @@ pub mod error;
 pub mod kind;
 pub mod notice;
 pub mod pause;
+pub mod policy;
 pub mod request;
 pub mod safe_point;
 pub mod store_info;

@@ -12,6 +12,7 @@ use types::{
 };
 
 use crate::contract::error::CoordinatorError;
+use crate::contract::policy::PolicyRecord;
 use crate::contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
 use crate::contract::store_info::StoreDescription;
 
@@ -293,6 +294,13 @@ pub enum Change {
         /// Told when the level is durable.
         reply: Reply<()>,
     },
+    /// Replaces an older policy (J5). Of two changes of one policy, only the first is newer.
+    SetPolicy {
+        /// The next policy, or a store's copy after a recovery.
+        policy: PolicyRecord,
+        /// Told whether it was newer, and is durable.
+        reply: Reply<bool>,
+    },
     /// Sets or moves a barrier. One behind the transaction safe point is set at that point, and holds it there.
     SetBarrier {
         /// Its name.
@@ -417,6 +425,7 @@ impl Change {
             | Self::FinishUpgrade { reply }
             | Self::ConfirmBootstrap { reply, .. } => reply.answer(Err(error)),
             Self::RemoveStore { reply, .. } | Self::BuryStore { reply, .. } => reply.answer(Err(error)),
+            Self::SetPolicy { reply, .. } => reply.answer(Err(error)),
             Self::AskSplit { reply, .. } => reply.answer(Err(error)),
             Self::GetLayout { reply, .. } => reply.answer(Err(error)),
             Self::AdvanceGcSafePoint { reply, .. } => reply.answer(Err(error)),

@@ -1,9 +1,10 @@
-//! The end of an upgrade: the two steps of the cluster's level (C17).
+//! The end of an upgrade: the two steps of the cluster's level (C17). The policy needs that level (J5).
 
 use types::{Instant, level};
 
 use super::MetaUpdate;
 use crate::contract::error::CoordinatorError;
+use crate::contract::policy::PolicyRecord;
 use crate::contract::store_info::StoreDescription;
 use crate::records::record::{Level, Record};
 
@@ -32,6 +33,20 @@ impl MetaUpdate<'_> {
         };
         self.write(&Record::Level(self.meta.level));
         Ok(())
+    }
+
+    pub(super) fn set_policy(&mut self, policy: PolicyRecord) -> bool {
+        if policy.stamp <= self.meta.policy.stamp {
+            return false;
+        }
+        // A recovery may have lost the level. A policy proves that it was reached.
+        if self.meta.level.reached < level::RIGHTS {
+            self.meta.level = Level { demanded: self.meta.level.demanded.max(level::RIGHTS), reached: level::RIGHTS };
+            self.write(&Record::Level(self.meta.level));
+        }
+        self.write(&Record::Policy(policy.clone()));
+        self.meta.policy = policy;
+        true
     }
 
     pub(super) fn check_level(&self, store: &StoreDescription) -> Result<(), CoordinatorError> {

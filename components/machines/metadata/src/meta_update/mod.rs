@@ -115,6 +115,7 @@ impl MetaUpdate<'_> {
                 reply.hold(Ok(()))
             }
             Change::FinishUpgrade { reply } => reply.hold(self.finish_upgrade(at.now)),
+            Change::SetPolicy { policy, reply } => reply.hold(Ok(self.set_policy(policy))),
             Change::Seal { reply } => reply.hold(self.seal(at.now)),
         }
     }

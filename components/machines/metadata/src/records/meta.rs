@@ -11,6 +11,7 @@ use types::{ClusterKind, InstanceId, Instant, RegionDescriptor, SafePoints, Stor
 use crate::contract::config::CoordinatorConfig;
 use crate::contract::error::CoordinatorError;
 use crate::contract::pause::RunningPause;
+use crate::contract::policy::PolicyRecord;
 use crate::contract::safe_point::Barrier;
 use crate::contract::store_info::StoreRecord;
 use crate::contract::version::Version;
@@ -27,6 +28,7 @@ const FIXED_RECORDS_BYTES: usize = 1 << 10;
 pub(crate) struct Meta {
     pub(crate) cluster: ClusterRecord,
     pub(crate) level: Level,
+    pub(crate) policy: PolicyRecord,
     pub(crate) timestamp_bound_ms: u64,
     pub(crate) id_bound: u64,
     pub(crate) stores: BTreeMap<StoreId, Arc<StoreRecord>>,
@@ -62,7 +64,8 @@ impl Meta {
         let others: usize = stores.chain(settings).chain(evictions).chain(rules).map(|record| record.bytes()).sum();
         // Barriers may be many, so they are not encoded. Each has its name in key and value.
         let nameless = Record::Barrier(Bytes::new(), Barrier { at: Timestamp::ZERO, expires_unix_ms: 0 }).bytes();
-        FIXED_RECORDS_BYTES + others + self.barriers.keys().map(|name| nameless + 2 * name.len()).sum::<usize>()
+        let barriers: usize = self.barriers.keys().map(|name| nameless + 2 * name.len()).sum();
+        FIXED_RECORDS_BYTES + others + barriers + self.policy.bytes.len()
     }
 
     /// A store that was not removed.
@@ -174,6 +177,7 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
                 meta.scheduling.evicted.insert(store);
             }
             Record::Level(level) => meta.level = level,
+            Record::Policy(policy) => meta.policy = policy,
             Record::Founding => meta.is_founding = true,
             Record::Sealed(system) => meta.sealed = Some(system),
             Record::Rule(rule) => drop(Arc::make_mut(&mut meta.scheduling.rules).insert(rule.id.clone(), rule)),

@@ -12,6 +12,7 @@ use types::{
 };
 
 use crate::contract::pause::Pause;
+use crate::contract::policy::{PolicyRecord, PolicyStamp};
 use crate::contract::safe_point::Barrier;
 use crate::contract::store_info::{StoreDescription, StoreRecord, instance};
 
@@ -39,6 +40,7 @@ const RULE_TAG: u8 = 0x0D;
 const FOUNDING_TAG: u8 = 0x0E;
 const SEALED_TAG: u8 = 0x0F;
 const LEVEL_TAG: u8 = 0x10;
+const POLICY_TAG: u8 = 0x11;
 
 /// The milliseconds of a pause without an end.
 const UNTIL_RESUMED_MS: u64 = u64::MAX;
@@ -123,6 +125,8 @@ pub enum Record {
     Sealed(RegionDescriptor),
     /// The cluster's level, if it is above 0 (C17).
     Level(Level),
+    /// The users and roles, from their first change on.
+    Policy(PolicyRecord),
 }
 
 /// The key of a barrier: `09 | name`.
@@ -164,6 +168,7 @@ impl Record {
             Self::Founding => FOUNDING_TAG,
             Self::Sealed(_) => SEALED_TAG,
             Self::Level(_) => LEVEL_TAG,
+            Self::Policy(_) => POLICY_TAG,
         }
     }
 
@@ -193,6 +198,9 @@ impl Record {
             }
             Self::LayoutRegion(region) | Self::Sealed(region) => record.descriptor(region),
             Self::Founding => record,
+            Self::Policy(PolicyRecord { stamp, bytes }) => {
+                record.u64(stamp.system_version).u64(stamp.revision).bytes(bytes)
+            }
             Self::Level(level) => record.u32(level.demanded).u32(level.reached),
             Self::SafePoints(SafePoints { gc, txn, history }) => {
                 [gc, txn].into_iter().chain(history).fold(record, |record, point| record.u64(point.0))
@@ -271,6 +279,7 @@ fn record_name(tag: u8) -> Option<&'static str> {
         FOUNDING_TAG => "founding",
         SEALED_TAG => "sealed",
         LEVEL_TAG => "level",
+        POLICY_TAG => "policy",
         _ => return None,
     })
 }
@@ -316,6 +325,10 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
             demanded @ ..=level::NEWEST => Record::Level(Level { demanded, reached: reader.u32()? }),
             newer => return Err(reader.impossible("level", newer.into())),
         },
+        POLICY_TAG => Record::Policy(PolicyRecord {
+            stamp: PolicyStamp { system_version: reader.u64()?, revision: reader.u64()? },
+            bytes: Bytes::copy_from_slice(reader.bytes()?),
+        }),
         other => return Err(reader.impossible("tag", other.into())),
     })
 }
@@ -445,7 +458,12 @@ mod tests {
     use super::*;
 
     fn samples() -> Vec<Record> {
-        [first_samples(), scheduling_samples(), hosting_samples(), level_samples()].concat()
+        [first_samples(), scheduling_samples(), hosting_samples(), level_samples(), policy_samples()].concat()
+    }
+
+    fn policy_samples() -> Vec<Record> {
+        let stamp = PolicyStamp { system_version: 1, revision: 2 };
+        vec![Record::Policy(PolicyRecord { stamp, bytes: Bytes::from_static(b"{}") })]
     }
 
     fn level_samples() -> Vec<Record> {
@@ -576,6 +594,7 @@ mod tests {
             (scheduling_samples(), include_str!("../../tests/golden/scheduling.v1.txt")),
             (hosting_samples(), include_str!("../../tests/golden/hosting.v1.txt")),
             (level_samples(), include_str!("../../tests/golden/level.v1.txt")),
+            (policy_samples(), include_str!("../../tests/golden/policy.v1.txt")),
         ] {
             let actual: Vec<String> =
                 samples.iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();

@@ -4,7 +4,7 @@ use proto::pdpb::StoreStats;
 use types::{ClusterKind, StoreId, Timestamp, level};
 
 use super::bench::{Bench, config_of, description};
-use crate::{Change, CoordinatorConfig, Request, StoreDescription};
+use crate::{Change, CoordinatorConfig, PolicyRecord, PolicyStamp, Request, StoreDescription};
 
 fn register(bench: &mut Bench, store: u64, level: u32) -> bool {
     let store = Box::new(StoreDescription { level, ..description(store) });
@@ -67,4 +67,19 @@ fn the_history_never_goes_back_and_ends_with_a_recovery() {
     bench.ask(|reply| Change::BanStore { store: StoreId(2), reply }).unwrap();
     let points = bench.view().safe_points();
     assert_eq!(points.oldest_kept(), points.txn);
+}
+
+#[test]
+fn only_a_newer_policy_is_written_and_it_brings_a_lost_level_back() {
+    let mut bench = cluster(0);
+    let steps = [(1, 5, true), (1, 5, false), (1, 6, true), (2, 6, true), (1, 9, false)];
+    for (step, (system_version, revision, is_newer)) in steps.into_iter().enumerate() {
+        let policy = PolicyRecord { stamp: PolicyStamp { system_version, revision }, bytes: step.to_string().into() };
+        let sent = policy.clone();
+        assert_eq!(bench.ask(|reply| Change::SetPolicy { policy: sent, reply }).unwrap(), is_newer, "step {step}");
+        bench.restart();
+        assert_eq!(bench.view().policy() == policy, is_newer, "step {step}");
+    }
+    assert_eq!(bench.view().level(), level::RIGHTS);
+    assert!(!register(&mut bench, 3, 0));
 }

@@ -26,6 +26,9 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 
 /// Why the coordinator does not answer, as far as a server tells it.
 fn outage(poll: &Poll, error: &str) -> Problem {
+    if poll.is_denied {
+        return Problem::new(Kind::NotChecked, format!("The caller may not examine the cluster: {error}."));
+    }
     let hosting = &poll.hosting;
     if hosting.mode == Mode::Empty {
         let text = "This server has joined no cluster. For a new cluster, start all seeds of --join and run `raftyard ctl init` \

@@ -102,6 +102,15 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     if let Some(text) = certificate(&format!("store {id}"), now.certificate_expires_at, unix_ms) {
         add(Kind::CertificateExpires, text);
     }
+    if let Some(cause) = &now.failed_renewal {
+        add(Kind::RenewalFailed, format!("Store {id} keeps its old certificate, and would not start again: {cause}."));
+    }
+    if poll.lasting.contains(&PendingFinding::Policy(id, now.policy_revision)) {
+        let text = format!(
+            "Store {id} judges by earlier users and roles than other stores: check its network, and security.cert-server-cn."
+        );
+        add(Kind::PolicyLate, text);
+    }
     if let Some(vitals) = now.vitals.as_ref().filter(|vitals| vitals.cordoned > 0) {
         let replicas = count(vitals.cordoned, "replica");
         let command = recover(&vitals.banned);

@@ -992,3 +992,18 @@ fn a_log_backup_stays_a_problem_after_the_end_of_its_hold() {
         "{found:?}"
     );
 }
+
+#[test]
+fn a_late_policy_a_failed_renewal_and_a_refused_caller_are_told() {
+    let mut poll = proven();
+    for (store, now) in &mut poll.probes.answers {
+        now.policy_revision = [None, Some(4), Some(5)][store.0 as usize - 1];
+        now.failed_renewal = (store.0 == 3).then(|| "another name".to_owned());
+    }
+    let found = Vec::from_iter(find(&poll).into_iter().map(|problem| (problem.kind, problem.store_ids[0])));
+    assert_eq!(found, [(Kind::PolicyLate, 1), (Kind::PolicyLate, 2), (Kind::RenewalFailed, 3)]);
+    assert_eq!(Overview::new(&poll, NOW_SECONDS * 1000).problems.len(), 1, "a change may be on its way");
+
+    let refused = Poll { pd_error: Some("permission denied".to_owned()), is_denied: true, ..Poll::default() };
+    assert_eq!(kinds(&refused), [Kind::NotChecked]);
+}

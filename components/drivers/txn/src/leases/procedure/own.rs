@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::txn::CommandRequest;
 use types::planted;
 
 use super::{Answering, Procedure};
 use crate::error::Error;
-use crate::lease_records::LeaseId;
+use crate::lease_records::{LeaseId, Records};
 use crate::leases::Leases;
 use crate::leases::revoke::MAX_KEYS_AT_ONCE;
 use crate::transaction::Transaction;
 
-/// Takes the id and the time to live in milliseconds.
+/// Takes the id, the time to live in milliseconds, and then the bytes of an owner's name, if there is one (J15).
 pub const GRANT: Procedure = Procedure { number: 1, passes_full_disk: false, run: grant };
 /// Takes the id, and gives the time to live in milliseconds.
 pub const RENEW: Procedure = Procedure { number: 2, passes_full_disk: true, run: renew::<false> };
@@ -20,6 +21,16 @@ pub const RENEW: Procedure = Procedure { number: 2, passes_full_disk: true, run:
 pub const RENEW_ON_CREDIT: Procedure = Procedure { number: 5, passes_full_disk: true, run: renew::<true> };
 /// Takes the id, and gives 1 if the lease has lived.
 pub const REVOKE: Procedure = Procedure { number: 3, passes_full_disk: false, run: revoke };
+
+impl Procedure {
+    /// Whether a command is a renewal without credit, and names the one record that it reads and writes (J13).
+    pub fn is_plain_renewal(command: &CommandRequest) -> bool {
+        let Ok([id]) = decode::<1>(&command.argument) else { return false };
+        let record = Records::new(command.lease_prefix.clone()).countdown(LeaseId(id));
+        let is_plain = command.is_renewal && !command.has_credit && command.mutations.is_empty();
+        command.procedure == RENEW.number && is_plain && command.keys == [record]
+    }
+}
 
 pub fn encode<const N: usize>(numbers: [u64; N]) -> Bytes {
     numbers.map(u64::to_be_bytes).concat().into()
@@ -32,8 +43,9 @@ pub fn decode<const N: usize>(bytes: &[u8]) -> Result<[u64; N], Error> {
 
 fn grant<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     Box::pin(async move {
-        let [id, ttl_ms] = decode(&argument)?;
-        txn.grant(LeaseId(id), Duration::from_millis(ttl_ms)).await?;
+        let (numbers, owner) = argument.split_at(argument.len().min(size_of::<[u64; 2]>()));
+        let [id, ttl_ms] = decode(numbers)?;
+        txn.grant_to(LeaseId(id), Duration::from_millis(ttl_ms), owner).await?;
         Ok(Bytes::new())
     })
 }

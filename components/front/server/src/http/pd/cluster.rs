@@ -2,9 +2,12 @@
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::Extensions;
 use axum::http::StatusCode;
 use metadata::{CoordinatorError, StoreHealth, View};
+use rights::{Keys, Need};
 use serde_json::{Value, json};
+use services::access::Access;
 use services::pd::bridge::Bridge;
 use services::pd::member::Member;
 use types::StoreId;
@@ -22,9 +25,13 @@ fn shown(member: &Member) -> Value {
     })
 }
 
-pub(super) async fn cluster(State(bridge): State<Bridge>) -> Answer {
+pub(super) async fn cluster(State(bridge): State<Bridge>, extensions: Extensions) -> Answer {
     let (id, replicas, kind) = bridge.query(|view| Ok((view.cluster_id(), view.replicas(), view.kind()))).await?;
-    Ok(Json(json!({ "id": id.0, "max_peer_count": replicas, "kind": kind.name() })))
+    let mut answer = json!({ "id": id.0, "max_peer_count": replicas, "kind": kind.name() });
+    if !Access::of(&extensions).rights().allows(Need::Read(Keys::ALL)) {
+        answer["is_caller_limited"] = true.into();
+    }
+    Ok(Json(answer))
 }
 
 pub(super) async fn status(State(bridge): State<Bridge>) -> Answer {

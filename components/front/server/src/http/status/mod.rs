@@ -23,13 +23,12 @@
 //! | `/regions/{id}/consistency-check` | has the replicas compared | 202 at once |
 //! | `/compact?start_key={hex}&end_key={hex}` | compacts a range of the state engine, or all | at its end |
 //!
-//! With TLS, only the paths of `access` are open to a caller without a certificate.
+//! With TLS, [`services::access`] says who may use which path.
 //!
 //! Keys are hex. Everything else is 404. Errors are `{"error": "…"}`: 400 for what is wrong, 404 for a region that is
 //! not here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it
 //! was thought to be, 503 for what may be tried again later.
 
-mod access;
 mod collection;
 mod config;
 pub(crate) mod coordinator;
@@ -59,17 +58,19 @@ use std::time::Duration;
 
 use axum::extract::connect_info::{ConnectInfo, Connected};
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use axum::{Extension, Json, Router};
-use net::{Bounds, Connection, Port, Security};
+use net::{Bounds, Connection, Port};
 use observe::{ConnectionMetrics, LevelControl};
 use parking_lot::RwLock;
+use rights::Refusal;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
+use services::access::Judge;
 use slog::Logger;
 use tokio::net::TcpListener;
 use tonic::codegen::Service;
@@ -86,7 +87,6 @@ pub use store::StoreStatus;
 pub(crate) use store::Watchers;
 pub(crate) use succession::Succession;
 
-use access::Caller;
 use log_level::LogLevel;
 
 use super::Guard;
@@ -123,15 +123,14 @@ impl StatusPort {
     ///
     /// # Errors
     /// When the listener fails for good.
-    pub async fn serve(self, listener: TcpListener, security: Security, logger: Logger) -> io::Result<()> {
+    pub async fn serve(self, listener: TcpListener, judge: Judge, logger: Logger) -> io::Result<()> {
         let guard = self.guard.clone();
-        let own = security.clone();
+        let security = judge.security().clone();
         let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
-            let refusal = caller.refusal(request.method(), request.uri().path()).filter(|_| own.is_encrypted());
-            let mut response = if let Some(refusal) = refusal {
-                refusal.into_response()
+            let mut response = if let Err(refusal) = judge.admit(caller.0, request.method(), request.uri()) {
+                forbidden(&refusal, request.method()).into_response()
             } else {
-                request.extensions_mut().insert(own.clone());
+                request.extensions_mut().insert(judge.clone());
                 request.extensions_mut().insert(self.log_level.clone());
                 let mut shown = self.shown.read().clone();
                 shown.call(request).await.unwrap_or_else(|never| match never {})
@@ -145,6 +144,19 @@ impl StatusPort {
             Router::new().fallback(answer).layer(from_fn_with_state(guard, keep_out)).layer(map_response(as_object));
         axum::serve(StatusListener(port), routes.into_make_service_with_connect_info::<Caller>()).await
     }
+}
+
+fn forbidden(refusal: &Refusal, method: &Method) -> HttpError {
+    if *refusal != Refusal::Anonymous {
+        return refuse(StatusCode::FORBIDDEN, refusal);
+    }
+    let purpose = if method.is_safe() { "read this path" } else { "send commands" };
+    let text =
+        format!("show a certificate to {purpose}, with one of the names in security.cert-allowed-cn if that has any");
+    let mut refused = refuse(StatusCode::FORBIDDEN, text);
+    // The page then explains how a browser gets a certificate.
+    refused.details.insert("needs_certificate".to_owned(), true.into());
+    refused
 }
 
 /// A port as axum takes it.
@@ -163,9 +175,12 @@ impl Listener for StatusListener {
     }
 }
 
+#[derive(Clone)]
+struct Caller(rights::Caller);
+
 impl Connected<IncomingStream<'_, StatusListener>> for Caller {
     fn connect_info(stream: IncomingStream<'_, StatusListener>) -> Self {
-        Self::of(stream.io())
+        Self(stream.io().caller(rights::Port::Status))
     }
 }
 
@@ -202,10 +217,17 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .fallback(async || refuse(StatusCode::NOT_FOUND, "no such path"))
 }
 
-async fn status(State(source): Source, Extension(security): Extension<Security>, uri: Uri) -> Json<Value> {
+async fn status(State(source): Source, Extension(judge): Extension<Judge>, uri: Uri) -> Json<Value> {
     let mut status = source.status();
-    if let Some(end) = security.expires_at() {
+    if let Some(end) = judge.security().expires_at() {
         status["certificate_expires_at"] = end.into();
+    }
+    if let Some(cause) = judge.security().failed_renewal() {
+        status["failed_renewal"] = cause.to_string().into();
+    }
+    let revision = judge.rules().policy().revision;
+    if revision > 0 {
+        status["policy_revision"] = revision.into();
     }
     if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
         status["vitals"] = json!(vitals);

@@ -108,7 +108,7 @@ impl Test {
         let store = stepper.handle();
         let splits = Splits::new(store.clone(), SplitRequests::default(), None, observe::discard_logger());
         let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics));
-        let stream = Some(service.open_stream(messages, None));
+        let stream = Some(service.open_stream(messages, Access::STORE));
         Self { stepper, metrics, wakes: Arc::default(), stream }
     }
 

@@ -13,10 +13,10 @@ mod stream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::ReadOnly;
 use node::agent::Purpose;
 use proto::feed::feed_server::Feed;
 use proto::feed::{HoldRequest, HoldResponse, WatchRequest, WatchResponse};
+use rights::Need;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 use txn::watch::{Cursor, Hold, Spare};
@@ -28,6 +28,7 @@ use super::evaluate::Evaluator;
 use super::limits::outgoing::with_reservations;
 use super::moves::ask;
 use super::txn::Transactions;
+use crate::access::{Access, denied};
 
 /// The largest request: two keys and a cursor, which has keys too.
 pub(super) const MAX_REQUEST_BYTES: usize = 128 << 10;
@@ -41,12 +42,15 @@ pub(super) struct FeedService {
 #[tonic::async_trait]
 impl Feed for FeedService {
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<BoxStream<WatchResponse>>, Status> {
-        let transactions = self.transactions(ReadOnly::of(request.extensions()).is_some()).await?;
+        let access = Access::of(request.extensions());
+        let transactions = self.transactions(!access.rights().allows(Need::Writer)).await?;
         let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
+        // A cursor may have given the range. The reader refuses a cursor of any other range.
+        access.judge(Need::Read((&range).into())).map_err(denied)?;
         let place = transactions.streams().enter(transactions.config().max_watches, &self.evaluator.metrics)?;
         let cluster = self.evaluator.store().ident().cluster;
         let opener = Opener { transactions: transactions.clone(), cluster, range, options };
-        let stream = WatchStream::open(opener, start, place, Arc::clone(&self.evaluator)).await?;
+        let stream = WatchStream::open(opener, start, place, access, Arc::clone(&self.evaluator)).await?;
         let reservations = stream.reservations();
         Ok(with_reservations(Box::pin(stream), reservations))
     }

@@ -11,6 +11,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::feed::WatchResponse;
+use rights::Need;
 use store::MemoryBudget;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -18,6 +19,7 @@ use txn::watch::{Batch, ByteWatch, Cursor, Spare, Stall, Start, WatchOptions};
 use types::{ClusterId, KeyRange};
 
 use super::messages::{BATCH_BYTES, response_of, status_of};
+use crate::access::{Access, denied};
 use crate::kv::evaluate::Evaluator;
 use crate::kv::limits::outgoing::Reservations;
 use crate::kv::streams::Place;
@@ -86,6 +88,7 @@ struct Shared {
 pub(super) struct WatchStream {
     shared: Arc<Mutex<Shared>>,
     opener: Opener,
+    access: Access,
     has_begun: bool,
     misses_range_deletes: bool,
     cut_off_since: Option<Instant>,
@@ -98,6 +101,7 @@ impl WatchStream {
         opener: Opener,
         start: Start,
         place: Place,
+        access: Access,
         evaluator: Arc<Evaluator>,
     ) -> Result<Self, Status> {
         let watch = opener.clone().open(start).await?;
@@ -108,6 +112,7 @@ impl WatchStream {
         Ok(Self {
             shared,
             opener,
+            access,
             has_begun: false,
             misses_range_deletes: false,
             cut_off_since: None,
@@ -165,6 +170,10 @@ impl Stream for WatchStream {
             return Poll::Ready(Some(Ok(WatchResponse { cursor, ..WatchResponse::default() })));
         }
         let batch = ready!(this.poll_reader(cx));
+        // Behind the read, so that no later commit passes a revocation. An idle reader has a batch each second (J7).
+        if this.access.refresh() {
+            this.access.judge(Need::Read((&this.opener.range).into())).map_err(denied)?;
+        }
         Poll::Ready(Some(batch.and_then(|batch| this.respond(batch))))
     }
 }

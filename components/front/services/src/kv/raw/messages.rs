@@ -51,6 +51,14 @@ macro_rules! in_region_error {
     }};
 }
 
+/// client-go ignores the text field of a checksum, and would take the answer for that of an empty range.
+macro_rules! in_both {
+    ($text:ident) => {{
+        let error = $text.clone();
+        Self { error, ..in_region_error!($text) }
+    }};
+}
+
 messages! {
     kvrpcpb::RawGetRequest -> RawGetResponse, RawGet, RawRead, in_field;
     kvrpcpb::RawBatchGetRequest -> RawBatchGetResponse, RawBatchGet, RawRead, in_region_error;
@@ -64,7 +72,7 @@ messages! {
     kvrpcpb::RawCasRequest -> RawCasResponse, RawCompareAndSwap, RawWrite, in_field;
     kvrpcpb::RawScanRequest -> RawScanResponse, RawScan, RawRead, in_region_error;
     kvrpcpb::RawBatchScanRequest -> RawBatchScanResponse, RawBatchScan, RawRead, in_region_error;
-    kvrpcpb::RawChecksumRequest -> RawChecksumResponse, RawChecksum, RawRead, in_field;
+    kvrpcpb::RawChecksumRequest -> RawChecksumResponse, RawChecksum, RawRead, in_both;
     backup::ExportRequest -> ExportResponse, Other, RawRead, in_field;
     backup::ImportRequest -> ImportResponse, Other, RawWrite, in_field;
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod export;
 mod messages;
+pub(super) mod needs;
 pub(super) mod plan;
 mod read;
 mod scan;

@@ -10,7 +10,7 @@ use store::{Query, StoreHandle};
 use types::{ColumnFamily, KeyRange, RequestError, RequestHeader};
 
 /// The message of a raw request. `messages` has a row for each.
-pub(crate) trait RawMessage: Send + 'static {
+pub(crate) trait RawMessage: Clone + Send + 'static {
     /// Its answer.
     type Response: RawResponse;
     /// Its label in the metrics.

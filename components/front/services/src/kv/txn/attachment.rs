@@ -34,6 +34,8 @@ pub struct TxnDependencies {
     pub config: TxnConfig,
     /// How long old versions stay.
     pub life_time: Duration,
+    /// Knows the spaces of leases.
+    pub judge: crate::access::Judge,
 }
 
 /// The transactions of one store; cheap to clone.
@@ -75,7 +77,7 @@ impl Transactions {
             layer,
             gate: Gate::new(&client),
             life_time: dependencies.life_time,
-            leases: ClientLeases::new(store, &client, &dependencies.config.lease_prefix),
+            leases: ClientLeases::new(store, &client, dependencies.judge, &dependencies.config.lease_prefix),
             client,
             config: dependencies.config,
             streams: Streams::default(),
@@ -128,16 +130,12 @@ impl Transactions {
         &self.0.leases
     }
 
-    /// What a client must know of the store's transactions. The first call lets the reaper start (X15).
-    pub fn hello(&self) -> HelloResponse {
-        let Parts { life_time, leases, .. } = &*self.0;
-        leases.ask_for_reaper();
-        HelloResponse {
-            life_time_ms: life_time.as_millis() as u64,
-            lease_prefix: leases.prefix().clone(),
-            leases: leases.count(),
-            ..Default::default()
-        }
+    /// What a client must know of the store's transactions, and of its space of leases. The first call lets the reaper
+    /// start (X15). `None` for an unknown space.
+    pub fn hello(&self, space: &str) -> Option<HelloResponse> {
+        let (lease_prefix, leases) = self.0.leases.ask(space)?;
+        let life_time_ms = self.0.life_time.as_millis() as u64;
+        Some(HelloResponse { life_time_ms, lease_prefix, leases, ..Default::default() })
     }
 
     /// The streams of watches whose readers use the store's client.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use layer::Call;
 use mvcc::{Answer, Request};
-use net::ReadOnly;
 use node::agent::Purpose;
 use proto::kvrpcpb::Context;
 use store::MemoryBudget;
@@ -15,12 +14,12 @@ use super::attachment::{Submission, Transactions};
 use super::messages;
 use super::outcome::for_client;
 use super::range_deletes::delete_range;
+use crate::access::Access;
 use crate::config::RangeDeletes;
 use crate::kv::entry::EntryKey;
 use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::{WrongCluster, request_header};
 use crate::kv::limits::answers::Reservation;
-use crate::read_only::allows_request;
 
 /// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request
 /// for ever.
@@ -32,6 +31,8 @@ pub(super) struct Conditions {
     header: Result<RequestHeader, RequestError>,
     pub(super) deadline: Instant,
     pub(super) is_background: bool,
+    /// Whether the request has come by TiKV's protocol.
+    pub(super) is_from_tikv: bool,
     /// A key that must not lie before the region.
     entry: Option<EntryKey>,
 }
@@ -46,13 +47,14 @@ impl Evaluator {
         self: &Arc<Self>,
         request: Request,
         left: Option<Duration>,
-        read_only: Option<ReadOnly>,
+        access: &Access,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         let (label, context) = messages::describe(&request);
         let region = context.map_or(0, |context| context.region_id).into();
-        let conditions = Conditions { entry: EntryKey::of_layer(&request), ..self.conditions(context, left)? };
-        self.call_as(read_only, request, conditions, move |outcome, reservation| {
+        let conditions =
+            Conditions { entry: EntryKey::of_layer(&request), is_from_tikv: true, ..self.conditions(context, left)? };
+        self.call_as(access, request, conditions, move |outcome, reservation| {
             deliver(for_client(label, region, outcome), reservation);
         });
         Ok(())
@@ -67,25 +69,22 @@ impl Evaluator {
     ) -> Result<Conditions, WrongCluster> {
         self.check_cluster(context)?;
         let deadline = self.deadline(context, left).unwrap_or_else(|| self.store().now() + DEFAULT_TIMEOUT);
-        Ok(Conditions { header: request_header(context, self.store_id()), deadline, is_background: false, entry: None })
+        let header = request_header(context, self.store_id());
+        Ok(Conditions { header, deadline, is_background: false, is_from_tikv: false, entry: None })
     }
 
-    /// [`call_layer`](Self::call_layer) with the rights of the caller's certificate.
+    /// [`call_layer`](Self::call_layer) with the rights of the caller.
     pub(super) fn call_as(
         self: &Arc<Self>,
-        read_only: Option<ReadOnly>,
+        access: &Access,
         request: Request,
         conditions: Conditions,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
-        match read_only {
-            None => self.call_layer(request, conditions, deliver),
-            Some(_) if allows_request(&request) => self.read(request, conditions, Box::new(deliver)),
-            Some(read_only) => {
-                let error = RequestError::Invalid { reason: read_only.refusal() };
-                InFlight::new(self, messages::describe(&request).0).fail(&error);
-                deliver(Err(error), None);
-            }
+        if access.rights().is_root() {
+            self.call_layer(request, conditions, deliver);
+        } else {
+            self.call_for_user(access, request, conditions, Box::new(deliver));
         }
     }
 
@@ -94,7 +93,7 @@ impl Evaluator {
     pub(super) fn call_layer(
         self: &Arc<Self>,
         request: Request,
-        Conditions { header, deadline, is_background, entry }: Conditions,
+        Conditions { header, deadline, is_background, entry, .. }: Conditions,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
         let mut in_flight = InFlight::new(self, messages::describe(&request).0);

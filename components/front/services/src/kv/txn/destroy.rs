@@ -13,8 +13,10 @@ use proto::kvrpcpb::{UnsafeDestroyRangeRequest, UnsafeDestroyRangeResponse};
 use store::StoreHandle;
 use types::{KeyRange, RequestError};
 
+use super::needs;
 use super::range_deletes::plain_range;
-use crate::kv::evaluate::{Evaluator, InFlight};
+use crate::access::Access;
+use crate::kv::evaluate::{Evaluator, InFlight, refused};
 use crate::kv::header::request_header;
 use crate::kv::moves::ask;
 
@@ -24,16 +26,24 @@ const CONCURRENCY: usize = 16;
 /// Deletes the range in the store's regions. Clients take every error as final, and the user may repeat the request.
 pub(in crate::kv) async fn destroy_range(
     evaluator: &Arc<Evaluator>,
+    access: &Access,
     request: UnsafeDestroyRangeRequest,
 ) -> UnsafeDestroyRangeResponse {
     let _in_flight = InFlight::new(evaluator, RequestType::UnsafeDestroyRange);
-    let Err(error) = try_destroy(evaluator, request).await else { return UnsafeDestroyRangeResponse::default() };
+    let Err(error) = try_destroy(evaluator, access, request).await else {
+        return UnsafeDestroyRangeResponse::default();
+    };
     evaluator.metrics.failures[RequestType::UnsafeDestroyRange].inc();
     UnsafeDestroyRangeResponse { region_error: None, error: error.to_string() }
 }
 
-async fn try_destroy(evaluator: &Evaluator, request: UnsafeDestroyRangeRequest) -> Result<(), txn::Error> {
+async fn try_destroy(
+    evaluator: &Evaluator,
+    access: &Access,
+    request: UnsafeDestroyRangeRequest,
+) -> Result<(), txn::Error> {
     let admitted = async {
+        needs::clear(access, &request.start_key, &request.end_key).map_err(refused)?;
         request_header(request.context.as_ref(), evaluator.store_id())?;
         let ticket = evaluator.admit()?;
         ask(|responder| evaluator.kind.check(Purpose::Transaction, responder)).await?;

@@ -8,15 +8,15 @@ use client::database::PROTOCOL;
 use client::layer::wire;
 use layer::{Layer, Wire};
 use mvcc::Mvcc;
-use net::ReadOnly;
 use proto::txn::layers_server::Layers;
-use proto::txn::{HelloRequest, HelloResponse, LayerRequest, LayerResponse};
+use proto::txn::{HelloRequest, HelloResponse, LayerRequest, LayerResponse, NoticePoll};
+use rights::{Keys, Need};
 use tonic::{Request, Response, Status};
 use types::{ClusterKind, RequestError, Responder};
 
-use super::attachment::Transactions;
 use super::messages::describe;
-use crate::kv::evaluate::Evaluator;
+use crate::access::Access;
+use crate::kv::evaluate::{Evaluator, refused};
 use crate::kv::header::WrongCluster;
 use crate::kv::limits::answers::Reservation;
 use crate::kv::limits::deadline;
@@ -29,10 +29,10 @@ pub(in crate::kv) struct LayersService(pub(in crate::kv) Arc<Evaluator>);
 impl Layers for LayersService {
     async fn call(&self, request: Request<LayerRequest>) -> Result<Response<LayerResponse>, Status> {
         let left = deadline::left(request.extensions())?;
-        let read_only = ReadOnly::of(request.extensions()).cloned();
+        let access = Access::of(request.extensions());
         let (deliver, delivered) = delivery();
         // Our callers take the cluster and the address from one coordinator, so the address is out of date.
-        let begun = self.0.serve_layer(request.into_inner(), left, read_only, false, deliver);
+        let begun = self.0.serve_layer(request.into_inner(), left, &access, false, deliver);
         begun.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (response, reservations) = delivered.await;
         Ok(with_reservations(response, reservations))
@@ -43,7 +43,17 @@ impl Layers for LayersService {
         if request.get_ref().cluster_id != store.ident().cluster.0 {
             return Err(Status::failed_precondition("it belongs to another cluster"));
         }
-        let hello = self.0.transactions.as_ref().map(Transactions::hello).unwrap_or_default();
+        let space = request.get_ref().lease_space.as_deref().unwrap_or(rights::DEFAULT_SPACE);
+        let unknown = || {
+            Status::not_found(format!(
+                "there is no space of leases {:?}: `raftyard ctl role grant ROLE --leases NAME` makes one",
+                String::from_iter(space.chars().take(rights::MAX_NAME_BYTES))
+            ))
+        };
+        let hello = match self.0.transactions.as_ref().filter(|_| store.kind() != ClusterKind::Raw) {
+            Some(transactions) => transactions.hello(space).ok_or_else(unknown)?,
+            None => HelloResponse::default(),
+        };
         Ok(Response::new(HelloResponse { protocol: PROTOCOL, kind: store.kind().name().to_owned(), ..hello }))
     }
 }
@@ -57,7 +67,7 @@ impl Evaluator {
         self: &Arc<Self>,
         request: LayerRequest,
         left: Option<Duration>,
-        read_only: Option<ReadOnly>,
+        access: &Access,
         is_from_store: bool,
         deliver: impl FnOnce(LayerResponse, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
@@ -65,13 +75,16 @@ impl Evaluator {
         conditions.is_background = request.is_background;
         if request.layer == ClusterKind::Raw.name() {
             let responder = Responder::new(move |outcome| deliver(wire::response(outcome), None));
-            self.store().poll_notices(&request.request, responder);
+            match judge_poll(access, &request) {
+                Ok(()) => self.store().poll_notices(&request.request, responder),
+                Err(error) => responder.respond(Err(error)),
+            }
             return Ok(());
         }
         match decode(request) {
             Ok(request) => {
                 let counter = is_from_store.then(|| self.metrics.from_stores[describe(&request).0].clone());
-                self.call_as(read_only, request, conditions, move |outcome, reservation| {
+                self.call_as(access, request, conditions, move |outcome, reservation| {
                     counter.into_iter().for_each(|counter| counter.inc());
                     deliver(wire::response(outcome.map(|answer| answer.encode())), reservation);
                 });
@@ -80,6 +93,15 @@ impl Evaluator {
         }
         Ok(())
     }
+}
+
+/// A malformed poll counts as one for all keys.
+fn judge_poll(access: &Access, request: &LayerRequest) -> Result<(), RequestError> {
+    if access.rights().is_root() {
+        return Ok(());
+    }
+    let poll: NoticePoll = prost::Message::decode(request.request.clone()).unwrap_or_default();
+    access.judge(Need::Read(Keys::Range(&poll.start_key, &poll.end_key))).map_err(refused)
 }
 
 fn decode(request: LayerRequest) -> Result<mvcc::Request, RequestError> {

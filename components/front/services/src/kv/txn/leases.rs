@@ -1,54 +1,98 @@
-//! The reaper for the leases of our own clients (X15).
+//! The reapers for the leases of our own clients: one for each space (X15, J14).
 //!
-//! Its watch costs a little work all the time, and most clusters have no such lease. So it starts only when a client
+//! A reaper's watch costs a little work all the time, and most spaces have no lease. So it starts only when a client
 //! asks for the number of the leases, or when this store has a record of one.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::IterRange;
 use observe::{LeaseMetrics, Registry};
 use parking_lot::Mutex;
-use slog::Logger;
+use rights::{DEFAULT_SPACE, Policy};
+use slog::{Logger, o};
 use store::StoreHandle;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::timeout;
 use txn::{Client, Leases, Reaper};
+use types::range::ReadableKey;
 use types::{ColumnFamily, KeyRange};
+
+use crate::access::Judge;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
-/// The leases below `txn.lease-prefix`.
+/// The leases of all spaces.
 pub struct ClientLeases {
     store: StoreHandle,
-    leases: Leases,
-    is_asked: AtomicBool,
-    reapers: Mutex<Vec<Reaper>>,
+    client: Client,
+    judge: Judge,
+    prefix: Bytes,
+    /// By their prefixes. `None` for one that a client has asked for, until it starts.
+    reapers: Mutex<BTreeMap<Bytes, Option<(Leases, Reaper)>>>,
+    /// A former prefix below which leases live.
+    left_behind: Mutex<Option<String>>,
 }
 
 impl ClientLeases {
-    pub(super) fn new(store: &StoreHandle, client: &Client, prefix: &str) -> Self {
-        let leases = Leases::new(client, store.ident().cluster, prefix.to_owned().into());
-        Self { store: store.clone(), leases, is_asked: AtomicBool::new(false), reapers: Mutex::default() }
+    pub(super) fn new(store: &StoreHandle, client: &Client, judge: Judge, prefix: &str) -> Self {
+        let prefix = prefix.to_owned().into();
+        Self {
+            store: store.clone(),
+            client: client.clone(),
+            judge,
+            prefix,
+            reapers: Mutex::default(),
+            left_behind: Mutex::default(),
+        }
     }
 
-    /// Waits until the reaper is needed, and starts it. Call it when the cluster's kind is txn.
-    pub async fn start_reaper(&self, metrics: LeaseMetrics, logger: &Logger) {
-        while !self.is_asked.load(Ordering::Relaxed) && !self.may_have_records(&self.leases).await {
-            sleep(LOOK_PERIOD).await;
+    /// Starts and stops the reapers for ever. `former` has the earlier values of `txn.lease-prefix`. Only the default
+    /// space shows metrics. Call it when the cluster's kind is txn.
+    pub async fn reap(&self, former: &[String], metrics: LeaseMetrics, logger: &Logger) {
+        let mut policies = self.judge.subscribe();
+        let mut metrics = Some(metrics);
+        loop {
+            let wanted = reaped(self.judge.rules().policy(), &self.prefix, former);
+            self.reapers.lock().retain(|prefix, _| wanted.contains(prefix));
+            for prefix in wanted {
+                let leases = Leases::new(&self.client, self.store.ident().cluster, prefix.clone());
+                let is_awaited = self.reapers.lock().get(&prefix).map(Option::is_none);
+                if is_awaited == Some(true) || is_awaited.is_none() && self.may_have_records(&leases).await {
+                    let shown = metrics.take_if(|_| self.prefix_of(DEFAULT_SPACE).as_ref() == Some(&prefix));
+                    let metrics =
+                        shown.unwrap_or_else(|| LeaseMetrics::new(&Registry::new(), self.store.ident().store));
+                    let logger = logger.new(o!("prefix" => String::from_utf8_lossy(&prefix).into_owned()));
+                    let reaper = leases.start_reaper(metrics, &logger);
+                    self.reapers.lock().insert(prefix, Some((leases, reaper)));
+                }
+            }
+            if let Ok(found) = timeout(LOOK_PERIOD, self.first_in_use(former)).await {
+                *self.left_behind.lock() = found;
+            }
+            let _ = timeout(LOOK_PERIOD, policies.changed()).await;
         }
-        self.reapers.lock().push(self.leases.start_reaper(metrics, logger));
     }
 
-    /// The same for an earlier value of `txn.lease-prefix`. This reaper shows no metrics.
-    pub async fn start_former_reaper(&self, prefix: String, logger: &Logger) {
-        let leases = Leases::new(self.leases.client(), self.store.ident().cluster, prefix.into());
-        while !self.may_have_records(&leases).await {
-            sleep(LOOK_PERIOD).await;
+    async fn first_in_use(&self, former: &[String]) -> Option<String> {
+        for prefix in former {
+            let leases = Leases::new(&self.client, self.store.ident().cluster, prefix.clone().into());
+            if self.prefix_of(DEFAULT_SPACE).is_none_or(|present| present != *prefix)
+                && self.may_have_records(&leases).await
+                && leases.list(None, 1).await.is_ok_and(|living| !living.is_empty())
+            {
+                return Some(prefix.clone());
+            }
         }
-        let metrics = LeaseMetrics::new(&Registry::new(), self.store.ident().store);
-        self.reapers.lock().push(leases.start_reaper(metrics, logger));
+        None
+    }
+
+    fn prefix_of(&self, space: &str) -> Option<Bytes> {
+        let rules = self.judge.rules();
+        let is_setting = space == DEFAULT_SPACE && !rules.policy().enabled;
+        if is_setting { Some(self.prefix.clone()) } else { rules.policy().space_prefix(space).map(Bytes::from) }
     }
 
     /// Reads the engine, and so wakes no region. A committed record may still be a lock, if its client has died.
@@ -62,23 +106,54 @@ impl ClientLeases {
         spawn_blocking(move || has_any(ColumnFamily::Lock) || has_any(ColumnFamily::Write)).await.unwrap_or(true)
     }
 
-    /// The prefix of the records.
+    /// The value of `txn.lease-prefix`.
     pub fn prefix(&self) -> &Bytes {
-        self.leases.records().prefix()
+        &self.prefix
     }
 
-    /// Lets the reaper start, also if this store has no record.
-    pub(super) fn ask_for_reaper(&self) {
-        self.is_asked.store(true, Ordering::Relaxed);
-    }
-
-    /// Zero until the reaper has counted.
-    pub(super) fn count(&self) -> u64 {
-        self.leases.records().counted.load(Ordering::Relaxed) as u64
+    /// The prefix of a space, and the number of its leases: zero until its reaper has counted. Lets that reaper start,
+    /// also if this store has no record. `None` for an unknown space.
+    pub(super) fn ask(&self, space: &str) -> Option<(Bytes, u64)> {
+        let prefix = self.prefix_of(space)?;
+        let mut reapers = self.reapers.lock();
+        let running = reapers.entry(prefix.clone()).or_default().as_ref();
+        Some((prefix, running.map_or(0, |(leases, _)| leases.records().counted.load(Ordering::Relaxed) as u64)))
     }
 
     /// Why leases stay after their time, if they do.
     pub fn trouble(&self) -> Option<String> {
-        self.reapers.lock().iter().find_map(Reaper::trouble)
+        if let Some(prefix) = &*self.left_behind.lock() {
+            return Some(format!(
+                "leases live below the former txn.lease-prefix {prefix:?}: they do not end with rights on, and after a \
+                 restore they may delete freed keys; run with that prefix and rights off until they have ended"
+            ));
+        }
+        self.reapers.lock().iter().find_map(|(prefix, running)| {
+            let trouble = running.as_ref()?.1.trouble()?;
+            Some(if *prefix == self.prefix { trouble } else { format!("below {}, {trouble}", ReadableKey(prefix)) })
+        })
+    }
+}
+
+/// With rights on, only the spaces of the policy: below any other prefix, users could forge records.
+fn reaped(policy: &Policy, setting: &Bytes, former: &[String]) -> BTreeSet<Bytes> {
+    let spaces = policy.spaces.iter().filter_map(|name| policy.space_prefix(name));
+    let settings = former.iter().cloned().map(Bytes::from).chain([setting.clone()]);
+    spaces.chain(policy.lease_prefix.clone()).map(Bytes::from).chain(settings.filter(|_| !policy.enabled)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn with_rights_on_only_the_spaces_of_the_policy_are_reaped() {
+        let prefixes = |enabled| {
+            let spaces = ["shop".to_owned()].into();
+            let policy = Policy { enabled, spaces, lease_prefix: Some("noted/".to_owned()), ..Policy::default() };
+            Vec::from_iter(reaped(&policy, &Bytes::from("set/"), &["former/".to_owned()]))
+        };
+        assert_eq!(prefixes(false), ["former/", "noted/", "raftyard/spaces/shop/", "set/"]);
+        assert_eq!(prefixes(true), ["noted/", "raftyard/spaces/shop/"]);
     }
 }

@@ -8,8 +8,8 @@ use proto::txn::{CommandResponse, RenewalRequest, RenewalResponse};
 use types::{Instant, RequestError, Responder};
 
 use crate::context::Context;
-use crate::key;
 use crate::message::{Answer, Request};
+use crate::renewals;
 use crate::state::Mvcc;
 use crate::tasks::{LayerTask, QueuedCommand};
 
@@ -20,8 +20,8 @@ pub(in crate::commands) fn enqueue(
     mut responder: Responder<Result<Answer, RequestError>>,
 ) {
     let Request::Command(command) = call.request else { unreachable!("only commands are queued") };
-    if let Some(record) = command.keys.first().filter(|_| command.is_renewal).map(|record| key::hash(record)) {
-        mvcc.renewals().note(record, now);
+    if let Some(record) = command.keys.first().filter(|_| command.is_renewal).map(|record| renewals::name(record)) {
+        mvcc.renewals().note(record.clone(), now);
         let mvcc = mvcc.clone();
         let caller = responder;
         responder = Responder::new(move |result| {
@@ -48,7 +48,7 @@ pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalR
     let now = context.turn.now();
     let ttl = Duration::from_millis(request.ttl_ms);
     let credits = &context.memory.credits;
-    let arrived = context.mvcc.renewals().left(key::hash(&request.key), ttl, now);
+    let arrived = context.mvcc.renewals().left(renewals::name(&request.key), ttl, now);
     let left = arrived.max(credits.left(&request.key, ttl, now));
     RenewalResponse {
         left_ms: left.as_nanos().div_ceil(1_000_000) as u64,

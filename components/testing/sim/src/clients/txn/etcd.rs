@@ -194,7 +194,7 @@ impl Client {
 
     /// Joins the queue of etcd's mutex, and asks for its owner in the same Txn. At times the lease is left to expire.
     async fn lock(&self) -> Result<(), Error> {
-        let id = self.front.grant(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
+        let id = self.front.grant(LeaseGrantRequest { ttl: 2, id: 0 }, None).await?.id;
         let key = Bytes::from(format!("lock/{}", self.place));
         let is_new = Compare { key: key.clone(), target: CompareTarget::Create.into(), ..Default::default() };
         let (sort_order, sort_target) = (SortOrder::Ascend.into(), SortTarget::Create.into());

@@ -1,0 +1,90 @@
+//! The lines of the log about changes of the policy, refusals and failed logins. They pass at any level of the log.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use observe::AUDIT;
+use parking_lot::Mutex;
+use slog::{Logger, info, o, warn};
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+use super::Admitted;
+
+/// Repeats are summed for so long.
+const PERIOD: Duration = Duration::from_secs(10);
+/// The most callers with lines of their own in one period, and the most lines of each. A caller that floods the audit
+/// must not hide the others.
+const MAX_CALLERS: usize = 256;
+const MAX_LINES: usize = 16;
+/// A line shows so many characters of a path.
+const MAX_CALL_CHARS: usize = 100;
+
+pub(super) struct Audit {
+    logger: Logger,
+    /// A refusal may come from a thread of the store, which has no timer.
+    runtime: Option<Handle>,
+    /// The refusals of this period, by the name and the machine of their caller.
+    refusals: Mutex<BTreeMap<(String, Option<IpAddr>), Refusals>>,
+}
+
+#[derive(Default)]
+struct Refusals {
+    /// The calls and causes that have their line.
+    told: Vec<(String, String)>,
+    untold: u64,
+}
+
+impl Audit {
+    pub(super) fn new(logger: Logger) -> Arc<Self> {
+        Arc::new(Self { logger, runtime: Handle::try_current().ok(), refusals: Mutex::default() })
+    }
+
+    pub(super) fn change(&self, by: &Admitted, change: &dyn Display) {
+        info!(self.logger_of(by), #AUDIT, "audit: rights changed"; "change" => %change);
+    }
+
+    pub(super) fn refusal(self: &Arc<Self>, of: &Admitted, cause: &dyn Display) {
+        let mut caller = (name(of), of.caller.address.map(|address| address.ip()));
+        let line = (call(of), cause.to_string());
+        let mut all = self.refusals.lock();
+        if let Some(runtime) = self.runtime.as_ref().filter(|_| all.is_empty()) {
+            runtime.spawn(Arc::clone(self).sum_up());
+        }
+        if all.len() >= MAX_CALLERS && !all.contains_key(&caller) {
+            caller = ("(other callers)".to_owned(), None);
+        }
+        let refusals = all.entry(caller).or_default();
+        if refusals.told.len() == MAX_LINES || refusals.told.contains(&line) {
+            refusals.untold += 1;
+        } else {
+            refusals.told.push(line);
+            warn!(self.logger_of(of), #AUDIT, "audit: refused"; "cause" => %cause);
+        }
+    }
+
+    async fn sum_up(self: Arc<Self>) {
+        sleep(PERIOD).await;
+        let all = std::mem::take(&mut *self.refusals.lock());
+        for ((name, machine), refusals) in all.into_iter().filter(|(_, refusals)| refusals.untold > 0) {
+            warn!(self.logger, #AUDIT, "audit: refused again";
+                "caller" => name, "address" => machine.map(|ip| ip.to_string()), "times" => refusals.untold);
+        }
+    }
+
+    fn logger_of(&self, admitted: &Admitted) -> Logger {
+        let address = admitted.caller.address.map(|address| address.to_string());
+        self.logger.new(o!("caller" => name(admitted), "address" => address, "call" => call(admitted)))
+    }
+}
+
+fn name(admitted: &Admitted) -> String {
+    admitted.rights.user().map_or_else(|| admitted.caller.identity.to_string(), str::to_owned)
+}
+
+fn call(admitted: &Admitted) -> String {
+    admitted.call.path().chars().take(MAX_CALL_CHARS).collect()
+}

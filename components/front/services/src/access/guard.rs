@@ -1,0 +1,98 @@
+//! The check before all routes of a main port, and the caller of a forwarded request (J4).
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{Extensions, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use hyper::body::Frame;
+use rights::{Caller, Need, Port};
+use tonic::Status;
+use tonic::service::Routes;
+
+use super::{Access, Judge, denied, table};
+
+/// Marks a request that a server has forwarded to the coordinator's leader. It has the id of the cluster.
+pub(crate) const FORWARDED: &str = "raftyard-forwarded";
+/// Names the caller of a forwarded request, whose connection shows the certificate of a server.
+pub(crate) const CALLER: &str = "raftyard-caller";
+
+/// Puts the check before all routes. Without TLS all callers are root, and no request pays for a check.
+pub fn guard(routes: Routes, judge: &Judge) -> Routes {
+    if !judge.security().is_encrypted() {
+        return routes;
+    }
+    routes.into_axum_router().layer(from_fn_with_state(judge.clone(), check)).into()
+}
+
+/// The value of [`CALLER`] for a request that this server forwards.
+pub(crate) fn caller_header(extensions: &Extensions) -> HeaderValue {
+    let caller = Access::of(extensions).caller().cloned().unwrap_or_else(|| net::Caller::at(Port::Main, extensions));
+    let json = serde_json::to_vec(&caller).expect("a caller is plain data");
+    HeaderValue::try_from(BASE64_STANDARD.encode(json)).expect("Base64 fits a header")
+}
+
+impl Judge {
+    /// The access of a request at the main port, which may be forwarded. Judges nothing yet.
+    pub fn access_at_main(&self, request: &Request) -> Access {
+        let direct = net::Caller::at(Port::Main, request.extensions());
+        let decode = |header| serde_json::from_slice(&BASE64_STANDARD.decode(header).ok()?).ok();
+        let anonymous = Caller { address: direct.address, ..Caller::default() };
+        let caller = match request.headers().get(CALLER) {
+            _ if !direct.identity.is_store() => direct,
+            Some(header) => decode(header).unwrap_or(anonymous),
+            // A server of release 0.3 forwards for any caller, and does not name it.
+            None if request.headers().contains_key(FORWARDED) && self.rules().policy().enabled => anonymous,
+            None => direct,
+        };
+        self.access(caller, request.uri().clone())
+    }
+}
+
+async fn check(State(judge): State<Judge>, mut request: Request, next: Next) -> Response {
+    if let Some(connection) = request.extensions().get() {
+        judge.note(connection);
+    }
+    let access = judge.access_at_main(&request);
+    let need = table::need(Port::Main, request.method(), request.uri().path());
+    if let Err(refusal) = access.judge(need) {
+        if request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+            return denied(refusal).into_http();
+        }
+        return (StatusCode::FORBIDDEN, Json(refusal.to_string())).into_response();
+    }
+    if need != Need::Nothing && !access.is_store() {
+        request = request.map(|body| Body::new(Judged { body, access: access.clone(), need }));
+    }
+    request.extensions_mut().insert(access);
+    next.run(request).await
+}
+
+/// The body of a request, which may be a stream that outlives its caller's rights (J7).
+struct Judged {
+    body: Body,
+    access: Access,
+    need: Need<'static>,
+}
+
+impl hyper::body::Body for Judged {
+    type Data = Bytes;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.access.refresh();
+        let verdict: Result<(), Status> = self.access.judge(self.need).map_err(denied);
+        Poll::Ready(frame.map(|frame| {
+            verdict?;
+            frame.map_err(axum::Error::into_inner)
+        }))
+    }
+}

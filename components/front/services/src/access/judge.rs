@@ -1,0 +1,130 @@
+//! A server's copy of the policy.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use axum::http::{Method, Uri};
+use net::Security;
+use parking_lot::Mutex;
+use rights::{Caller, Need, Policy, Refusal, Rules};
+use slog::Logger;
+use tokio::sync::watch;
+
+use super::audit::Audit;
+use super::{Access, Admitted, table};
+
+/// Judges the requests of one process. Clones are the same.
+#[derive(Clone)]
+pub struct Judge(Arc<Parts>);
+
+struct Parts {
+    rules: watch::Sender<Arc<Rules>>,
+    /// Counts the policies, so that a request finds a new one without a lock.
+    generation: AtomicU64,
+    installed: Mutex<Instant>,
+    security: Security,
+    audit: Arc<Audit>,
+    /// The names of the certificates at the main port. Each connection keeps its name's entry alive.
+    connected: Mutex<BTreeMap<Arc<str>, Weak<Connected>>>,
+}
+
+struct Connected;
+
+impl Judge {
+    /// Rights are off until a policy is installed.
+    pub fn new(security: Security, logger: Logger) -> Self {
+        Self(Arc::new(Parts {
+            rules: watch::Sender::default(),
+            generation: AtomicU64::new(0),
+            installed: Mutex::new(Instant::now()),
+            security,
+            audit: Audit::new(logger),
+            connected: Mutex::default(),
+        }))
+    }
+
+    /// Judges each later request and message by this policy.
+    pub fn install(&self, policy: Policy) {
+        self.0.security.demand_store_name(policy.enabled);
+        *self.0.installed.lock() = Instant::now();
+        // Both change under the channel's lock, so that `access` reads a pair that belongs together.
+        self.0.rules.send_modify(|rules| {
+            *rules = Arc::new(Rules::new(policy));
+            self.0.generation.fetch_add(1, Ordering::Release);
+        });
+    }
+
+    /// The present policy.
+    pub fn rules(&self) -> Arc<Rules> {
+        self.0.rules.borrow().clone()
+    }
+
+    /// Tells of each new policy.
+    pub fn subscribe(&self) -> watch::Receiver<Arc<Rules>> {
+        self.0.rules.subscribe()
+    }
+
+    /// The time since the start, or since the last new policy (J12).
+    pub fn age(&self) -> Duration {
+        self.0.installed.lock().elapsed()
+    }
+
+    /// The certificates of the process.
+    pub fn security(&self) -> &Security {
+        &self.0.security
+    }
+
+    /// Judges a request by its port and path. At the etcd port, a call of the gateway goes by its path in gRPC.
+    ///
+    /// # Errors
+    /// Why the caller may not use the path.
+    pub fn admit(&self, caller: Caller, method: &Method, call: &Uri) -> Result<Access, Refusal> {
+        let need = table::need(caller.port, method, call.path());
+        let access = self.access(caller, call.clone());
+        access.judge(need).map(|()| access)
+    }
+
+    /// Finds the caller's rights, and judges nothing yet.
+    pub fn access(&self, caller: Caller, call: Uri) -> Access {
+        let rules = self.0.rules.borrow();
+        let rights = rules.rights_of(&caller);
+        Access(Some(Arc::new(Admitted { judge: self.clone(), caller, call, rights, generation: self.generation() })))
+    }
+
+    /// Ends a connection of raft as soon as its certificate is not root (J7).
+    pub fn raft_gate(&self) -> net::Gate {
+        let judge = self.clone();
+        Arc::new(move |caller| {
+            let access = judge.access(caller, Uri::from_static("/raft"));
+            Box::pin(async { access.revoked(Need::Root).await.to_string() })
+        })
+    }
+
+    /// The names of the certificates that are connected to the main port, except those of stores (J8).
+    pub fn connected(&self) -> Vec<String> {
+        let connected = self.0.connected.lock();
+        connected.iter().filter(|(_, alive)| alive.strong_count() > 0).map(|(name, _)| name.to_string()).collect()
+    }
+
+    pub(super) fn note(&self, connection: &net::Caller) {
+        let Some(shown) = connection.identity().certificate().filter(|shown| !shown.is_store) else { return };
+        connection.notes::<OnceLock<Arc<Connected>>>().get_or_init(|| {
+            let mut connected = self.0.connected.lock();
+            connected.retain(|_, alive| alive.strong_count() > 0);
+            let alive = connected.get(&shown.name).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Connected));
+            connected.insert(Arc::clone(&shown.name), Arc::downgrade(&alive));
+            alive
+        });
+    }
+
+    #[inline]
+    pub(super) fn generation(&self) -> u64 {
+        self.0.generation.load(Ordering::Acquire)
+    }
+
+    pub(super) fn audit(&self) -> &Arc<Audit> {
+        &self.0.audit
+    }
+}

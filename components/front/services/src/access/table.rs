@@ -1,0 +1,141 @@
+//! The need of each path, at each port. A path that is not listed needs root, so a new call is safe by default.
+
+use axum::http::Method;
+use rights::Need::{self, Hold, Monitor, Nothing, Root, User, Writer};
+use rights::Port;
+
+/// The service judges each message, and puts a refusal into the answer. TiKV's clients take a failed call for a broken
+/// network (J12).
+const BY_MESSAGE: Need<'static> = Nothing;
+
+pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
+    let path = path.strip_prefix('/').unwrap_or(path);
+    let (service, call) = path.split_once('/').unwrap_or((path, ""));
+    // A service of gRPC ignores the method, so the method alone opens no path.
+    let of_call = match port {
+        Port::Main => main_call(service, call),
+        Port::Etcd => etcd_call(service, call),
+        Port::Status => Root,
+    };
+    if of_call != Root || !matches!(*method, Method::GET | Method::HEAD) {
+        return of_call;
+    }
+    // No listed path has so many parts.
+    let parts = Vec::from_iter(path.splitn(8, '/'));
+    match port {
+        Port::Main => main_page(&parts),
+        Port::Status => status_page(&parts),
+        Port::Etcd if matches!(path, "version" | "metrics" | "health" | "readyz" | "livez") => Nothing,
+        Port::Etcd => Root,
+    }
+}
+
+#[rustfmt::skip]
+fn main_call(service: &str, call: &str) -> Need<'static> {
+    match (service, call) {
+        ("tikvpb.Tikv",
+            "BatchCommands" | "RawGet" | "RawBatchGet" | "RawPut" | "RawBatchPut" | "RawDelete" | "RawBatchDelete"
+            | "RawScan" | "RawBatchScan" | "RawDeleteRange" | "RawGetKeyTTL" | "RawCompareAndSwap" | "RawChecksum"
+            | "KvGet" | "KvBatchGet" | "KvScan" | "KvPrewrite" | "KvCommit" | "KvCleanup" | "KvBatchRollback"
+            | "KvPessimisticLock" | "KVPessimisticRollback" | "KvTxnHeartBeat" | "KvCheckTxnStatus"
+            | "KvCheckSecondaryLocks" | "KvScanLock" | "KvResolveLock" | "KvDeleteRange" | "UnsafeDestroyRange"
+            | "SplitRegion")
+        | ("raftyard.txn.Layers", "Call") => BY_MESSAGE,
+
+        ("grpc.health.v1.Health", "Check" | "Watch") => Nothing,
+
+        // These judge their ranges too.
+        ("raftyard.backup.Exports", "Export") | ("raftyard.feed.Feed" | "raftyard.feed.Notices", "Watch") => User,
+
+        ("tikvpb.Tikv",
+            "GetStoreSafeTS" | "GetHealthFeedback" | "BroadcastTxnStatus"
+            // The others only say that they are not served.
+            | "RawCoprocessor" | "KvGC" | "KvImport" | "KvPrepareFlashbackToVersion" | "KvFlashbackToVersion" | "KvFlush"
+            | "KvBufferBatchGet" | "Coprocessor" | "CoprocessorStream" | "BatchCoprocessor" | "MvccGetByKey"
+            | "MvccGetByStartTs" | "GetLockWaitInfo" | "GetLockWaitHistory" | "RegisterLockObserver"
+            | "CheckLockObserver" | "RemoveLockObserver" | "PhysicalScanLock")
+        | ("pdpb.PD",
+            "GetMembers" | "GetClusterInfo" | "GetClusterConfig" | "IsBootstrapped" | "Tso" | "GetMinTS" | "GetStore"
+            | "GetAllStores" | "GetRegion" | "GetPrevRegion" | "GetRegionByID" | "QueryRegion" | "ScanRegions"
+            | "BatchScanRegions" | "GetGCSafePoint" | "GetGCState")
+        | ("raftyard.txn.Layers", "Hello")
+        | ("raftyard.coordinator.Coordinator", "GetLayout")
+        | ("keyspacepb.Keyspace", "LoadKeyspace")
+        | ("meta_storagepb.MetaStorage", "Get")
+        | ("etcdserverpb.KV", "Range")
+        | ("etcdserverpb.Cluster", "MemberList") => User,
+
+        // This service is not there, and client-go calls it by itself.
+        ("resource_manager.ResourceManager", "AcquireTokenBuckets") => User,
+
+        // Rights are on only after the kind is decided (J8). Then this call is a question.
+        ("raftyard.coordinator.Coordinator", "DecideKind") => Writer,
+
+        // The service safe point of the collector also needs root.
+        ("pdpb.PD", "UpdateServiceGCSafePoint" | "SetGCBarrier" | "DeleteGCBarrier")
+        | ("raftyard.feed.Feed", "Hold") => Hold,
+
+        ("pdpb.PD", "GetOperator") => Monitor,
+        _ => Root,
+    }
+}
+
+#[rustfmt::skip]
+fn main_page(parts: &[&str]) -> Need<'static> {
+    let ["pd", "api", "v1", parts @ ..] = parts else {
+        return match parts {
+            ["health" | "ping" | "version" | "metrics"] => Nothing,
+            // `ctl` asks whether the coordinator has a quorum, beside each command that takes long.
+            ["raftyard", "coordinator"] => User,
+            ["status"] => Monitor,
+            _ => Root,
+        };
+    };
+    match parts {
+        ["health" | "ping" | "version" | "status"] => Nothing,
+        // TiKV's clients ask for these.
+        ["members" | "leader" | "cluster" | "min-resolved-ts"] | ["min-resolved-ts", _] => User,
+        ["stores" | "regions" | "operators" | "config" | "heat" | "upgrade" | "balance" | "schedulers"]
+        | ["store" | "regions" | "operators", _]
+        | ["cluster", "status"] | ["gc", "safepoint"] | ["balance", "rules"] | ["config", "replicate" | "schedule"]
+        | ["regions", "store", _] | ["region", "id" | "key", _] | ["scheduler-config", _, "list"]
+        | ["hotspot", "regions", "read" | "write"] | ["hotspot", "stores"] => Monitor,
+        _ => Root,
+    }
+}
+
+fn status_page(parts: &[&str]) -> Need<'static> {
+    match parts {
+        // No answer of these paths may hold a key, also not in an error: the borders of regions are keys of users.
+        ["" | "livez" | "readyz" | "health" | "metrics" | "targets"] => Nothing,
+        ["status" | "config" | "log-level" | "regions" | "snapshots" | "overview" | "heat" | "traffic"]
+        | ["regions" | "region", _]
+        | ["traffic", "stores"] => Monitor,
+        _ => Root,
+    }
+}
+
+/// The front judges keys and leases too.
+#[rustfmt::skip]
+fn etcd_call(service: &str, call: &str) -> Need<'static> {
+    match (service, call) {
+        ("grpc.health.v1.Health", "Check" | "Watch") | ("etcdserverpb.Auth", "Authenticate" | "AuthStatus") => Nothing,
+
+        // Patroni asks for the members before it logs in.
+        ("etcdserverpb.Cluster", "MemberList") => Nothing,
+
+        ("etcdserverpb.Watch", "Watch") => BY_MESSAGE,
+
+        ("etcdserverpb.KV", "Range" | "Txn")
+        | ("etcdserverpb.Lease", "LeaseTimeToLive" | "LeaseLeases")
+        | ("etcdserverpb.Maintenance", "Status" | "Alarm")
+        | ("etcdserverpb.Auth", "UserGet" | "RoleGet")
+        | ("v3electionpb.Election", "Leader" | "Observe") => User,
+
+        ("etcdserverpb.KV", "Put" | "DeleteRange")
+        | ("etcdserverpb.Lease", "LeaseGrant" | "LeaseRevoke" | "LeaseKeepAlive")
+        | ("v3lockpb.Lock", "Lock" | "Unlock")
+        | ("v3electionpb.Election", "Campaign" | "Proclaim" | "Resign") => Writer,
+        _ => Root,
+    }
+}

@@ -1,0 +1,230 @@
+//! etcd's service Auth. Questions and logins go by this server's copy of the policy, and changes to the coordinator.
+
+use std::time::Duration;
+
+use client::admin::{AdminClient, AskError, AuthState};
+use etcd::{Error, Front};
+use proto::etcdserverpb as pb;
+use proto::etcdserverpb::permission::Type;
+use rights::{Change, ChangeError, Key, Need, Password, Policy, ROOT, Right, Scope};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use tonic::Code::{FailedPrecondition, InvalidArgument, Unknown};
+
+use super::logins::{Logins, Machine};
+use super::needs::{Check, NO_NAME, auth_error};
+use crate::access::{Access, Judge};
+
+/// If the leader has a newer policy, a change waits so long for this server's copy, and so often.
+const COPY_TIMEOUT: Duration = Duration::from_millis(200);
+const MAX_TRIES: usize = 25;
+/// Such a password fits the message of a login.
+const MAX_PASSWORD_BYTES: usize = 1024;
+
+/// A client with a password goes on without one after this error.
+const NOT_ENABLED: Error = auth_error(FailedPrecondition, "etcdserver: authentication is not enabled");
+const WRONG_LOGIN: Error =
+    auth_error(InvalidArgument, "etcdserver: authentication failed, invalid user ID or password");
+const NO_PASSWORD: Error = auth_error(Unknown, "auth: authentication failed, password was given for no password user");
+const NO_USER: Error = auth_error(FailedPrecondition, "etcdserver: user name not found");
+const NO_ROLE: Error = auth_error(FailedPrecondition, "etcdserver: role name not found");
+const BAD_CHANGE: Error = auth_error(InvalidArgument, "etcdserver: invalid auth management");
+
+const RIGHTS: [(Type, Right); 3] =
+    [(Type::Read, Right::Read), (Type::Write, Right::Write), (Type::Readwrite, Right::ReadWrite)];
+
+type Changed = Result<pb::HeaderResponse, Error>;
+
+pub(super) struct Auth {
+    front: Front,
+    pub(super) judge: Judge,
+    admin: AdminClient,
+    logins: Logins,
+    /// Each change names the revision before it, so those of one server take turns.
+    turn: Mutex<()>,
+}
+
+impl Auth {
+    pub(super) fn new(front: Front, judge: Judge, admin: AdminClient) -> Self {
+        Self { front, judge, admin, logins: Logins::new(), turn: Mutex::default() }
+    }
+
+    /// Gives the user's token (J16).
+    pub(super) async fn log_in(&self, access: &Access, login: pb::AuthenticateRequest) -> Result<String, Error> {
+        let pb::AuthenticateRequest { name, password } = login;
+        if !self.judge.rules().policy().enabled {
+            return Err(NOT_ENABLED);
+        }
+        let stored = self.judge.rules().policy().users.get(&name).and_then(|user| user.password);
+        let attempt = Attempt { access, user: stored.map(|_| name.as_str()) };
+        let fits = self.logins.fits(machine(access), &name, password, stored.unwrap_or_default()).await?;
+        // The password may have changed during the wait. The old one must not get the new token.
+        let rules = self.judge.rules();
+        let token = match rules.policy().users.get(&name).map(|user| user.password) {
+            Some(None) => Err(NO_PASSWORD),
+            Some(present) if fits && present == stored => rules.policy().token_of(&name).ok_or(WRONG_LOGIN),
+            _ => Err(WRONG_LOGIN),
+        };
+        token.inspect(|_| std::mem::forget(attempt))
+    }
+
+    pub(super) fn status(&self) -> pb::AuthStatusResponse {
+        let Policy { enabled, revision, .. } = *self.judge.rules().policy();
+        pb::AuthStatusResponse { header: self.front.header(), enabled, auth_revision: revision }
+    }
+
+    pub(super) fn users(&self) -> pb::AuthUserListResponse {
+        let users = self.judge.rules().policy().users.keys().cloned().collect();
+        pb::AuthUserListResponse { header: self.front.header(), users }
+    }
+
+    pub(super) fn roles(&self) -> pb::AuthRoleListResponse {
+        let roles = self.judge.rules().policy().roles.keys().cloned().collect();
+        pb::AuthRoleListResponse { header: self.front.header(), roles }
+    }
+
+    pub(super) fn user(&self, access: &Access, name: &str) -> Result<pb::AuthUserGetResponse, Error> {
+        Check::new(access).root_unless(access.rights().user() == Some(name))?;
+        let roles = self.judge.rules().policy().users.get(name).ok_or(NO_USER)?.roles.iter().cloned().collect();
+        Ok(pb::AuthUserGetResponse { header: self.front.header(), roles })
+    }
+
+    /// Shows only the grants on keys of this port.
+    pub(super) fn role(&self, access: &Access, name: &str) -> Result<pb::AuthRoleGetResponse, Error> {
+        let rules = self.judge.rules();
+        let caller = access.rights().user().and_then(|user| rules.policy().users.get(user));
+        Check::new(access).root_unless(caller.is_some_and(|caller| caller.roles.contains(name)))?;
+        let granted = rules.policy().roles.get(name).ok_or(NO_ROLE)?.iter().filter_map(|grant| {
+            let Scope::Etcd(Key(key), Key(range_end)) = grant.scope.clone() else { return None };
+            let (kind, _) = RIGHTS.into_iter().find(|(_, right)| *right == grant.right)?;
+            Some(pb::Permission { perm_type: kind.into(), key, range_end })
+        });
+        let all = pb::Permission { perm_type: Type::Readwrite.into(), key: "".into(), range_end: "\0".into() };
+        let perm = if name == ROOT { vec![all] } else { granted.collect() };
+        Ok(pb::AuthRoleGetResponse { header: self.front.header(), perm })
+    }
+
+    pub(super) async fn add_user(&self, access: &Access, mut request: pb::AuthUserAddRequest) -> Changed {
+        if request.options.is_some_and(|options| options.no_password) {
+            request.password.clear();
+        }
+        let password = self.hash(access, request.password, &request.hashed_password).await?;
+        self.change(access, Change::AddUser { user: request.name, password, roles: Vec::new(), confine: None }).await
+    }
+
+    pub(super) async fn set_password(&self, access: &Access, request: pb::AuthUserChangePasswordRequest) -> Changed {
+        let password = self.hash(access, request.password, &request.hashed_password).await?;
+        self.change(access, Change::SetPassword { user: request.name, password }).await
+    }
+
+    /// An empty password is none.
+    async fn hash(&self, access: &Access, password: String, ready_made: &str) -> Result<Option<Password>, Error> {
+        if !ready_made.is_empty() || password.len() > MAX_PASSWORD_BYTES {
+            return Err(Error::Invalid(format!("give a password of at most {MAX_PASSWORD_BYTES} bytes, and no hash")));
+        }
+        if password.is_empty() { Ok(None) } else { self.logins.hash(machine(access), password).await.map(Some) }
+    }
+
+    pub(super) async fn grant(&self, access: &Access, request: pb::AuthRoleGrantPermissionRequest) -> Changed {
+        let pb::Permission { perm_type, key, range_end } =
+            request.perm.ok_or(auth_error(InvalidArgument, "etcdserver: permission not given"))?;
+        let (_, right) = RIGHTS.into_iter().find(|(kind, _)| *kind as i32 == perm_type).ok_or(BAD_CHANGE)?;
+        let scope = Scope::Etcd(Key(key), Key(range_end));
+        self.change(access, Change::Grant { role: request.name, scope, right, add_role: false }).await
+    }
+
+    /// Returns when this server has the new policy on disk. Health names other servers that are late (J6).
+    pub(super) async fn change(&self, access: &Access, change: Change) -> Changed {
+        let mut access = access.clone();
+        for _ in 0..MAX_TRIES {
+            let turn = self.turn.lock().await;
+            // Before the refresh, so that the leader refuses each policy that the caller was not judged by.
+            let rules = self.judge.rules();
+            access.refresh();
+            Check::new(&access).need(Need::Root)?;
+            check_as_etcd(rules.policy(), &change)?;
+            // A task: the audit must name the caller, also if that leaves.
+            let mut asked =
+                tokio::spawn(ask(self.admin.clone(), access.clone(), rules.policy().revision, change.clone()));
+            // The next change needs only the new policy, while the leader may wait for a late store.
+            let answer = layer::unless(access.clone().changed(), &mut asked).await;
+            drop(turn);
+            let answer = if let Some(answer) = answer { answer } else { asked.await };
+            match answer.map_err(|_| Error::Stopped)?? {
+                Some(state) if state.late_stores.contains(&self.front.config().store.0) => break,
+                Some(_) => return Ok(pb::HeaderResponse { header: self.front.header() }),
+                None => drop(timeout(COPY_TIMEOUT, access.changed()).await),
+            }
+        }
+        Err(Error::Timeout)
+    }
+}
+
+/// Tells the audit of a login that ends without a token, also if its caller does not wait for the refusal.
+struct Attempt<'a> {
+    access: &'a Access,
+    /// Only a name that has a password: another may be a password in the wrong field.
+    user: Option<&'a str>,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        self.access.audit_refusal(&format!("a login as {} has failed", self.user.unwrap_or("(unknown)")));
+    }
+}
+
+fn machine(access: &Access) -> Machine {
+    Some(access.caller()?.address?.ip())
+}
+
+/// The refusals that only etcd has. `etcdctl auth enable` adds the role `root` when it hears of its lack.
+fn check_as_etcd(policy: &Policy, change: &Change) -> Result<(), Error> {
+    let is_kept = |name: &str| policy.enabled && name == ROOT;
+    match change {
+        Change::Enable { .. } if !policy.enabled => match policy.users.get(ROOT) {
+            None => Err(auth_error(FailedPrecondition, "etcdserver: root user does not exist")),
+            Some(user) if user.roles.contains(ROOT) => Ok(()),
+            Some(_) => Err(auth_error(FailedPrecondition, "etcdserver: root user does not have root role")),
+        },
+        Change::DeleteUser { user: name } | Change::DeleteRole { role: name } if is_kept(name) => Err(BAD_CHANGE),
+        Change::RevokeRole { user, role } if is_kept(user) && is_kept(role) => Err(BAD_CHANGE),
+        Change::Grant { scope: Scope::Etcd(Key(key), _), .. } if key.is_empty() => Err(BAD_CHANGE),
+        Change::AddUser { user, .. } if user.is_empty() => Err(NO_NAME),
+        Change::AddRole { role } if role.is_empty() => {
+            Err(auth_error(InvalidArgument, "etcdserver: role name is empty"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `None` if the policy has another revision.
+async fn ask(admin: AdminClient, access: Access, revision: u64, change: Change) -> Result<Option<AuthState>, Error> {
+    match admin.change_auth_at(Some(revision), &change).await {
+        Ok(outcome) => outcome.map(Some).map_err(of_change).inspect(|_| access.audit_change(&change)),
+        Err(AskError::Refused { status: 412, .. }) => Ok(None),
+        Err(AskError::NoAnswer { .. } | AskError::Refused { status: 500.., .. }) => {
+            access.audit_change(&format!(
+                "perhaps, for the coordinator has not confirmed it: {:.1000}",
+                change.to_string()
+            ));
+            Err(Error::Timeout)
+        }
+        Err(AskError::Unreachable { .. } | AskError::NoQuorum { .. }) => Err(Error::NoLeader),
+        Err(error) => Err(Error::Invalid(error.to_string())),
+    }
+}
+
+fn of_change(error: ChangeError) -> Error {
+    match error {
+        ChangeError::UserExists(_) => auth_error(FailedPrecondition, "etcdserver: user name already exists"),
+        ChangeError::RoleExists(_) => auth_error(FailedPrecondition, "etcdserver: role name already exists"),
+        ChangeError::NoUser(_) => NO_USER,
+        ChangeError::NoRole(_) => NO_ROLE,
+        ChangeError::RoleNotGranted(_) => auth_error(FailedPrecondition, "etcdserver: role is not granted to the user"),
+        ChangeError::NotGranted(_) => {
+            auth_error(FailedPrecondition, "etcdserver: permission is not granted to the role")
+        }
+        ChangeError::NoRoot | ChangeError::EmptyRange => BAD_CHANGE,
+        ChangeError::Invalid(sentence) => Error::Invalid(sentence),
+    }
+}

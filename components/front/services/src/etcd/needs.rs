@@ -1,0 +1,148 @@
+//! What each message needs of its caller (J3), and etcd's words for a refusal. The audit has the details.
+
+use etcd::{Error, WatchJudge, stored_key};
+use futures::future::BoxFuture;
+use proto::etcdserverpb as pb;
+use proto::etcdserverpb::request_op::Request;
+use rights::{Keys, Need, Refusal, etcd_range};
+use tonic::Code;
+
+use crate::access::Access;
+
+/// Clients log in after each of these.
+pub(super) const NO_NAME: Error = auth_error(Code::InvalidArgument, "etcdserver: user name is empty");
+const BAD_TOKEN: Error = auth_error(Code::Unauthenticated, "etcdserver: invalid auth token");
+const LOG_IN: Error = auth_error(Code::Unavailable, "raftyard: the stream has no valid token: log in, and call again");
+
+pub(super) const fn auth_error(code: Code, text: &'static str) -> Error {
+    Error::Auth { grpc_code: code as i32, text }
+}
+
+pub(super) fn of_refusal(refusal: Refusal) -> Error {
+    match refusal {
+        Refusal::Anonymous => NO_NAME,
+        Refusal::BadToken => BAD_TOKEN,
+        Refusal::NoUser(_) | Refusal::ReadOnly(_) | Refusal::Lacks(_) => Error::PermissionDenied,
+    }
+}
+
+/// An open stream cannot get another token, and clients open it again only after UNAVAILABLE (J7).
+pub(super) fn of_stream(error: Error) -> Error {
+    if error == NO_NAME || error == BAD_TOKEN { LOG_IN } else { error }
+}
+
+/// Completes when a lasting call is not allowed, which may be now.
+pub(super) fn revocation(
+    mut access: Access,
+    judge: impl Fn(&Check<'_>) -> Result<(), Error> + Send + 'static,
+) -> BoxFuture<'static, Error> {
+    Box::pin(async move {
+        access.refresh();
+        loop {
+            if let Err(error) = judge(&Check::new(&access)) {
+                return of_stream(error);
+            }
+            access.changed().await;
+        }
+    })
+}
+
+/// Judges the parts of one message. Keys and ends are in etcd's form.
+pub(super) struct Check<'a> {
+    access: &'a Access,
+    /// The leases that the message uses. To judge them takes a read, which is left to `owners`.
+    pub(super) leases: Vec<i64>,
+}
+
+impl<'a> Check<'a> {
+    pub(super) fn new(access: &'a Access) -> Self {
+        Self { access, leases: Vec::new() }
+    }
+
+    pub(super) fn need(&self, need: Need<'_>) -> Result<(), Error> {
+        self.access.judge(need).map_err(of_refusal)
+    }
+
+    pub(super) fn root_unless(&self, is_for_users: bool) -> Result<(), Error> {
+        self.need(if is_for_users { Need::User } else { Need::Root })
+    }
+
+    fn keys(&self, key: &[u8], end: &[u8], is_write: bool) -> Result<(), Error> {
+        let judge = |keys: Keys<'_>| self.need(if is_write { Need::Write(keys) } else { Need::Read(keys) });
+        match (key, end) {
+            _ if self.access.rights().is_root() => Ok(()),
+            ([], _) => Err(Error::EmptyKey),
+            (_, []) => judge(Keys::One(&stored_key(key))),
+            _ => judge(Keys::from(&etcd_range(key, end))),
+        }
+    }
+
+    pub(super) fn read(&self, key: &[u8], end: &[u8]) -> Result<(), Error> {
+        self.keys(key, end, false)
+    }
+
+    pub(super) fn write(&self, key: &[u8], end: &[u8]) -> Result<(), Error> {
+        self.keys(key, end, true)
+    }
+
+    /// For a write whose answer tells of the old pairs.
+    pub(super) fn swap(&self, key: &[u8], end: &[u8]) -> Result<(), Error> {
+        self.write(key, end).and_then(|()| self.read(key, end))
+    }
+
+    pub(super) fn lease(&mut self, id: i64) -> &Self {
+        if id != 0 && self.leases.last() != Some(&id) {
+            self.leases.push(id);
+        }
+        self
+    }
+
+    /// `ignore_value` shows no value, and `ignore_lease` attaches no key. So they need no more than a plain put.
+    pub(super) fn put(&mut self, put: &pb::PutRequest) -> Result<(), Error> {
+        self.lease(put.lease);
+        if put.prev_kv { self.swap(&put.key, &[]) } else { self.write(&put.key, &[]) }
+    }
+
+    pub(super) fn delete(&self, delete: &pb::DeleteRangeRequest) -> Result<(), Error> {
+        let pb::DeleteRangeRequest { key, range_end, prev_kv } = delete;
+        if *prev_kv { self.swap(key, range_end) } else { self.write(key, range_end) }
+    }
+
+    /// The decoders bound the depth.
+    pub(super) fn txn(&mut self, txn: &pb::TxnRequest) -> Result<(), Error> {
+        txn.compare.iter().try_for_each(|compare| self.read(&compare.key, &compare.range_end))?;
+        txn.success.iter().chain(&txn.failure).try_for_each(|operation| match &operation.request {
+            Some(Request::RequestRange(range)) => self.read(&range.key, &range.range_end),
+            Some(Request::RequestPut(put)) => self.put(put),
+            Some(Request::RequestDeleteRange(delete)) => self.delete(delete),
+            Some(Request::RequestTxn(nested)) => self.txn(nested),
+            None => Ok(()),
+        })
+    }
+
+    /// The keys of a lock or an election lie below `name/` (E12).
+    pub(super) fn observe(&self, name: &[u8]) -> Result<(), Error> {
+        self.read(&[name, b"/"].concat(), &[name, b"0"].concat())
+    }
+
+    pub(super) fn compete(&self, name: &[u8]) -> Result<(), Error> {
+        self.swap(&[name, b"/"].concat(), &[name, b"0"].concat())
+    }
+}
+
+impl WatchJudge for Access {
+    fn has_new_policy(&mut self) -> Result<bool, Error> {
+        let is_new = self.refresh();
+        if is_new && Check::new(self).need(Need::User).map_err(of_stream) == Err(LOG_IN) {
+            return Err(LOG_IN);
+        }
+        Ok(is_new)
+    }
+
+    fn refusal(&self, request: &pb::WatchCreateRequest) -> Option<String> {
+        // A watch takes the empty key for the least one.
+        let key: &[u8] = if request.key.is_empty() { &[0] } else { &request.key[..] };
+        let error = Check::new(self).read(key, &request.range_end).err()?;
+        Some(format!("rpc error: code = {:?} desc = {error}", Code::from_i32(error.grpc_code())))
+    }
+}

@@ -1,0 +1,53 @@
+//! What a planned raw request demands of its caller (J3, J11).
+
+use node::serve::Request;
+use proto::log::{Command, Delete, Put, command, operation};
+use rights::{Keys, Need, Refusal, Rights};
+use store::Query;
+use types::KeyRange;
+
+use crate::access::Access;
+
+/// Judges the request that will run. A scan is [confined](confine) first.
+pub(in crate::kv) fn judge(access: &Access, request: &mut Request) -> Result<(), Refusal> {
+    let read = |keys: Keys<'_>| access.judge(Need::Read(keys));
+    match request {
+        Request::Write(command) => judge_write(access, command),
+        Request::Read(Query::Get { key, .. } | Query::Ttl { key }) => read(Keys::One(key)),
+        Request::Read(Query::MultiGet { keys, .. }) => keys.iter().try_for_each(|key| read(Keys::One(key))),
+        Request::Read(Query::Scan(scan) | Query::EncodedScan(scan)) => scan.ranges.iter_mut().try_for_each(|range| {
+            confine(access.rights(), range);
+            read(Keys::from(&*range))
+        }),
+        Request::Read(Query::Checksum { ranges }) => ranges.iter().try_for_each(|range| read(range.into())),
+        Request::Read(Query::Export(export)) => read(Keys::Range(&export.start, &export.end)),
+        Request::Read(Query::Snapshot) | Request::Admin(_) | Request::Layer { .. } => access.judge(Need::Root),
+    }
+}
+
+fn judge_write(access: &Access, command: &Command) -> Result<(), Refusal> {
+    use command::Kind::{CompareAndSwap, Expire, Guarded, Records, Timed, Write};
+    let write = |keys: Keys<'_>| access.judge(Need::Write(keys));
+    match &command.kind {
+        Some(Write(batch)) => {
+            batch.operations.iter().filter_map(|it| it.kind.as_ref()).try_for_each(|kind| match kind {
+                operation::Kind::Put(Put { key, .. }) | operation::Kind::Delete(Delete { key, .. }) => {
+                    write(Keys::One(key))
+                }
+                operation::Kind::DeleteRange(range) => write(Keys::Range(&range.start, &range.end)),
+            })
+        }
+        Some(CompareAndSwap(swap)) => write(Keys::One(&swap.key)),
+        Some(Timed(timed)) => timed.write.iter().try_for_each(|command| judge_write(access, command)),
+        Some(Guarded(_) | Records(_) | Expire(_)) | None => access.judge(Need::Root),
+    }
+}
+
+/// Cuts an open range of a scan to the prefix of a confined user (J11). A scan beside the prefix becomes an empty
+/// range at the prefix, so it still needs a right there.
+pub(in crate::kv) fn confine(rights: &Rights, range: &mut KeyRange) {
+    if let Some(prefix) = rights.confinement().filter(|_| range.start.is_empty() || range.end.is_empty()) {
+        let cut = range.intersect(prefix);
+        *range = if cut.is_empty() { KeyRange::new(prefix.start.clone(), prefix.start.clone()) } else { cut };
+    }
+}

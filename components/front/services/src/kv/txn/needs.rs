@@ -1,0 +1,178 @@
+//! What a request of a transaction demands of its caller (J3), and how a refusal is told (J12).
+
+use std::mem::take;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mvcc::Request;
+use proto::kvrpcpb::{self, Mutation, PessimisticRollbackRequest, ResolveLockRequest};
+use proto::txn::{ChangesRequest, CommandRequest, PollRequest};
+use rights::{Keys, Need, Refusal};
+use types::{KeyRange, RequestError};
+
+use crate::access::Access;
+use crate::kv::evaluate::refused;
+use crate::kv::raw::needs::confine;
+
+/// A record `k/id/key` has a tag and a reserved value of 64 KiB. A reaper must fit many into one transaction (J14).
+const MAX_LISTING_BYTES: usize = 1 + (64 << 10);
+/// No client repeats a prewrite for longer.
+const LONGEST_REPEAT: Duration = Duration::from_secs(120);
+const IN_DOUBT: RequestError = RequestError::Undetermined {
+    reason: "permission denied: the caller may not write a key of a transaction that may be committed; \
+        the server's log names the key",
+};
+
+/// How a store serves a request that it does not refuse.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Way {
+    /// As for root.
+    Direct,
+    /// The caller may not write what it reads, so the store reads again after a lock (J10).
+    Reader,
+    /// The store finds the keys first (J9).
+    Keyless,
+    /// The command must run as a transaction (J13).
+    Unfit,
+}
+
+/// Judges a request, and takes the hints out of it that reach beyond the caller's WRITE.
+pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) -> Result<Way, Refusal> {
+    let may_write = |keys: Keys<'_>| access.rights().allows(Need::Write(keys));
+    // WRITE includes READ.
+    let look = |keys: Keys<'_>| {
+        if may_write(keys) { Ok(Way::Direct) } else { access.judge(Need::Read(keys)).map(|()| Way::Reader) }
+    };
+    match request {
+        Request::Get(get) => return look(Keys::One(&get.key)),
+        Request::BatchGet(get) => {
+            read(access, get.keys.iter().map(|key| Keys::One(key)))?;
+            return get.keys.first().map_or(Ok(Way::Direct), |key| look(Keys::One(key)));
+        }
+        Request::Scan(scan) => {
+            let (start, end) = (&mut scan.start_key, &mut scan.end_key);
+            let (low, high) = if scan.reverse { (end, start) } else { (start, end) };
+            // Our client also scans the queues of locks, which must never look empty (J11).
+            if is_from_tikv {
+                let mut range = KeyRange::new(take(low), take(high));
+                confine(access.rights(), &mut range);
+                (*low, *high) = (range.start, range.end);
+            }
+            return look(Keys::Range(low, high));
+        }
+        Request::ScanLock(scan) => read(access, [Keys::Range(&scan.start_key, &scan.end_key)])?,
+        Request::Validate(validate) => read(access, validate.ranges.iter().map(keys_of))?,
+        Request::News(news) => read(access, [Keys::Range(&news.start_key, &news.end_key)])?,
+        Request::Changes(ChangesRequest { start_key, end_key, pushed, .. })
+        | Request::Poll(PollRequest { start_key, end_key, pushed, .. }) => {
+            read(access, [Keys::Range(start_key, end_key)])?;
+            // The journal of all watches believes a push (W22), and only a writer of the primary key can know of one.
+            pushed.retain(|push| push.primary.as_ref().is_some_and(|primary| may_write(Keys::One(primary))));
+        }
+        // A log backup learns the version of a region by it. The answer loses the keys beyond READ.
+        Request::Waits(_) => access.judge(Need::User)?,
+        Request::Prewrite(prewrite) => {
+            mutate(access, &prewrite.mutations)?;
+            // The first key is judged already, and is mostly the primary.
+            let first = prewrite.mutations.first().map(|mutation| &mutation.key);
+            write(
+                access,
+                prewrite.secondaries.iter().chain([&prewrite.primary_lock]).filter(|key| Some(*key) != first),
+            )?;
+        }
+        Request::PessimisticLock(lock) => {
+            write(access, lock.mutations.iter().map(|mutation| &mutation.key).chain([&lock.primary_lock]))?;
+        }
+        Request::Commit(commit) => write(access, &commit.keys)?,
+        Request::BatchRollback(rollback) => write(access, &rollback.keys)?,
+        Request::Cleanup(cleanup) => write(access, [&cleanup.key])?,
+        Request::HeartBeat(beat) => write(access, [&beat.primary_lock])?,
+        Request::CheckTxnStatus(check) => write(access, [&check.primary_key])?,
+        Request::CheckSecondaryLocks(check) => write(access, &check.keys)?,
+        Request::ResolveLock(ResolveLockRequest { keys, .. })
+        | Request::PessimisticRollback(PessimisticRollbackRequest { keys, .. }) => {
+            write(access, keys.iter())?;
+            return Ok(if keys.is_empty() { Way::Keyless } else { Way::Direct });
+        }
+        Request::DeleteRange(delete) => clear(access, &delete.start_key, &delete.end_key)?,
+        Request::RangeLock(lock) => {
+            access.judge(Need::Writer)?;
+            // A transaction also claims what it only reads, and any range lock may be lost (J13).
+            lock.ranges.retain(|range| may_write(keys_of(range)));
+        }
+        Request::Command(command) => return judge_command(access, command),
+        Request::Retire(retire) => {
+            access.judge(Need::Writer)?;
+            read(access, retire.ranges.iter().map(keys_of))?;
+        }
+        Request::Renewal(renewal) => write(access, [&renewal.key])?,
+        Request::Gc(_) | Request::Detect(_) | Request::Group(_) => access.judge(Need::Root)?,
+    }
+    Ok(Way::Direct)
+}
+
+/// Judges a range delete. In a space of leases it would also take the records and locks for other users' keys (J14).
+pub(super) fn clear(access: &Access, start: &Bytes, end: &Bytes) -> Result<(), Refusal> {
+    let range = KeyRange::new(start.clone(), end.clone());
+    access.judge(Need::Write((&range).into()))?;
+    let default = access.issuer().and_then(|judge| judge.rules().policy().lease_prefix.clone());
+    let mut spaces = default.as_deref().into_iter().chain([rights::SPACES]).map(KeyRange::prefix);
+    if spaces.any(|space| space.overlaps(&range)) { access.judge(Need::Root) } else { Ok(()) }
+}
+
+/// Only a commit and a plain renewal name all keys that they touch (J13).
+fn judge_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
+    write(access, command.keys.iter().filter(|_| command.is_renewal))?;
+    mutate(access, &command.mutations)?;
+    read(access, command.keys.iter().map(|key| Keys::One(key)).chain(command.ranges.iter().map(keys_of)))?;
+    let has_privilege = command.is_renewal || command.has_credit || command.passes_full_disk;
+    let is_commit = !command.mutations.is_empty() && !has_privilege;
+    Ok(if is_commit || txn::Procedure::is_plain_renewal(command) { Way::Direct } else { Way::Unfit })
+}
+
+/// Our client names a single key as a range, and the records of leases have rules for single keys (J14).
+fn keys_of(range: &kvrpcpb::KeyRange) -> Keys<'_> {
+    let (start, end) = (&range.start_key[..], &range.end_key[..]);
+    if end.strip_suffix(&[0]) == Some(start) { Keys::One(start) } else { Keys::Range(start, end) }
+}
+
+fn read<'a>(access: &Access, all: impl IntoIterator<Item = Keys<'a>>) -> Result<(), Refusal> {
+    access.judge(Need::User)?;
+    all.into_iter().try_for_each(|keys| access.judge(Need::Read(keys)))
+}
+
+fn write<'a>(access: &Access, keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), Refusal> {
+    access.judge(Need::Writer)?;
+    keys.into_iter().try_for_each(|key| access.judge(Need::Write(Keys::One(key))))
+}
+
+fn mutate(access: &Access, mutations: &[Mutation]) -> Result<(), Refusal> {
+    write(access, mutations.iter().map(|mutation| &mutation.key))?;
+    for Mutation { key, .. } in mutations.iter().filter(|mutation| mutation.value.len() > MAX_LISTING_BYTES) {
+        let record = access.issuer().and_then(|judge| judge.rules().policy().split_record(key));
+        if record.is_some_and(|(_, rest)| rest.starts_with(b"k/")) {
+            let refusal = Refusal::Lacks(format!(
+                "the user {:?} may not reserve more than 64 KiB in {}: keep large data under another key",
+                access.rights().user().unwrap_or_default(),
+                Keys::One(key)
+            ));
+            access.audit_refusal(&refusal);
+            return Err(refusal);
+        }
+    }
+    Ok(())
+}
+
+/// A refusal for one of TiKV's clients, which must not take it for "not committed" (J12).
+pub(super) fn refusal_for_tikv(access: &Access, request: &Request, refusal: Refusal) -> RequestError {
+    let may_be_committed = match request {
+        // client-go overlooks the error of that check, and takes the missing locks for a rollback.
+        Request::Commit(_) | Request::CheckSecondaryLocks(_) => true,
+        Request::Prewrite(prewrite) => {
+            prewrite.context.as_ref().is_some_and(|context| context.is_retry_request)
+                && access.issuer().is_some_and(|judge| judge.age() < LONGEST_REPEAT)
+        }
+        _ => false,
+    };
+    if may_be_committed && !matches!(refusal, Refusal::ReadOnly(_)) { IN_DOUBT } else { refused(refusal) }
+}

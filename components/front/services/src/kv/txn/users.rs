@@ -1,0 +1,297 @@
+//! The requests of callers other than root.
+//!
+//! A lock is *foreign* when its caller may not write all keys that the lock names. The caller cannot resolve it, so the
+//! store does that with its own client (J10). Nor may such a caller decide the kind of an open cluster (T21).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mvcc::{Answer, Request};
+use node::agent::Purpose;
+use proto::kvrpcpb::{
+    BatchGetResponse, Context, KeyError, LockInfo, PessimisticLockResponse, PessimisticRollbackRequest,
+    PrewriteResponse, ResolveLockRequest, ScanLockRequest, ScanResponse,
+};
+use proto::txn::{ChangesResponse, CommandResponse, PollResponse, command_response};
+use rights::{Keys, Need, Rights};
+use tokio::sync::oneshot;
+use types::{ClusterKind, Instant, RequestError, Responder, Timestamp, successor};
+
+use super::call::Conditions;
+use super::messages;
+use super::needs::{self, Way};
+use crate::access::Access;
+use crate::kv::evaluate::{Evaluator, InFlight, refused};
+use crate::kv::limits::answers::Reservation;
+use crate::kv::moves::ask;
+
+type Deliver = Box<dyn FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send>;
+type Outcome = Result<(Answer, Option<Arc<Reservation>>), RequestError>;
+
+const NO_KIND: &str = "this new cluster has no data and no kind yet, and a read-only certificate cannot choose the kind: \
+    write a first key with another certificate";
+const STOPPED: RequestError = RequestError::ServerIsBusy { reason: "the store stops" };
+const LOCKED: RequestError = RequestError::ServerIsBusy { reason: "a transaction has locked a key of the request" };
+/// A request without keys looks at so many locks at a time.
+const PAGE_LOCKS: u32 = 256;
+/// A younger lock in the way of a watch is left to its own client.
+const WATCH_PATIENCE: Duration = Duration::from_millis(100);
+/// The store works so long on the locks in one answer to a watch. The next answer has the rest.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Evaluator {
+    /// Judges a request, and starts it. `deliver` gets its outcome once.
+    pub(super) fn call_for_user(
+        self: &Arc<Self>,
+        access: &Access,
+        mut request: Request,
+        conditions: Conditions,
+        deliver: Deliver,
+    ) {
+        let is_open = self.store().kind() == ClusterKind::Open;
+        match needs::judge(access, &mut request, conditions.is_from_tikv) {
+            Err(refusal) => {
+                let error = if conditions.is_from_tikv {
+                    needs::refusal_for_tikv(access, &request, refusal)
+                } else {
+                    refused(refusal)
+                };
+                InFlight::new(self, messages::describe(&request).0).fail(&error);
+                deliver(Err(error), None);
+            }
+            Ok(Way::Unfit) => deliver(Ok(Answer::Command(CommandResponse::default())), None),
+            // A store without transactions serves none of these requests.
+            Ok(way) if (is_open || way == Way::Keyless) && self.transactions.is_some() => {
+                let access = access.clone();
+                self.in_task(conditions.deadline, deliver, |evaluator, _| async move {
+                    evaluator.learn_kind().await?;
+                    if way == Way::Keyless {
+                        return evaluator.end_own_locks(access.rights(), request, conditions).await;
+                    }
+                    outcome_of(|deliver| evaluator.call_screened(access, way, request, conditions, deliver)).await
+                });
+            }
+            Ok(way) => self.call_screened(access.clone(), way, request, conditions, deliver),
+        }
+    }
+
+    /// Succeeds when the store knows a kind other than open.
+    pub(in crate::kv) async fn learn_kind(&self) -> Result<(), RequestError> {
+        let (sender, receiver) = oneshot::channel();
+        // A raw read is the question that decides nothing. Its verdict does not count here.
+        self.kind.check(Purpose::RawRead, Responder::new(move |verdict| drop(sender.send(verdict))));
+        let verdict = receiver.await.unwrap_or(Err(STOPPED));
+        if self.store().kind() != ClusterKind::Open {
+            return Ok(());
+        }
+        verdict.and(Err(RequestError::Invalid { reason: NO_KIND.to_owned() }))
+    }
+
+    /// Calls the layer as for root. Only an answer with a foreign lock needs a task.
+    #[inline(always)]
+    fn call_screened(
+        self: &Arc<Self>,
+        access: Access,
+        way: Way,
+        request: Request,
+        conditions: Conditions,
+        deliver: Deliver,
+    ) {
+        let evaluator = Arc::clone(self);
+        let deadline = conditions.deadline;
+        let repeat = (way == Way::Reader).then(|| Box::new((request.clone(), conditions.clone())));
+        self.call_layer(request, conditions, move |mut outcome, reservation| {
+            let locks = outcome.as_mut().map(|answer| evaluator.screen(access.rights(), answer)).unwrap_or_default();
+            if locks.is_empty() {
+                return deliver(outcome, reservation);
+            }
+            let conflict = outcome.ok().and_then(into_conflict);
+            evaluator.in_task(deadline, deliver, |evaluator, client| async move {
+                if let Some(repeat) = repeat {
+                    let (request, conditions) = *repeat;
+                    return evaluator.read_past(locks, &client, access.rights(), request, conditions).await;
+                }
+                let snapshot = client.snapshot(Timestamp::ZERO);
+                let may_live = snapshot.lock_resolver().resolve_or_conflict(locks, never_wait).await.is_err();
+                // After "busy" the caller repeats its request.
+                conflict.filter(|_| may_live).map(|conflict| (conflict, None)).ok_or(LOCKED)
+            });
+        });
+    }
+
+    /// Fits an answer to its caller. Returns the foreign locks that have blocked the request.
+    fn screen(self: &Arc<Self>, rights: &Rights, answer: &mut Answer) -> Vec<LockInfo> {
+        let mut foreign = Vec::new();
+        let mut meet = |lock: &LockInfo| foreign.extend(is_foreign(rights, lock).then(|| lock.clone()));
+        match answer {
+            Answer::Get(get) => get.error.iter().filter_map(|error| lock_in(error)).for_each(meet),
+            Answer::BatchGet(BatchGetResponse { error, pairs, .. })
+            | Answer::Scan(ScanResponse { error, pairs, .. }) => {
+                let errors = error.iter().chain(pairs.iter().filter_map(|pair| pair.error.as_ref()));
+                errors.filter_map(|error| lock_in(error)).for_each(meet);
+            }
+            Answer::CheckTxnStatus(status) => status.lock_info.as_deref().into_iter().for_each(meet),
+            Answer::Command(CommandResponse { outcome: Some(command_response::Outcome::Locked(lock)) }) => meet(lock),
+            Answer::Changes(ChangesResponse { locks, .. }) | Answer::Poll(PollResponse { locks, .. }) => {
+                self.clear_for_watch(rights, locks);
+            }
+            // The transaction meets these locks again at its keys.
+            Answer::RangeLock(claim) => claim.locks.retain(|lock| !is_foreign(rights, lock)),
+            Answer::Waits(all) => all.waits.retain(|wait| rights.allows(Need::Read(Keys::One(&wait.key)))),
+            other => errors_of_write(other).iter().filter_map(lock_in).for_each(meet),
+        }
+        foreign
+    }
+
+    /// The answer to a watch is true with its locks, and does not wait for their end.
+    fn clear_for_watch(self: &Arc<Self>, rights: &Rights, locks: &[LockInfo]) {
+        let Some(transactions) = &self.transactions else { return };
+        let is_due = |lock: &LockInfo| transactions.client().age_of(Timestamp(lock.lock_version)) >= WATCH_PATIENCE;
+        let due = Vec::from_iter(locks.iter().filter(|lock| is_foreign(rights, lock) && is_due(lock)).cloned());
+        if !due.is_empty() {
+            self.in_task(self.store().now() + WATCH_TIMEOUT, Box::new(|_, _| {}), |_, client| async move {
+                let _asked_again = client.snapshot(Timestamp::ZERO).lock_resolver().clear_regions(due).await;
+                Err(LOCKED)
+            });
+        }
+    }
+
+    /// Resolves or passes foreign locks, and reads again until none is in the way.
+    async fn read_past(
+        self: &Arc<Self>,
+        mut locks: Vec<LockInfo>,
+        client: &txn::Client,
+        rights: &Rights,
+        mut request: Request,
+        conditions: Conditions,
+    ) -> Outcome {
+        let snapshot = client.snapshot(snapshot_of(&mut request).map_or(Timestamp::ZERO, |(at, _)| at));
+        let mut resolver = snapshot.lock_resolver();
+        loop {
+            resolver.resolve(locks).await.map_err(|_| LOCKED)?;
+            let mut attempt = request.clone();
+            if let Some((_, context)) = snapshot_of(&mut attempt) {
+                resolver.name_pushed(context);
+            }
+            let (mut answer, reservation) = self.ask_layer(attempt, &conditions).await?;
+            locks = self.screen(rights, &mut answer);
+            if locks.is_empty() {
+                return Ok((answer, reservation));
+            }
+        }
+    }
+
+    /// Serves a request without keys as requests with the keys of the region's locks that are not foreign (J9).
+    async fn end_own_locks(self: &Arc<Self>, rights: &Rights, request: Request, conditions: Conditions) -> Outcome {
+        let (starts, done): (BTreeSet<u64>, _) = match &request {
+            Request::ResolveLock(resolve) => {
+                let starts = resolve.txn_infos.iter().map(|info| info.txn).chain([resolve.start_version]);
+                (starts.collect(), Answer::ResolveLock(Default::default()))
+            }
+            Request::PessimisticRollback(it) => {
+                ([it.start_version].into(), Answer::PessimisticRollback(Default::default()))
+            }
+            _ => unreachable!("all other requests name their keys"),
+        };
+        let max_version = starts.last().copied().unwrap_or_default();
+        let is_own = |lock: &&LockInfo| starts.contains(&lock.lock_version) && !is_foreign(rights, lock);
+        let mut scan = ScanLockRequest { max_version, limit: PAGE_LOCKS, ..Default::default() };
+        loop {
+            let page = self.ask_layer(scan.clone().into(), &conditions).await?;
+            let (Answer::ScanLock(page), _reservation) = page else {
+                unreachable!("an answer is of its request's kind")
+            };
+            let own = Vec::from_iter(page.locks.iter().filter(is_own).map(|it| it.key.clone()));
+            // Without keys the layer would end the foreign locks too.
+            if !own.is_empty() {
+                let mut part = request.clone();
+                if let Request::ResolveLock(ResolveLockRequest { keys, .. })
+                | Request::PessimisticRollback(PessimisticRollbackRequest { keys, .. }) = &mut part
+                {
+                    *keys = own;
+                }
+                let (answer, _) = self.ask_layer(part, &conditions).await?;
+                if answer != done {
+                    return Ok((answer, None));
+                }
+            }
+            let Some(last) = page.locks.get(PAGE_LOCKS as usize - 1) else { return Ok((done, None)) };
+            scan.start_key = successor(&last.key);
+        }
+    }
+
+    async fn ask_layer(self: &Arc<Self>, request: Request, conditions: &Conditions) -> Outcome {
+        outcome_of(|deliver| self.call_layer(request, conditions.clone(), deliver)).await
+    }
+
+    /// Runs work with the store's client. It counts against the store's bounds also while it waits.
+    fn in_task<F: Future<Output = Outcome> + Send + 'static>(
+        self: &Arc<Self>,
+        deadline: Instant,
+        deliver: Deliver,
+        work: impl FnOnce(Arc<Self>, txn::Client) -> F,
+    ) {
+        let (client, ticket) = match self.attached().and_then(|attached| Ok((attached.client(), self.admit()?))) {
+            Ok(admitted) => admitted,
+            Err(error) => return deliver(Err(error), None),
+        };
+        let responder = Responder::new(move |outcome: Outcome| {
+            drop(ticket);
+            match outcome {
+                Ok((answer, reservation)) => deliver(Ok(answer), reservation),
+                Err(error) => deliver(Err(error), None),
+            }
+        });
+        let work = Box::pin(work(Arc::clone(self), client.with_timeout(deadline.since(self.store().now()))));
+        client.host().spawn(async move { responder.respond(work.await) });
+    }
+}
+
+async fn outcome_of(start: impl FnOnce(Deliver)) -> Outcome {
+    ask(|responder: Responder<Outcome>| {
+        start(Box::new(move |outcome, reservation| responder.respond(outcome.map(|answer| (answer, reservation)))));
+    })
+    .await
+}
+
+fn is_foreign(rights: &Rights, lock: &LockInfo) -> bool {
+    let mut named = [&lock.key, &lock.primary_lock].into_iter().chain(&lock.secondaries);
+    !named.all(|key| rights.allows(Need::Write(Keys::One(key))))
+}
+
+fn lock_in(error: &KeyError) -> Option<&LockInfo> {
+    error.locked.as_deref()
+}
+
+/// The graph of waits would not see a wait in the store's resolver (T16).
+fn never_wait(_: &LockInfo) -> bool {
+    false
+}
+
+/// The errors of a request that can end with a conflict.
+fn errors_of_write(answer: &mut Answer) -> &mut [KeyError] {
+    match answer {
+        Answer::Prewrite(PrewriteResponse { errors, .. })
+        | Answer::PessimisticLock(PessimisticLockResponse { errors, .. }) => errors.as_mut_slice(),
+        Answer::Validate(validate) => validate.error.as_mut_slice(),
+        _ => &mut [],
+    }
+}
+
+/// The answer with conflicts in the place of its locks. `None` if its request knows no conflict.
+fn into_conflict(mut answer: Answer) -> Option<Answer> {
+    let errors = errors_of_write(&mut answer);
+    errors.iter_mut().for_each(mvcc::turn_into_conflict);
+    (!errors.is_empty()).then_some(answer)
+}
+
+/// The timestamp and the context of a read that locks can block.
+fn snapshot_of(request: &mut Request) -> Option<(Timestamp, &mut Option<Context>)> {
+    match request {
+        Request::Get(get) => Some((Timestamp(get.version), &mut get.context)),
+        Request::BatchGet(get) => Some((Timestamp(get.version), &mut get.context)),
+        Request::Scan(scan) => Some((Timestamp(scan.version), &mut scan.context)),
+        _ => None,
+    }
+}

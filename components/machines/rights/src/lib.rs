@@ -1,0 +1,32 @@
+//! Users, roles and rights: the policy of a cluster, its changes, and the judge of all ports (J1 to J3).
+//!
+//! A [`Policy`] is plain data. [`Rules`] finds the [`Rights`] of a [`Caller`] in a policy, and these judge each
+//! [`Need`].
+//!
+//! Invariants:
+//! - While rights are off, only a read-only mark or a missing certificate refuses a request.
+//! - A range is allowed as a whole, or refused (J11).
+//! - No `Debug` and no `Display` of this crate shows a secret.
+//!
+//! This crate must never read a clock or draw a random number.
+//!
+//! Reading order: `need`, `secret`, `policy`, `change`, `caller`, `ranges`, `rules`, `refusal`.
+
+mod caller;
+mod change;
+mod need;
+mod policy;
+mod ranges;
+mod refusal;
+mod rules;
+mod secret;
+
+pub use self::caller::{Caller, Certificate, Identity, Port, READ_ONLY_PREFIX};
+pub use self::change::{Change, ChangeError, MAX_NAME_BYTES, MAX_POLICY_BYTES, MAX_SPACES};
+pub use self::need::{Keys, Need};
+pub use self::policy::{
+    DEFAULT_SPACE, ETCD_KEYS, Grant, HOLD, Key, MONITOR, Policy, ROOT, Right, SPACES, Scope, User, etcd_range,
+};
+pub use self::refusal::{DENIED, Refusal};
+pub use self::rules::{Rights, Rules};
+pub use self::secret::{Password, Secret};

@@ -1,0 +1,10 @@
+//! The judge and the changes of a policy, on seeded random input.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod callers;
+mod changes;
+mod keys;
+mod model;
+mod record;
+mod support;

@@ -1,0 +1,38 @@
+//! A password comes from standard input, because other processes and the shell's history see the command line.
+
+use std::io::{self, BufRead, Read};
+
+use rights::Password;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use services::access::random_secret;
+
+use crate::ctl::error::CtlError;
+
+const MAX_BYTES: usize = 1024;
+
+/// Reads a password, and gives its hash (J17). A terminal asks twice, and does not show it.
+pub fn read() -> Result<Password, CtlError> {
+    let Ok(before) = tcgetattr(io::stdin()) else { return Ok(Password::new(&line()?, random_secret())) };
+    let mut hidden = before.clone();
+    hidden.local_modes = before.local_modes.difference(LocalModes::ECHO) | LocalModes::ECHONL;
+    tcsetattr(io::stdin(), OptionalActions::Now, &hidden).map_err(io::Error::from)?;
+    let [first, second] = ["Password: ", "Again: "].map(|question| {
+        eprint!("{question}");
+        line()
+    });
+    tcsetattr(io::stdin(), OptionalActions::Now, &before).map_err(io::Error::from)?;
+    let password = first?;
+    if password != second? {
+        return Err(CtlError::Usage("the two passwords differ: repeat the command".to_owned()));
+    }
+    Ok(Password::new(&password, random_secret()))
+}
+
+fn line() -> Result<String, CtlError> {
+    let mut bytes = Vec::new();
+    io::stdin().lock().take(2 * MAX_BYTES as u64).read_until(b'\n', &mut bytes)?;
+    match str::from_utf8(&bytes).ok().and_then(|text| text.trim_start_matches('\u{feff}').lines().next()) {
+        Some(line) if (1..=MAX_BYTES).contains(&line.len()) => Ok(line.to_owned()),
+        _ => Err(CtlError::Usage(format!("give a password on standard input: 1 to {MAX_BYTES} bytes of UTF-8"))),
+    }
+}

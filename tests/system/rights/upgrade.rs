@@ -1,0 +1,83 @@
+//! A cluster of a release without rights is upgraded and gets rights (J5, J8), while client-go works and judges its
+//! history.
+
+use std::path::Path;
+use std::process::Command;
+
+use rights::{DENIED, Right, Scope};
+
+use super::{ADMIN, Guarded, STORE, raw, transactional};
+use crate::client_go::program::Program;
+use crate::support::process::this_version;
+use crate::support::settings::release_with_etcd_port;
+use crate::support::wait::until;
+use crate::support::{ClusterShape, foreign, run};
+
+const USER: &str = "shop";
+
+#[test]
+#[ignore = "make upgrade runs it"]
+fn a_released_version_gets_rights_under_load() {
+    let Some(released) = release_with_etcd_port() else { return };
+    if Command::new(&released).args(["ctl", "auth", "--help"]).output().unwrap().status.success() {
+        println!("skipped: this test begins with a version without rights");
+        return;
+    }
+    let Some(client) = Program::build() else { return };
+    for (shape, mode) in [(transactional(3), "disturbed"), (raw(3), "raw-disturbed")] {
+        let shape = ClusterShape { split_keys: ["account/08", "list/"].map(String::from).to_vec(), ..shape };
+        run(async {
+            let mut guarded = Guarded::start_placed(shape, |process, _| process.of_version(&released)).await;
+            let mut load = client.command(&guarded.cluster.endpoints(), mode);
+            foreign::secure(&mut load, &guarded.files(USER));
+            foreign::under_load(load, async {
+                upgrade(&mut guarded, &released).await;
+                turn_on(&mut guarded, &released).await;
+            })
+            .await;
+            let logs = guarded.logs();
+            assert_eq!(logs.lines().find(|line| line.contains("audit: refused") && line.contains(USER)), None);
+            guarded.cluster.assert_no_panic();
+        });
+    }
+}
+
+/// A server goes back when it is the only new one, and again when all are new.
+async fn upgrade(guarded: &mut Guarded, released: &Path) {
+    let new = this_version();
+    for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new), (2, released), (2, &new)] {
+        guarded.cluster.stores[store].stop_in_order().await;
+        guarded.cluster.stores[store].start_as(program).await;
+        guarded.cluster.lead_coordinator(store).await;
+        guarded.cluster.leaders_known().await;
+        let refusal = until("a refusal names the upgrade", async || {
+            let said = guarded.ctl(STORE, &["role", "add", "early"]).expect_err("the upgrade is not finished");
+            if said.contains("upgrade") { Ok(said) } else { Err(said) }
+        })
+        .await;
+        println!("store {store} runs {}, and leads: {refusal}", program.display());
+    }
+    guarded.ctl(STORE, &["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
+}
+
+async fn turn_on(guarded: &mut Guarded, released: &Path) {
+    guarded.add_user(ADMIN, &[rights::ROOT], None).await;
+    until("a refusal names the client without a user", async || {
+        let said = guarded.ctl(ADMIN, &["auth", "enable"]).expect_err("the load would be shut out");
+        if said.contains(USER) { Ok(()) } else { Err(said) }
+    })
+    .await;
+    guarded.user_with(USER, &[(Right::ReadWrite, Scope::All)]).await;
+    until("rights are turned on", async || guarded.ctl(ADMIN, &["auth", "enable"])).await;
+    for store in &mut guarded.cluster.stores {
+        store.stop_in_order().await;
+        released.clone_into(&mut store.program);
+        store.start();
+        let ended = store.end().await;
+        assert!(!ended.status.success() && ended.log.contains("use a newer build"), "{}", ended.log);
+        store.start_as(&this_version()).await;
+    }
+    guarded.cluster.leaders_known().await;
+    let said = guarded.ctl("stranger", &["kv", "get", "account/00"]).unwrap_err();
+    assert!(said.contains(DENIED), "{said}");
+}
