@@ -106,7 +106,7 @@ picture: setup ## make the README's picture of the status page anew, from twelve
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
 # Stores come and go, and the other tests with a seed or a large load run once.
-BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: jobs:: overload:: recovery:: rights::policy:: rights::ctl:: rights::walk::random::) regions_split_and_move \
+BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: jobs:: overload:: recovery:: rights::policy:: rights::ctl:: rights::etcd_changes:: rights::walk::random::) regions_split_and_move \
   while_stores_are_killed a_transaction_of_100_mb $(addprefix library::,recovery:: backups:: log_backups::) thirty_members
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10

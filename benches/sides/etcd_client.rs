@@ -10,13 +10,14 @@ use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    AuthenticateRequest, Compare, Event, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest,
-    TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+    AuthenticateRequest, AuthenticateResponse, Compare, Event, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    RequestOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use tokio::runtime::Runtime;
 use tonic::Status;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 use types::KeyRange;
@@ -27,11 +28,16 @@ use crate::harness::clients::Client;
 pub struct EtcdClient {
     channels: Arc<[Channel]>,
     next: AtomicUsize,
+    token: Option<AsciiMetadataValue>,
 }
 
 impl Clone for EtcdClient {
     fn clone(&self) -> Self {
-        Self { channels: Arc::clone(&self.channels), next: self.next.load(Ordering::Relaxed).into() }
+        Self {
+            channels: Arc::clone(&self.channels),
+            next: self.next.load(Ordering::Relaxed).into(),
+            token: self.token.clone(),
+        }
     }
 }
 
@@ -48,12 +54,14 @@ impl EtcdClient {
         };
         let channels: Arc<[Channel]> =
             std::iter::repeat_n(addresses, connections).flatten().map(connect).collect::<Result<_, String>>()?;
-        Ok((0..channels.len()).map(|first| Self { channels: Arc::clone(&channels), next: first.into() }).collect())
+        Ok((0..channels.len())
+            .map(|first| Self { channels: Arc::clone(&channels), next: first.into(), token: None })
+            .collect())
     }
 
     /// A client with one connection.
     pub fn over(channel: Channel) -> Self {
-        Self { channels: Arc::new([channel]), next: AtomicUsize::new(0) }
+        Self { channels: Arc::new([channel]), next: AtomicUsize::new(0), token: None }
     }
 
     /// Whether the next member takes a put. Blocks, and leaves the key `first` behind.
@@ -74,14 +82,20 @@ impl EtcdClient {
         A: Message + Default + 'static,
     {
         let path = PathAndQuery::from_static(path);
-        let answer = self.ready().await?.unary(tonic::Request::new(request), path, ProstCodec::default()).await?;
+        let mut request = tonic::Request::new(request);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        let answer = self.ready().await?.unary(request, path, ProstCodec::default()).await?;
         Ok(answer.into_inner())
     }
 
-    /// `Auth.Authenticate`. The token is dropped.
-    pub async fn log_in(&self, name: &str, password: &str) -> Result<(), Status> {
+    /// `Auth.Authenticate`. Later calls have the token.
+    pub async fn log_in(&mut self, name: &str, password: &str) -> Result<(), Status> {
         let request = AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
-        self.call("/etcdserverpb.Auth/Authenticate", request).await
+        let answer: AuthenticateResponse = self.call("/etcdserverpb.Auth/Authenticate", request).await?;
+        self.token = Some(answer.token.parse().map_err(|_| Status::internal("the token fits no header"))?);
+        Ok(())
     }
 
     /// `KV.Range`.

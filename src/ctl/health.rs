@@ -1,6 +1,6 @@
 //! `raftyard ctl health`: the problems of the cluster now.
 
-use client::admin::{AdminClient, AskError, STATUS_TIMEOUT, Watch};
+use client::admin::{AdminClient, Watch};
 use overview::{Overview, Problem, RegionCondition};
 use serde_json::json;
 
@@ -17,14 +17,6 @@ pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> 
     });
     output.show(&answer, || told(&overview))?;
     if problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }
-}
-
-/// Fails if the caller may not look at the cluster. An overview would take that for problems of the cluster.
-pub async fn check_rights(cluster: &AdminClient) -> Result<(), AskError> {
-    match cluster.with_timeout(STATUS_TIMEOUT).coordinator().await {
-        Err(refusal @ AskError::Refused { status: 403, .. }) => Err(refusal),
-        _ => Ok(()),
-    }
 }
 
 /// A line for each problem, then a line for each count of unhealthy regions, then the notices.

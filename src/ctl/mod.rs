@@ -152,6 +152,16 @@ async fn cluster_id(cluster: &AdminClient) -> Result<Option<u64>, CtlError> {
     }
 }
 
+/// Fails if the caller lacks the right for a question. Without TLS all callers are root, so nothing is asked (J1).
+async fn check_right<T>(args: &CtlArgs, question: impl Future<Output = Result<T, AskError>>) -> Result<(), CtlError> {
+    if args.security.open()?.is_encrypted()
+        && let Err(refusal @ AskError::Refused { status: 403, .. }) = question.await
+    {
+        return Err(refusal.into());
+    }
+    Ok(())
+}
+
 async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> {
     // These two would take a refused certificate for a server that is away.
     if matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_))
@@ -159,10 +169,9 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
     {
         return Err(error.into());
     }
-    if matches!(args.command, CtlCommand::Health | CtlCommand::Status | CtlCommand::Top)
-        && args.security.open()?.is_encrypted()
-    {
-        health::check_rights(cluster).await?;
+    // An overview would take a refusal for a problem of the cluster.
+    if matches!(args.command, CtlCommand::Health | CtlCommand::Status | CtlCommand::Top) {
+        check_right(args, cluster.with_timeout(STATUS_TIMEOUT).coordinator()).await?;
     }
     if args.etcd {
         data::etcd_keys::check_flag(&args.command, cluster).await?;

@@ -23,6 +23,7 @@ use crate::sides::{first_key, key};
 use crate::targets::turns::directory;
 
 pub const USER: &str = "shop";
+pub const PASSWORD: &str = "right";
 /// Longest that a request or a start may take; only a hang meets it.
 pub const LIMIT: Duration = Duration::from_secs(90);
 /// With transactions, half of them are at the etcd port.
@@ -67,7 +68,7 @@ impl Guarded {
             let grant = Change::Grant { role: USER.to_owned(), scope, right: Right::ReadWrite, add_role: true };
             server.change(&grant, runtime)?;
         }
-        let password = Some(Password::new("right", Secret::default()));
+        let password = Some(Password::new(PASSWORD, Secret::default()));
         for (user, role) in [("admin", ROOT), (USER, USER)] {
             let roles = vec![role.to_owned()];
             server.change(&Change::AddUser { user: user.to_owned(), password, roles, confine: None }, runtime)?;

@@ -82,7 +82,7 @@ fn spin(over: Arc<AtomicBool>, runtime: &Runtime) -> JoinHandle<u64> {
 
 /// Each fourth guesser tries the measured user's name. The task gives the number of its refused passwords.
 fn guess(server: &Guarded, number: usize, over: Arc<AtomicBool>, runtime: &Runtime) -> Result<JoinHandle<u64>, String> {
-    let client = server.etcd(runtime)?;
+    let mut client = server.etcd(runtime)?;
     let name = if number.is_multiple_of(4) { USER.to_owned() } else { format!("stranger-{number}") };
     Ok(runtime.spawn(async move {
         let mut refused = 0;

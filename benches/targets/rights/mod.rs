@@ -12,7 +12,7 @@ use futures::future::join_all;
 use proto::etcdserverpb::RangeRequest;
 use tokio::runtime::{Builder, Runtime};
 
-use self::guarded::{Guarded, LIMIT, granted_key};
+use self::guarded::{Guarded, LIMIT, PASSWORD, USER, granted_key};
 use super::cores::callgrind::{self, Callgrind};
 use crate::harness::clients::Client;
 use crate::harness::options::Options;
@@ -27,6 +27,9 @@ const TOGETHER: u64 = 16;
 /// Gets go to so many keys.
 const READ_KEYS: u64 = 64;
 const MAX_ROUNDS: usize = 5;
+/// A turn counts with the least of so many short samples. The server's periodic work falls into some of them, and its
+/// TLS handshakes cost as much as a thousand gets.
+const SAMPLES: usize = 4;
 const VALUE: &[u8] = &[7; 200];
 
 #[derive(Clone, Copy)]
@@ -36,18 +39,21 @@ enum Work {
     Get,
     Put,
     EtcdGet,
+    /// Without rights there is no token, so its header counts as their cost.
+    EtcdGetByToken,
     EtcdPut,
 }
 
-/// A work, its name, and how many of its requests are counted.
+/// A work, its name, and the requests of a sample.
 type Part = (Work, &'static str, u64);
 
-const RAW: &[Part] = &[(Work::RawGet, "a raw get", 2048)];
+const RAW: &[Part] = &[(Work::RawGet, "a raw get", 256)];
 const TRANSACTIONAL: &[Part] = &[
-    (Work::Get, "a transactional get", 1024),
-    (Work::Put, "a transactional put", 384),
-    (Work::EtcdGet, "an etcd get", 384),
-    (Work::EtcdPut, "an etcd put", 256),
+    (Work::Get, "a transactional get", 128),
+    (Work::Put, "a transactional put", 128),
+    (Work::EtcdGet, "an etcd get", 64),
+    (Work::EtcdGetByToken, "an etcd get with a token", 64),
+    (Work::EtcdPut, "an etcd put", 64),
 ];
 
 /// Measures both parts.
@@ -91,26 +97,30 @@ fn compare(
     for is_on in [false, true, true, false].into_iter().cycle().take(2 * options.rounds.min(MAX_ROUNDS)) {
         server.turn(is_on, runtime)?;
         for (&(work, what, requests), counts) in parts.iter().zip(&mut counts) {
-            let worker = Worker::connect(&server, work, runtime)?;
-            wait::until(what, LIMIT, || worker.run(0, 2 * TOGETHER, runtime))?;
-            callgrind.begin(process)?;
-            if !worker.run(next, requests, runtime) {
-                return Err(format!("{what} has failed"));
+            let mut worker = Worker::connect(&server, work, runtime)?;
+            if is_on && matches!(work, Work::EtcdGetByToken) {
+                wait::until("the login", LIMIT, || runtime.block_on(worker.etcd.log_in(USER, PASSWORD)).is_ok())?;
             }
-            callgrind.end(process)?;
-            next += requests;
-            let threads = callgrind.threads(process)?.into_iter().filter(|(name, _)| !name.starts_with("rocksdb"));
-            let count = threads.map(|(_, count)| count).sum::<u64>() / requests;
-            println!("  {what}, rights {}: {count}", if is_on { "on" } else { "off" });
-            counts[usize::from(is_on)].push(count as f64);
+            let mut least = u64::MAX;
+            for _ in 0..SAMPLES {
+                wait::until(what, LIMIT, || worker.run(0, 2 * TOGETHER, runtime))?;
+                callgrind.begin(process)?;
+                if !worker.run(next, requests, runtime) {
+                    return Err(format!("{what} has failed"));
+                }
+                callgrind.end(process)?;
+                next += requests;
+                let threads = callgrind.threads(process)?.into_iter().filter(|(name, _)| !name.starts_with("rocksdb"));
+                least = least.min(threads.map(|(_, count)| count).sum::<u64>() / requests);
+            }
+            println!("  {what}, rights {}: {least}", if is_on { "on" } else { "off" });
+            counts[usize::from(is_on)].push(least as f64);
         }
     }
-    for ((_, what, _), counts) in parts.iter().zip(counts) {
-        // The server's periodic work falls into some rounds. Its TLS handshakes cost as much as a thousand gets.
-        let [off, on] = counts.map(|rounds| rounds.into_iter().fold(f64::MAX, f64::min));
-        let more = Spread::of([(on / off - 1.0) * 100.0]);
+    for ((_, what, _), [off, on]) in parts.iter().zip(counts) {
+        let more = Spread::of(off.iter().zip(on).map(|(off, on)| (on / off - 1.0) * 100.0));
         report.add("RIGHTS", format!("{what}: % more instructions with rights"), more, Goal::AtMost(3.0));
-        report.add("", "  instructions without", Spread::of([off]), Goal::None);
+        report.add("", "  instructions without", Spread::of(off), Goal::None);
     }
     Ok(())
 }
@@ -151,7 +161,7 @@ impl Worker {
                 None => false,
             },
             Work::Put => self.main.put(granted_key(number), value).await,
-            Work::EtcdGet => {
+            Work::EtcdGet | Work::EtcdGetByToken => {
                 let range = RangeRequest { key: existing, ..RangeRequest::default() };
                 self.etcd.range(range).await.is_ok_and(|answer| answer.count == 1)
             }

@@ -31,8 +31,31 @@ pub fn read() -> Result<Password, CtlError> {
 fn line() -> Result<String, CtlError> {
     let mut bytes = Vec::new();
     io::stdin().lock().take(2 * MAX_BYTES as u64).read_until(b'\n', &mut bytes)?;
-    match str::from_utf8(&bytes).ok().and_then(|text| text.trim_start_matches('\u{feff}').lines().next()) {
-        Some(line) if (1..=MAX_BYTES).contains(&line.len()) => Ok(line.to_owned()),
-        _ => Err(CtlError::Usage(format!("give a password on standard input: 1 to {MAX_BYTES} bytes of UTF-8"))),
+    password_in(&bytes).map(str::to_owned).ok_or_else(|| {
+        CtlError::Usage(format!(
+            "give a password on standard input: 1 to {MAX_BYTES} bytes of UTF-8, without control characters, \
+             and without a space at its start or end"
+        ))
+    })
+}
+
+/// A character that an editor adds unseen would lock the user out.
+fn password_in(bytes: &[u8]) -> Option<&str> {
+    let line = str::from_utf8(bytes).ok()?.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    ((1..=MAX_BYTES).contains(&line.len()) && line == line.trim() && !line.contains(char::is_control)).then_some(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::password_in;
+
+    #[test]
+    fn no_unseen_character_becomes_part_of_a_password() {
+        for file in ["ä b", "ä b\n", "ä b\r", "\u{feff}ä b\r\n"] {
+            assert_eq!(password_in(file.as_bytes()), Some("ä b"), "{file:?}");
+        }
+        for file in ["", "\n", "a \n", " a", "a\0b\0\n"] {
+            assert_eq!(password_in(file.as_bytes()), None, "{file:?}");
+        }
     }
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use backup::{
     Backup, BackupError, BackupOptions, ClusterAccess, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
 };
-use client::admin::{AdminClient, AskError};
+use client::admin::AdminClient;
 use folders::{Encrypted, Key, S3Options};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
@@ -218,11 +218,7 @@ impl Bulk<'_> {
         let range = self.restored_range(backup.header(), &wanted)?;
         let keys = self.output.keys.range(&range);
         // Before the first write: only root may split, so another user's restore would stop halfway.
-        if self.args.security.open()?.is_encrypted()
-            && let Err(refusal @ AskError::Refused { status: 403, .. }) = self.admin.auth().await
-        {
-            return Err(refusal.into());
-        }
+        super::check_right(self.args, self.admin.auth()).await?;
         let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             progress::tell(&warning);

@@ -2,7 +2,6 @@
 //! only with `--etcd`.
 
 use client::admin::{AdminClient, STATUS_TIMEOUT};
-use client::http::Method;
 use tokio::time::timeout;
 use types::{ClusterKind, KeyRange};
 
@@ -18,8 +17,7 @@ async fn has_port(client: &txn::Client) -> Result<bool, CtlError> {
 /// Says where etcd's keys are, if the cluster has any. The command does not depend on the answer.
 pub async fn tell(cluster: AdminClient, client: txn::Client) {
     // A refused read would leave a line in the audit.
-    let about = cluster.with_timeout(STATUS_TIMEOUT).pd(Method::Get, "/cluster", None).await;
-    if about.is_ok_and(|about| about["is_caller_limited"] == true) {
+    if cluster.is_caller_limited() {
         return;
     }
     let found = timeout(STATUS_TIMEOUT, has_port(&client)).await;

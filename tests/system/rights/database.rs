@@ -1,6 +1,8 @@
 //! Our own clients as users (J12 to J14).
 
 use client::{PdClient, PdConfig, PdError};
+use proto::kvrpcpb::{BatchRollbackRequest, Context, Mutation, PrewriteRequest};
+use proto::tikvpb::tikv_client::TikvClient;
 use raftyard::watch::Start;
 use raftyard::{ConnectOptions, Database, ErrorKind, KeyRange, Ttl, TxnError, connect_with};
 use rights::Right::{Read, ReadWrite};
@@ -52,6 +54,7 @@ fn a_database_works_within_its_rights_and_is_denied_beyond() {
         let (whole, narrow) = tokio::join!(suite::run(wide), within_a_prefix(&shop));
         whole.unwrap();
         narrow.unwrap();
+        a_watch_passes_a_foreign_transaction(&guarded, &shop).await;
         backups(&guarded, &shop).await;
         strangers(&guarded).await;
         beyond(&guarded, &shop).await.unwrap();
@@ -76,6 +79,36 @@ async fn within_a_prefix(db: &Database) -> Result<(), TxnError> {
     assert_eq!(stale.get_many(["shop/jobs/1", "shop/leased"]).await?, [Some("tea".into()), None]);
     next_delete(&mut watch).await?;
     db.delete_range(KeyRange::prefix("shop/")).await
+}
+
+/// J10.
+async fn a_watch_passes_a_foreign_transaction(guarded: &Guarded, db: &Database) {
+    let client = db.client().unwrap();
+    let mut watch = db.watch(KeyRange::prefix("tax/"), Start::Now, Default::default()).await.unwrap();
+    let region = guarded.cluster.route(b"tax/").await.0.descriptor;
+    let context = Context { region_id: region.id.0, region_epoch: Some(region.epoch.into()), ..Default::default() };
+    let keys = ["tax/a", "tax/b"].map(bytes::Bytes::from);
+    let start_version = client.timestamp().await.unwrap().0;
+    let prewrite = PrewriteRequest {
+        context: Some(context.clone()),
+        mutations: keys.clone().map(|key| Mutation { key, value: "v".into(), ..Default::default() }).into(),
+        primary_lock: keys[0].clone(),
+        start_version,
+        min_commit_ts: start_version + 1,
+        lock_ttl: 3_600_000,
+        ..Default::default()
+    };
+    let root = || TikvClient::new(guarded.channel(STORE, guarded.address(0)));
+    let locked = root().kv_prewrite(prewrite).await.unwrap().into_inner();
+    assert!(locked.errors.is_empty() && locked.region_error.is_none(), "{locked:?}");
+
+    let later = client.timestamp().await.unwrap();
+    watch.handle().want(later);
+    let passes = async { while watch.next().await.unwrap().unwrap().resolved < Some(later) {} };
+    tokio::time::timeout(60 * SECOND, passes).await.expect("the store pushes the transaction");
+    let rollback =
+        BatchRollbackRequest { context: Some(context), keys: keys.into(), start_version, ..Default::default() };
+    root().kv_batch_rollback(rollback).await.unwrap();
 }
 
 async fn backups(guarded: &Guarded, db: &Database) {

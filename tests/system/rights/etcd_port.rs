@@ -18,9 +18,9 @@ const DENIED: &str = "etcdserver: permission denied";
 const NO_NAME: &str = "etcdserver: user name is empty";
 const BAD_TOKEN: &str = "etcdserver: invalid auth token";
 const WRONG_LOGIN: &str = "etcdserver: authentication failed, invalid user ID or password";
-const PASSWORD: &str = "first-sesame";
+pub(super) const PASSWORD: &str = "first-sesame";
 
-async fn passes(client: &Endpoint, path: &str, request: Value) -> Value {
+pub(super) async fn passes(client: &Endpoint, path: &str, request: Value) -> Value {
     let answer = client.call(path, request.clone()).await;
     assert!(answer["error"].is_null(), "{path} {request}: {answer}");
     answer
@@ -128,7 +128,7 @@ fn a_password_opens_only_the_keys_and_leases_of_its_user() {
     });
 }
 
-async fn set_up(gateway: &Endpoint) {
+pub(super) async fn set_up(gateway: &Endpoint) {
     // A new cluster may not take changes yet (J5, J8).
     let insist = async |path: &str| {
         until("the policy changes", async || {

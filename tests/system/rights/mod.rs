@@ -3,6 +3,7 @@
 mod ctl;
 mod data;
 mod database;
+mod etcd_changes;
 mod etcd_port;
 mod foreign;
 mod policy;

@@ -118,6 +118,33 @@ fn rights_are_enabled_with_care_and_hold_at_new_and_restarted_stores() {
 }
 
 #[test]
+fn a_joining_store_gets_the_record_from_a_leader_that_cannot_replace_its_old_copy() {
+    run(async {
+        let mut guarded = Guarded::start(raw(1)).await;
+        let cluster_id = guarded.cluster.pd().await.cluster_id().0;
+        guarded.add_user("eye", &[MONITOR], None).await;
+        let file = guarded.cluster.stores[0].data_dir.join("POLICY");
+        let old = fs::read(&file).unwrap();
+        guarded.enable().await;
+        guarded.cluster.stores[0].kill();
+        fs::write(&file, &old).unwrap();
+        // Each write of the copy fails, as on a full disk.
+        fs::create_dir(file.with_extension("tmp")).unwrap();
+        guarded.cluster.stores[0].start();
+
+        let first = until("the leader answers a store that joins", async || {
+            let mut leader = PoliciesClient::new(guarded.channel(STORE, guarded.address(0)));
+            leader.compare(PolicyCopy { cluster_id, ..PolicyCopy::default() }).await.map_err(|error| error.to_string())
+        })
+        .await;
+        assert!(Policy::decode(&first.into_inner().policy.unwrap()).unwrap().enabled);
+        let joined = guarded.cluster.add_store().await;
+        assert!(admits(&guarded, joined, "eye").await && !admits(&guarded, joined, "stranger").await);
+        assert_eq!(fs::read(&file).unwrap(), old);
+    });
+}
+
+#[test]
 fn a_single_coordinator_refuses_users() {
     run(async {
         let cluster = Cluster::start(raw(1)).await;
@@ -204,6 +231,32 @@ fn rights_hold_without_a_coordinator_and_through_a_recovery() {
         guarded.change(delete("eye")).await;
         let answer = offer(&guarded, STORE, cluster_id, 99).await.unwrap();
         assert_eq!(answer.revision, policy.revision + 1, "no revision of the lost coordinator is newer");
+        assert!(!admits(&guarded, 0, "eye").await);
+    });
+}
+
+#[test]
+#[ignore = "a recovery waits 10 s for the failed store"]
+fn rights_outlive_the_last_replica_of_their_record() {
+    run(async {
+        let mut guarded = Guarded::start(raw(1)).await;
+        guarded.cluster.ctl(&["config", "set", "coordinator-replicas", "1"]).unwrap();
+        guarded.add_user("eye", &[MONITOR], None).await;
+        guarded.enable().await;
+        let survivor = guarded.cluster.add_store().await;
+        guarded.cluster.healthy().await;
+        let policy = guarded.admin(ADMIN).auth().await.unwrap().policy;
+        let lost = guarded.cluster.store_id(0).await.to_string();
+        // Clients know only the first place.
+        guarded.cluster.stores.swap(0, survivor);
+        until("the survivor has a membership list", async || guarded.ctl(ADMIN, &["auth", "show"])).await;
+        guarded.cluster.stores[1].kill();
+
+        let said = guarded.ctl(ADMIN, &["recover", "--failed", &lost, "--accept", "all"]).unwrap();
+        assert!(said.contains("ALL settings and rules"), "{said}");
+        assert_eq!(guarded.admin(ADMIN).auth().await.unwrap().policy, policy);
+        assert!(admits(&guarded, 0, "eye").await && !admits(&guarded, 0, "stranger").await);
+        guarded.change(delete("eye")).await;
         assert!(!admits(&guarded, 0, "eye").await);
     });
 }

@@ -137,6 +137,16 @@ mod tests {
     }
 
     #[test]
+    fn the_judged_range_is_the_range_that_runs() {
+        let words = ["", "\0", "\0\0", "a", "b"].map(Bytes::from);
+        for key in &words {
+            for end in &words {
+                assert_eq!(stored_range(&client_range(key, end)), rights::etcd_range(key, end));
+            }
+        }
+    }
+
+    #[test]
     fn a_range_without_an_end_stays_among_the_clients_keys() {
         let all = stored_range(&client_range(&"\0".into(), &"\0".into()));
         assert!(all.contains(&stored_key(b"\xff\xff")));

@@ -65,7 +65,7 @@ fn add_range(footprint: &mut Footprint, key: &Bytes, end: &Bytes) {
     if end.is_empty() {
         return footprint.keys.push(records::stored_key(key));
     }
-    let range = records::stored_range(&records::client_range(key, end));
+    let range = rights::etcd_range(key, end);
     footprint.ranges.extend(Some(range).filter(|range| !range.is_empty()));
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
-use rights::SPACES;
+use rights::{SPACES, named_space_of};
 use types::{Instant, KeyRange, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -59,11 +59,7 @@ impl Records {
 
     /// The prefix of a record: this one, or that of another space (J14). `None` for any other key.
     pub fn space_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
-        if self.is_record(key) {
-            return Some(&key[..self.prefix.len()]);
-        }
-        let name = key.strip_prefix(SPACES.as_bytes())?.iter().position(|byte| *byte == b'/')?;
-        Some(&key[..=SPACES.len() + name])
+        if self.is_record(key) { Some(&key[..self.prefix.len()]) } else { named_space_of(key) }
     }
 
     /// The keys of all those other spaces.

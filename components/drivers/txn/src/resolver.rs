@@ -157,18 +157,6 @@ impl<'a> LockResolver<'a> {
         }
     }
 
-    /// For a watch that may not resolve its locks (J10). A transaction that has ended loses all locks in their regions.
-    ///
-    /// # Errors
-    /// `Request` after the timeout.
-    pub async fn clear_regions(&self, met: Vec<LockInfo>) -> Result<(), Error> {
-        let now = self.cluster.timestamp().await?;
-        for lock in met {
-            clear_regions(self.cluster, &[lock], self.reader, now).await?;
-        }
-        Ok(())
-    }
-
     /// The request has made progress, so its next lock gets a whole timeout.
     pub(crate) fn renew(&mut self) {
         self.retry = self.cluster.retry();

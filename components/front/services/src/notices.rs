@@ -73,7 +73,7 @@ impl Notices for NoticesService {
         let mut access = Access::of(request.extensions());
         let NoticesRequest { start_key, end_key, cf, with_pairs } = request.into_inner();
         let range = KeyRange::new(start_key, end_key);
-        access.judge(Need::Read((&range).into())).map_err(denied)?;
+        judge_watch(&mut access, &range)?;
         let family: ColumnFamily = cf.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
         let store = self.cluster.store.clone();
         // A watch only reads, and so leaves an open cluster undecided (T21).
@@ -99,14 +99,16 @@ impl Notices for NoticesService {
             }
         });
         // A revocation ends the stream at its next message, which may be an empty one (J7).
-        let judged = messages.map(move |message: Result<feed::Notice, Status>| {
-            if access.refresh() {
-                access.judge(Need::Read((&range).into())).map_err(denied)?;
-            }
-            message
-        });
+        let judged =
+            messages.map(move |message: Result<feed::Notice, Status>| judge_watch(&mut access, &range).and(message));
         Ok(Response::new(Box::pin(judged)))
     }
+}
+
+/// Judges a watch of the main port by the present policy: at its start, and before each message (J7).
+pub(crate) fn judge_watch(access: &mut Access, range: &KeyRange) -> Result<(), Status> {
+    access.refresh();
+    access.judge(Need::Read(range.into())).map_err(denied)
 }
 
 /// A notice, and after a rescan the pairs of its range. The reader reads its next value only after the last of them.

@@ -71,7 +71,7 @@ impl Security {
     /// When one of the files is missing or has the wrong content, or no server would take the certificate from a
     /// client.
     pub fn open(files: CertificateFiles, logger: impl Into<Option<Logger>>) -> Result<Self, SecurityError> {
-        Self::load(files, Vec::new(), None, logger.into().unwrap_or_else(discard_logger))
+        Self::load(files, Vec::new(), Vec::new(), None, logger.into().unwrap_or_else(discard_logger))
     }
 
     /// The same files, for a process that others reach at `address`. The certificate must be one that these others take
@@ -82,8 +82,8 @@ impl Security {
     pub fn for_server(&self, address: &str) -> Result<Self, SecurityError> {
         let Some(certificates) = self.certificates() else { return Ok(Self::plain()) };
         let host = host_and_port(address).map_or(address, |(host, _)| host);
-        let Certificates { files, readers, logger, .. } = certificates;
-        Self::load(files.clone(), readers.clone(), Some(host.to_owned()), logger.clone())
+        let Certificates { files, readers, stores, logger, .. } = certificates;
+        Self::load(files.clone(), readers.clone(), stores.clone(), Some(host.to_owned()), logger.clone())
     }
 
     /// The same files, with common names that may connect beside the allowed ones, and may only read.
@@ -91,37 +91,34 @@ impl Security {
     /// # Errors
     /// When the files have become unusable.
     pub fn with_readers(&self, names: Vec<String>) -> Result<Self, SecurityError> {
-        let Some(Certificates { files, host, logger, .. }) = self.certificates() else { return Ok(Self::plain()) };
-        Self::load(files.clone(), names, host.clone(), logger.clone())
+        let Some(Certificates { files, stores, host, logger, .. }) = self.certificates() else {
+            return Ok(Self::plain());
+        };
+        Self::load(files.clone(), names, stores.clone(), host.clone(), logger.clone())
+    }
+
+    /// The same files, with the common names of stores (J2).
+    ///
+    /// # Errors
+    /// When the files have become unusable.
+    #[doc(hidden)]
+    pub fn with_stores(&self, names: Vec<String>) -> Result<Self, SecurityError> {
+        let Some(own) = self.certificates() else { return Ok(Self::plain()) };
+        Self::load(own.files.clone(), own.readers.clone(), names, own.host.clone(), own.logger.clone())
     }
 
     fn load(
         files: CertificateFiles,
         readers: Vec<String>,
+        stores: Vec<String>,
         host: Option<String>,
         logger: Logger,
     ) -> Result<Self, SecurityError> {
         // In front of the reading: a change in between is seen later.
         let stamps = files.stamps();
         let configs = tls::load(&files, &readers, host.as_deref())?;
-        let seen = Seen {
-            stamps,
-            looked: Instant::now(),
-            configs,
-            failure: None,
-            warned: None,
-            stores: Vec::new(),
-            must_be_store: false,
-        };
-        Ok(Self(Some(Arc::new(Certificates { files, readers, host, seen: Mutex::new(seen), logger }))))
-    }
-
-    /// Sets the common names of stores (J2). Call it last: the functions above give a new value without them.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_stores(self, names: Vec<String>) -> Self {
-        self.0.iter().for_each(|certificates| certificates.seen.lock().stores.clone_from(&names));
-        self
+        let seen = Seen { stamps, looked: Instant::now(), configs, failure: None, warned: None, must_be_store: false };
+        Ok(Self(Some(Arc::new(Certificates { files, readers, stores, host, seen: Mutex::new(seen), logger }))))
     }
 
     /// With `true`, a renewal must have the name of a store, or the old certificate stays.
@@ -134,7 +131,7 @@ impl Security {
     /// When the certificate in use does not have the name of a store.
     #[doc(hidden)]
     pub fn check_store_name(&self) -> Result<(), SecurityError> {
-        self.0.iter().try_for_each(|own| own.check_store(&own.configs(), &own.seen.lock().stores))
+        self.0.iter().try_for_each(|own| own.check_store(&own.configs()))
     }
 
     /// The common name of the certificate in use.
@@ -185,6 +182,8 @@ pub(crate) struct Certificates {
     pub(crate) files: CertificateFiles,
     /// The common names that may only read.
     readers: Vec<String>,
+    /// The common names of stores (J2).
+    stores: Vec<String>,
     /// The name that the certificate must have; `None` for a process that only connects.
     host: Option<String>,
     seen: Mutex<Seen>,
@@ -199,8 +198,7 @@ struct Seen {
     failure: Option<SecurityError>,
     /// When the log warned last of the certificate's end.
     warned: Option<Instant>,
-    /// The common names of stores, and whether a renewed certificate must have one of them (J2).
-    stores: Vec<String>,
+    /// Whether a renewed certificate must have the name of a store (J2).
     must_be_store: bool,
 }
 
@@ -238,12 +236,13 @@ impl Certificates {
         let is_among = |names: &[String]| !name.is_empty() && names.iter().any(|listed| listed == name);
         let is_reader = is_among(&self.readers);
         let is_read_only = is_reader || name.starts_with(READ_ONLY_PREFIX);
-        let is_store = !is_read_only && is_among(&self.seen.lock().stores) && fields.allows_server_auth();
+        let is_store = !is_read_only && is_among(&self.stores) && fields.allows_server_auth();
         // The mark takes rights away, and gives none to a name that is not allowed.
         (is_reader || self.files.allows(certificate)).then(|| Certificate { name: name.into(), is_read_only, is_store })
     }
 
-    fn check_store(&self, Configs { name, .. }: &Configs, stores: &[String]) -> Result<(), SecurityError> {
+    fn check_store(&self, Configs { name, .. }: &Configs) -> Result<(), SecurityError> {
+        let stores = &self.stores;
         if stores.iter().any(|store| **store == **name) {
             return Ok(());
         }
@@ -263,8 +262,7 @@ impl Certificates {
             return;
         }
         let loaded = tls::load(&self.files, &self.readers, self.host.as_deref());
-        let check =
-            |configs: &Configs| if seen.must_be_store { self.check_store(configs, &seen.stores) } else { Ok(()) };
+        let check = |configs: &Configs| if seen.must_be_store { self.check_store(configs) } else { Ok(()) };
         match loaded.and_then(|configs| check(&configs).map(|()| configs)) {
             Ok(configs) => {
                 (seen.configs, seen.failure) = (configs, None);

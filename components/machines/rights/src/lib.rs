@@ -26,6 +26,7 @@ pub use self::change::{Change, ChangeError, MAX_NAME_BYTES, MAX_POLICY_BYTES, MA
 pub use self::need::{Keys, Need};
 pub use self::policy::{
     DEFAULT_SPACE, ETCD_KEYS, Grant, HOLD, Key, MONITOR, Policy, ROOT, Right, SPACES, Scope, User, etcd_range,
+    named_space_of,
 };
 pub use self::refusal::{DENIED, Refusal};
 pub use self::rules::{Rights, Rules};

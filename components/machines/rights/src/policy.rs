@@ -174,12 +174,8 @@ impl Policy {
     /// Parts a record of leases into the prefix of its space and the rest. `None` for any other key.
     pub fn split_record<'a>(&self, key: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
         let default = self.lease_prefix.as_ref()?.as_bytes();
-        let length = match key.strip_prefix(SPACES.as_bytes()) {
-            Some(rest) => SPACES.len() + rest.iter().position(|byte| *byte == b'/')? + 1,
-            None if key.starts_with(default) => default.len(),
-            None => return None,
-        };
-        Some(key.split_at(length))
+        let space = named_space_of(key).or_else(|| key.starts_with(default).then_some(default))?;
+        Some(key.split_at(space.len()))
     }
 
     /// The ranges whose records the servers act on.
@@ -196,6 +192,12 @@ impl Policy {
             Scope::Leases(name) => self.space_prefix(name).map(KeyRange::prefix),
         }
     }
+}
+
+/// The prefix of the space below [`SPACES`] in which a key lies.
+pub fn named_space_of(key: &[u8]) -> Option<&[u8]> {
+    let name = key.strip_prefix(SPACES.as_bytes())?.iter().position(|byte| *byte == b'/')?;
+    Some(&key[..=SPACES.len() + name])
 }
 
 impl fmt::Display for Right {

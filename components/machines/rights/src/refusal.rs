@@ -35,7 +35,7 @@ impl Refusal {
             let name = space.strip_prefix(SPACES.as_bytes()).and_then(|name| name.strip_suffix(b"/"));
             format!(
                 "may not {right} {keys}, in the space of leases {}: that needs `raftyard ctl role grant --leases`, \
-                 and the right on each leased key",
+                 and the right on each leased key; only root deletes a range there",
                 Shown(name.unwrap_or(DEFAULT_SPACE.as_bytes()))
             )
         };

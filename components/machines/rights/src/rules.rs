@@ -25,7 +25,9 @@ struct Granted {
     name: String,
     is_root: bool,
     read: Ranges,
+    /// Outside the closed ranges.
     write: Ranges,
+    write_in_spaces: Ranges,
     write_at_etcd: Ranges,
     confine: Option<KeyRange>,
 }
@@ -86,7 +88,7 @@ impl Granted {
     fn new(policy: &Arc<Policy>, name: &str) -> Self {
         let user = &policy.users[name];
         let open = Ranges::from_iter(policy.closed()).complement();
-        let [mut read, mut write, mut write_at_etcd] = [const { Vec::new() }; 3];
+        let [mut read, mut write, mut write_in_spaces, mut write_at_etcd] = [const { Vec::new() }; 4];
         for grant in user.roles.iter().filter_map(|role| policy.roles.get(role)).flatten() {
             let Some(range) = policy.range_of(&grant.scope) else { continue };
             // A range was checked at its grant, but the prefix of leases may have changed since then.
@@ -99,15 +101,17 @@ impl Granted {
                 _ if grant.right == Right::Read => {}
                 Scope::All | Scope::Range(..) => write.extend(open.within(&range)),
                 Scope::Etcd(..) => write_at_etcd.push(range),
-                Scope::Leases(_) => write.push(range),
+                Scope::Leases(_) => write_in_spaces.push(range),
             }
         }
         let read = Ranges::from_iter(read);
+        let readable = |ranges: Vec<KeyRange>| ranges.iter().flat_map(|range| read.within(range)).collect();
         Self {
             policy: Arc::clone(policy),
             name: name.to_owned(),
             is_root: user.roles.contains(ROOT),
-            write: write.iter().flat_map(|range| read.within(range)).collect(),
+            write: readable(write),
+            write_in_spaces: readable(write_in_spaces),
             write_at_etcd: Ranges::from_iter(write_at_etcd),
             read,
             confine: user.confine.as_ref().map(|prefix| KeyRange::prefix(&prefix.0)),
@@ -120,7 +124,7 @@ impl Granted {
             Need::Nothing | Need::User | Need::Writer => true,
             Need::Read(keys) => self.read.covers(keys) || self.may_read_ownership(keys),
             Need::Write(keys) if port == Port::Etcd => self.write_at_etcd.covers(keys),
-            Need::Write(keys) => self.write.covers(keys) && self.may_write_leased_key(keys),
+            Need::Write(keys) => self.write.covers(keys) || self.may_write_record(keys),
             Need::Monitor => has_role(MONITOR),
             Need::Hold => has_role(HOLD),
             Need::Root => false,
@@ -134,10 +138,13 @@ impl Granted {
         key.is_some_and(|key| self.read.covers(Keys::One(key)))
     }
 
-    /// A reaper writes the key that `k/id/key` or `o/key` names, and judges nothing (J14).
-    fn may_write_leased_key(&self, keys: Keys<'_>) -> bool {
-        let Keys::One(record) = keys else { return true };
-        let Some((space, rest)) = self.policy.split_record(record) else { return true };
+    /// A reaper writes the key that `k/id/key` or `o/key` names, and judges nothing. A range may have such records for
+    /// the keys of other users (J14).
+    fn may_write_record(&self, keys: Keys<'_>) -> bool {
+        let Keys::One(record) = keys else { return false };
+        let Some((space, rest)) = self.policy.split_record(record).filter(|_| self.write_in_spaces.covers(keys)) else {
+            return false;
+        };
         let key = match rest {
             [b'o', b'/', key @ ..] => key,
             [b'k', b'/', rest @ ..] => rest.get(size_of::<u64>()..).unwrap_or_default(),

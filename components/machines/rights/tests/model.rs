@@ -1,6 +1,7 @@
 //! What a user may do, said key by key. The tests with real servers use it too.
 
 use rights::{Right, Scope};
+use types::seed::Rng;
 
 const SPACES: &str = "raftyard/spaces/";
 const ETCD_KEYS: &[u8] = b"etcd/k/";
@@ -26,6 +27,10 @@ impl Model {
 
     /// Whether WRITE on a range at the main port may have the key.
     pub fn clears(&self, key: &[u8]) -> bool {
+        !self.is_closed(key) && self.is_granted_to_write(key)
+    }
+
+    fn is_granted_to_write(&self, key: &[u8]) -> bool {
         let fits = |scope: &Scope| matches!(scope, Scope::Leases(_)) || !self.is_closed(key);
         let mut grants = self.grants.iter();
         self.reads(key) && grants.any(|(right, scope)| *right != Right::Read && fits(scope) && self.has(scope, key))
@@ -36,10 +41,10 @@ impl Model {
         let (space, leased) = match self.record(key) {
             Some((space, rest)) if rest.starts_with(b"o/") => (space, &rest[2..]),
             Some((space, rest)) if rest.starts_with(b"k/") => (space, &rest[rest.len().min(10)..]),
-            _ => return self.clears(key),
+            _ => return self.is_granted_to_write(key),
         };
         let is_place = leased.starts_with(&[space, b"q/"].concat());
-        self.clears(key) && (is_place || !self.is_closed(leased) && self.clears(leased))
+        self.is_granted_to_write(key) && (is_place || self.clears(leased))
     }
 
     /// Takes a stored key.
@@ -91,7 +96,7 @@ impl Model {
         self.lease_prefix.into_iter().flat_map(|leases| ["etcd/", "raftyard/", leases])
     }
 
-    pub fn is_closed(&self, key: &[u8]) -> bool {
+    fn is_closed(&self, key: &[u8]) -> bool {
         self.closed().any(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
@@ -109,4 +114,8 @@ impl Model {
 
 fn lies_in(key: &[u8], start: &[u8], end: &[u8]) -> bool {
     start <= key && (end.is_empty() || key < end)
+}
+
+pub fn pick<T: Clone>(rng: &mut Rng, among: &[T]) -> T {
+    among[rng.below(among.len() as u64) as usize].clone()
 }

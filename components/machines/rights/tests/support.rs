@@ -4,6 +4,8 @@ use rights::{Caller, Certificate, Change, ChangeError, Identity, Key, Password, 
 use types::range::copied;
 use types::seed::Rng;
 
+pub use crate::model::pick;
+
 pub const LEASES: &str = "raftyard/leases/";
 
 /// A policy, and the server that changes it.
@@ -52,10 +54,6 @@ pub fn certificate(name: &str) -> Certificate {
 
 pub fn caller(port: Port, name: &str) -> Caller {
     Caller { port, identity: Identity::Certificate(certificate(name)), ..Caller::default() }
-}
-
-pub fn pick<T: Clone>(rng: &mut Rng, among: &[T]) -> T {
-    among[rng.below(among.len() as u64) as usize].clone()
 }
 
 /// There are so few words that ranges often touch each other.

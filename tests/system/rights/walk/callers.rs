@@ -25,6 +25,7 @@ use super::rules::Rule::{self, Anyone, Hold, Monitor, Read, Root, Store, Unmarke
 use super::{requests, rules, sources};
 use crate::etcd::calls::base64;
 use crate::rights::{ADMIN, Guarded, STORE, etcd_prefix, hashed, prefix, transactional};
+use crate::support::process::Process;
 use crate::support::run;
 use crate::support::wait::until;
 
@@ -37,15 +38,15 @@ const LEADER: usize = 0;
 const FOLLOWER: usize = 1;
 
 const PASSWORD: &str = "open-sesame";
-/// No message of protobuf.
+/// These bytes are no message of protobuf.
 const SENSELESS: &[u8] = &[0xff];
 /// This route takes no input, and moves the leader.
 const RESIGN: &str = "/pd/api/v1/leader/resign";
 
 const NO_CERTIFICATE: &str = "no certificate";
-/// Has the servers' name in a certificate that is only for clients.
+/// This caller has the servers' name in a certificate that is only for clients.
 const IMPOSTOR: &str = "impostor";
-/// Has the role root.
+/// This user has a read-only mark and the role root.
 const MARKED: &str = "raftyard-read-only:marked";
 
 /// Each kind of caller, and the rules that it meets beside [`Anyone`].
@@ -87,7 +88,7 @@ impl Step {
         Self { rule, method: method.to_owned(), path: path.to_owned(), body: body.as_ref().to_vec() }
     }
 
-    /// Whether a store hands it on by [`HOST`].
+    /// Whether a store forwards the request by the header [`HOST`].
     fn is_for_a_store(&self) -> bool {
         self.path.starts_with("/tikvpb.") || self.path.starts_with("/raftyard.txn.")
     }
@@ -130,7 +131,7 @@ fn main_steps(cluster_id: u64) -> Vec<Step> {
     }
     let mut steps = steps(Port::Main, |path| messages.get(path).cloned());
 
-    // Only the coordinator's leader sees that these two need more than their paths.
+    // Only the coordinator's leader sees that the next two messages need more rights than their paths.
     let collector = message!(pdpb::UpdateServiceGcSafePointRequest {
         header: Some(message!(pdpb::RequestHeader { cluster_id })),
         service_id: "gc_worker".into(),
@@ -275,7 +276,7 @@ impl Scene {
         }
     }
 
-    /// Comes before the walks, since a caller has only a few lines in each period.
+    /// This check comes before the walks, because the audit gives a caller only a few lines in each period.
     async fn check_audit(&self, steps: &[Step]) {
         let put = steps.iter().find(|step| step.path.ends_with("/RawPut")).unwrap();
         let forger = self.by_way_of_follower("reader").with_header(CALLER, &naming(STORE));
@@ -324,7 +325,7 @@ impl Scene {
         }
     }
 
-    /// The first server refuses most calls itself. So this sends what a server without the policy would forward.
+    /// A follower refuses most calls itself. So this walk sends the calls as a follower without the policy would.
     async fn walk_as_a_forwarding_server(&self, steps: &[Step]) {
         let from = |name: &str| self.at(name, LEADER).with_header(FORWARDED, &self.cluster_id.to_string());
         let ways = [
@@ -344,7 +345,35 @@ impl Scene {
         walk("at the etcd port", peer(&self.guarded.etcd[FOLLOWER]), name, &etcd_steps("/v3")).await;
     }
 
-    /// Returns the tokens.
+    /// A new store that cannot write the policy to its disk keeps its early port (J6). Only refusals are demanded,
+    /// because such a store serves almost no call.
+    async fn walk_early_port(&self) {
+        let store = Process::new("joining", "server", self.guarded.dir.path());
+        let mut store = store.secured(&self.guarded.files(STORE)).setting("SERVER__CORES", "2");
+        std::fs::create_dir_all(store.data_dir.join("POLICY.tmp")).unwrap();
+        store.seeds = self.guarded.cluster.endpoints();
+        store.start();
+        until("the new store has the policy in memory", async || {
+            if store.whole_log().contains("data directory cannot be written") { Ok(()) } else { Err(store.log_tail()) }
+        })
+        .await;
+        let is_unserved = |reply: &Reply| reply.text().contains("the store is starting");
+        assert!(is_unserved(&self.peer(ADMIN, &store.address).http("GET", "/unlisted", "").await));
+        assert!(self.peer(NO_CERTIFICATE, &store.address).is_shut_out().await);
+        let steps = steps(Port::Main, |_| Some(Vec::new()));
+        for name in ["stranger", "writer", MARKED, ADMIN] {
+            let peer = self.peer(name, &store.address).with_header(CALLER, &naming(STORE));
+            for step in steps.iter().filter(|step| !meets(name, step.rule)) {
+                let reply = step.send(&peer).await;
+                let is_closed = reply.is_refusal() || step.is_for_a_store() && is_unserved(&reply);
+                assert!(is_closed, "{name}, at the early port: {} {} gives {reply}", step.method, step.path);
+            }
+        }
+        store.kill();
+        store.assert_no_panic();
+    }
+
+    /// Logs in as three users, walks with their tokens, and returns the tokens.
     async fn walk_with_tokens(&self, main_steps: &[Step]) -> Vec<String> {
         let mut tokens = BTreeMap::new();
         for user in ["reader", "writer", ADMIN] {
@@ -413,6 +442,7 @@ fn each_kind_of_caller_gets_its_verdict_for_each_call_and_route() {
         let tokens = Box::pin(scene.walk_with_tokens(&steps)).await;
 
         assert_eq!(guarded.admin(STORE).auth().await.unwrap().policy, policy);
+        Box::pin(scene.walk_early_port()).await;
         assert!(!scene.at(ADMIN, FOLLOWER).http("POST", RESIGN, "").await.is_refusal());
         guarded.audited(&["refused again", "reader", "times"]).await;
         for secret in tokens.iter().map(String::as_str).chain([PASSWORD, "of-the-user"]) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::seed::Rng;
 
-use super::model::Model;
+use super::model::{Model, pick};
 
 /// A question to the model about a stored key.
 pub type May = fn(&Model, &[u8]) -> bool;
@@ -117,8 +117,4 @@ impl Draw {
         self.own.push(self.now);
         self.now
     }
-}
-
-pub fn pick<T: Clone>(rng: &mut Rng, among: &[T]) -> T {
-    among[rng.below(among.len() as u64) as usize].clone()
 }

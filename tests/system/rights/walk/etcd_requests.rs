@@ -6,8 +6,8 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb};
 
-use super::draw::{Draw, May, pick};
-use super::model::Model;
+use super::draw::{Draw, May};
+use super::model::{Model, pick};
 
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
 pub const TXN: &str = "/etcdserverpb.KV/Txn";

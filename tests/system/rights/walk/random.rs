@@ -18,9 +18,9 @@ use types::range::HexKey;
 use types::seed::{Rng, Seed};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::draw::{Draw, pick};
+use super::draw::Draw;
 use super::etcd_requests::{self, stored};
-use super::model::Model;
+use super::model::{Model, pick};
 use super::peer::{Peer, Reply};
 use super::requests::{self, Kind, LEASE, SPACES, addressed};
 use crate::rights::{ADMIN, Guarded, STORE, etcd_prefix, prefix, raw, transactional};

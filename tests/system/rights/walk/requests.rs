@@ -5,8 +5,8 @@ use prost::Message;
 use proto::{backup, feed, kvrpcpb as kv, txn as layer};
 use txn::{LeaseId, LeaseRecords};
 
-use super::draw::{Draw, May, pick};
-use super::model::Model;
+use super::draw::{Draw, May};
+use super::model::{Model, pick};
 use crate::support::raft_message::Fields;
 
 pub const BATCH: &str = "/tikvpb.Tikv/BatchCommands";
@@ -192,7 +192,7 @@ fn raw(name: &str, draw: &mut Draw) -> Vec<u8> {
 
 /// All three range deletes have these fields.
 fn range_delete(draw: &mut Draw) -> Vec<u8> {
-    let (start_key, end_key) = draw.range(|model, key| model.clears(key) && !model.is_closed(key));
+    let (start_key, end_key) = draw.range(Model::clears);
     encoded!(kv::DeleteRangeRequest { start_key, end_key })
 }
 

@@ -335,6 +335,39 @@ fn a_lock_that_cannot_be_pushed_is_named_until_it_expires() {
     assert!(world.count(|request| matches!(request, Request::CheckTxnStatus(_))) <= 14);
 }
 
+/// J10: each refusal is a line in the audit.
+#[test]
+fn a_watch_asks_about_no_lock_for_a_minute_after_a_denial() {
+    let mut world = World::new(&[]);
+    let mut watch = world.watch(Start::Now, options());
+    world.prewrite(&["k"], 600 * SECOND, true);
+    world.put(&["b"], "1");
+    world.rule(|request| if matches!(request, Request::CheckTxnStatus(_)) { Fate::Deny } else { Fate::Serve });
+    for _ in 0..10 {
+        assert!(world.batch(&mut watch).changes.is_empty());
+    }
+    assert_eq!(world.count(|request| matches!(request, Request::CheckTxnStatus(_))), 1);
+    world.rule(|_| Fate::Serve);
+    world.pass(60 * SECOND);
+    assert_eq!(text(&world.changes(&mut watch)), "b=1");
+}
+
+/// J10.
+#[test]
+fn a_store_pushes_a_transaction_once_for_all_polls() {
+    let mut world = World::new(&[]);
+    world.prewrite(&["a", "z"], 60 * SECOND, true);
+    world.pass(SECOND);
+    let client = world.client.clone();
+    let met = [world.run(client.locks(KeyRange::all(), Duration::ZERO, 1)).unwrap()[0].lock.clone()];
+    let locks = crate::watch::Locks::of_store(&client);
+    let now = world.present();
+    let due = locks.take_due(&met, now);
+    assert!(locks.take_due(&met, now).is_empty());
+    assert!(world.run(locks.resolve(due)));
+    assert!(locks.pushed()[0].min_commit_ts >= now.0);
+}
+
 /// W12: no mark passes a region that has not answered.
 #[test]
 fn an_unavailable_region_stops_the_watch_and_is_named() {

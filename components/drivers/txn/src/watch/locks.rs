@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use layer::in_parallel;
 use mvcc::MAX_PUSHED;
+use parking_lot::Mutex;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::Pushed;
 use types::range::copied;
@@ -14,7 +15,9 @@ use types::{Instant, Timestamp, planted};
 
 use super::batch::Stall;
 use super::handle::WatchHandle;
+use crate::Client;
 use crate::cluster::{ClusterSession, MAX_PARALLEL};
+use crate::error::Error;
 use crate::resolver::{Cleared, clear_regions, transaction_of};
 
 /// A lock goes to the resolver when it holds the watch so far behind the present, and again after this time.
@@ -26,15 +29,19 @@ const PUSH_AGE: Duration = Duration::from_millis(200);
 const MEMORY: Duration = Duration::from_secs(10);
 /// The timeout of the resolver's requests. No round runs meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// After a refusal the watch leaves all locks to the stores for so long, because each refusal is audited (J10). It then
+/// asks again: the stores do nothing for a caller that has become root.
+const DENIAL_PAUSE: Duration = Duration::from_secs(60);
 /// The most bytes of primary keys that a request names.
 const MAX_PRIMARY_BYTES: usize = 2 << 20;
 
-/// The running transactions that a watch has asked about.
-pub(super) struct Locks {
+/// The running transactions that a watch has asked about, or a store for the watches of its users (J10).
+pub struct Locks {
     cluster: ClusterSession,
-    handle: WatchHandle,
+    handle: Option<WatchHandle>,
     /// By start timestamp and primary key.
-    running: BTreeMap<(u64, Bytes), Running>,
+    running: Mutex<BTreeMap<(u64, Bytes), Running>>,
+    denied: Mutex<Option<Instant>>,
 }
 
 struct Running {
@@ -44,13 +51,19 @@ struct Running {
 }
 
 impl Locks {
-    pub(super) fn new(cluster: &ClusterSession, handle: WatchHandle) -> Self {
-        Self { cluster: cluster.with_timeout(TIMEOUT), handle, running: BTreeMap::new() }
+    pub(super) fn new(cluster: &ClusterSession, handle: Option<WatchHandle>) -> Self {
+        Self { cluster: cluster.with_timeout(TIMEOUT), handle, running: Mutex::default(), denied: Mutex::default() }
+    }
+
+    /// For the store with this client.
+    pub fn of_store(client: &Client) -> Self {
+        Self::new(&client.cluster().in_background(), None)
     }
 
     /// For the watch's requests, by rising start timestamps.
-    pub(super) fn pushed(&self) -> Vec<Pushed> {
-        let pushed = self.running.iter().filter(|(_, running)| running.min_commit_ts != 0);
+    pub fn pushed(&self) -> Vec<Pushed> {
+        let all = self.running.lock();
+        let pushed = all.iter().filter(|(_, running)| running.min_commit_ts != 0);
         let named = |((start_ts, primary), running): (&(u64, Bytes), &Running)| Pushed {
             start_ts: *start_ts,
             min_commit_ts: running.min_commit_ts,
@@ -61,14 +74,33 @@ impl Locks {
 
     /// Resolves or pushes those of the locks that are due. The oracle has passed `closed`. Returns whether a lock has
     /// gone or moved.
-    pub(super) async fn clear(&mut self, met: Vec<LockInfo>, closed: Timestamp) -> bool {
+    pub(super) async fn clear(&self, met: Vec<LockInfo>, closed: Timestamp) -> bool {
+        self.resolve(self.take_due(&met, closed)).await
+    }
+
+    /// The locks that are due, by transaction. These transactions count as asked about from now on.
+    pub fn take_due(&self, met: &[LockInfo], closed: Timestamp) -> Vec<Vec<LockInfo>> {
         let estimate = self.cluster.oracle().estimate().unwrap_or_default().max(closed);
         let asked = self.cluster.host().now();
-        self.running.retain(|_, running| asked.since(running.asked) < MEMORY);
+        let mut all = self.running.lock();
+        all.retain(|_, running| asked < running.asked + MEMORY);
         let mut due: BTreeMap<(u64, Bytes), Vec<LockInfo>> = BTreeMap::new();
-        for lock in met.into_iter().filter(|lock| self.is_due(lock, estimate, asked)) {
-            due.entry(transaction_of(&lock)).or_default().push(lock);
+        for lock in met.iter().filter(|lock| is_due(lock, all.get(&transaction_of(lock)), estimate, asked)) {
+            due.entry(transaction_of(lock)).or_default().push(lock.clone());
         }
+        for (start_ts, primary) in due.keys() {
+            // A copy, because a slice would keep a whole page in memory.
+            all.entry((*start_ts, copied(primary))).or_insert(Running { asked, min_commit_ts: 0 }).asked = asked;
+        }
+        let mut bytes: usize = all.keys().map(|(_, primary)| primary.len()).sum();
+        while all.len() > MAX_PUSHED || bytes > MAX_PRIMARY_BYTES {
+            bytes -= all.pop_last().map_or(0, |((_, primary), _)| primary.len());
+        }
+        due.into_values().collect()
+    }
+
+    /// Resolves or pushes the locks from [`take_due`](Self::take_due). Returns whether a lock has gone or moved.
+    pub async fn resolve(&self, due: Vec<Vec<LockInfo>>) -> bool {
         if due.is_empty() {
             return false;
         }
@@ -76,49 +108,52 @@ impl Locks {
         let now = match cluster.timestamp().await {
             Ok(now) => now,
             Err(error) => {
-                self.handle.set_stall(Some(Stall::Coordinator { reason: error.to_string() }));
+                self.stall(Stall::Coordinator { reason: error.to_string() });
                 return false;
             }
         };
         let push = now.minus(PUSH_AGE);
         planted!("push-at-present", push = now);
+        let asked = cluster.host().now();
+        let may_ask = self.denied.lock().is_none_or(|denied| asked >= denied + DENIAL_PAUSE);
         let clear = move |locks: Vec<LockInfo>| async move {
-            let cleared = clear_regions(cluster, &locks, push, now).await;
+            let cleared = if may_ask { clear_regions(cluster, &locks, push, now).await } else { Ok(Cleared::Stays) };
             (locks, cleared)
         };
-        let results: Vec<_> = in_parallel(MAX_PARALLEL, due.into_values().map(clear)).collect().await;
+        let results: Vec<_> = in_parallel(MAX_PARALLEL, due.into_iter().map(clear)).collect().await;
         let mut has_moved = false;
         for (mut locks, cleared) in results {
             let LockInfo { key, lock_version, primary_lock, .. } = locks.swap_remove(0);
-            // A copy, because a slice would keep a whole page in memory.
-            let transaction = (lock_version, copied(primary_lock));
-            let pushed = match cleared {
+            let transaction = (lock_version, primary_lock);
+            if cleared.as_ref().is_err_and(Error::is_denied) {
+                *self.denied.lock() = Some(asked);
+            }
+            match cleared {
                 Ok(Cleared::Gone) => {
                     has_moved = true;
-                    self.running.remove(&transaction);
-                    continue;
+                    self.running.lock().remove(&transaction);
                 }
-                Ok(Cleared::Above(min_commit_ts)) => min_commit_ts.0,
+                Ok(Cleared::Above(Timestamp(pushed))) => {
+                    if let Some(running) = self.running.lock().get_mut(&transaction) {
+                        has_moved |= pushed > running.min_commit_ts;
+                        running.min_commit_ts = pushed.max(running.min_commit_ts);
+                    }
+                }
                 // After an error too: the transaction's own client, or another reader, may still remove the lock.
-                Ok(Cleared::Stays) | Err(_) => {
-                    self.handle.set_stall(Some(Stall::Lock { key, holder: Timestamp(lock_version) }));
-                    0
-                }
-            };
-            let running = self.running.entry(transaction).or_insert(Running { asked, min_commit_ts: 0 });
-            has_moved |= pushed > running.min_commit_ts;
-            *running = Running { asked, min_commit_ts: pushed.max(running.min_commit_ts) };
-        }
-        let mut bytes: usize = self.running.keys().map(|(_, primary)| primary.len()).sum();
-        while self.running.len() > MAX_PUSHED || bytes > MAX_PRIMARY_BYTES {
-            bytes -= self.running.pop_last().map_or(0, |((_, primary), _)| primary.len());
+                Ok(Cleared::Stays) | Err(_) => self.stall(Stall::Lock { key, holder: Timestamp(lock_version) }),
+            }
         }
         has_moved
     }
 
-    fn is_due(&self, lock: &LockInfo, now: Timestamp, moment: Instant) -> bool {
-        let running = self.running.get(&transaction_of(lock));
-        let holds_at = lock.lock_version.max(lock.min_commit_ts).max(running.map_or(0, |it| it.min_commit_ts));
-        now.since(Timestamp(holds_at)) >= PATIENCE && running.is_none_or(|it| moment.since(it.asked) >= PATIENCE)
+    fn stall(&self, stall: Stall) {
+        if let Some(handle) = &self.handle {
+            handle.set_stall(Some(stall));
+        }
     }
+}
+
+fn is_due(lock: &LockInfo, running: Option<&Running>, now: Timestamp, moment: Instant) -> bool {
+    let holds_at = lock.lock_version.max(lock.min_commit_ts).max(running.map_or(0, |it| it.min_commit_ts));
+    now.since(Timestamp(holds_at)) >= PATIENCE && running.is_none_or(|it| moment >= it.asked + PATIENCE)
 }

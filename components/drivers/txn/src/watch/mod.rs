@@ -31,6 +31,8 @@ pub use self::batch::{Batch, Change, Previous, Stall};
 pub use self::cursor::Cursor;
 pub use self::handle::{WatchHandle, WatchStatus};
 pub use self::hold::{HOLD_PREFIX, Hold};
+#[doc(hidden)]
+pub use self::locks::Locks;
 pub use self::options::{Limits, Order, Start, WatchOptions};
 pub use self::spare::Spare;
 pub use self::stream::ByteWatch;

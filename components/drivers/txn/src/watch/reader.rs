@@ -97,7 +97,7 @@ impl Reader {
         Self {
             pages: Pages::new(&background, options.clone(), handle.clone()),
             polls: Polls::new(cluster.host().clone(), stores, cursor.range.clone(), options.clone(), handle.clone()),
-            locks: Locks::new(&background, handle.clone()),
+            locks: Locks::new(&background, Some(handle.clone())),
             mark_due: cluster.host().now(),
             cluster: background,
             options,

@@ -7,7 +7,7 @@ use client::admin::Watch;
 use client::layer::TokioExecutor;
 use coordinator::api::convert::store_description;
 use coordinator::discovery::{Destination, DiscoveryEnv, Hosted};
-use metadata::Admission;
+use metadata::{Admission, PolicyRecord};
 use net::Security;
 use observe::{CoordinatorMetrics, Registry};
 use proto::cluster::policies_server::PoliciesServer;
@@ -40,6 +40,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) clock: &'a Arc<dyn Clock>,
     pub(crate) security: &'a Security,
     pub(crate) judge: &'a Judge,
+    /// The store's copy, from its file.
+    pub(crate) policy: Option<PolicyRecord>,
     /// Whether the main port and the status port both listen on loopback.
     pub(crate) is_loopback: bool,
     pub(crate) guard: Guard,
@@ -107,10 +109,10 @@ impl Hosting {
         let services = PdServices::hosted(hosted.clone(), seeds, security.clone(), machine);
         let changes = Changes::new(policy.clone(), services.bridge.clone(), config.txn.lease_prefix.clone());
         tokio::spawn(policy.clone().gossip());
-        tokio::spawn(Arc::clone(&changes).follow_record());
+        tokio::spawn(changes.clone().follow_record());
         let routes = http::pd::routes(&services, None, guard.clone())
             .add_service(ClusterService::server(hosted.clone()))
-            .add_service(PoliciesServer::new(policy.clone()))
+            .add_service(PoliciesServer::new(changes.clone()))
             .into_axum_router()
             .merge(changes.routes(guard.clone()));
         Ok(Self { hosted, routes: routes.merge(founder.routes(guard)).into(), services, metrics, policy })

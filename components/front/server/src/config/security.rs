@@ -79,6 +79,6 @@ impl SecurityConfig {
             allowed_names: self.cert_allowed_cn.clone(),
         };
         let security = Security::open(files, logger.clone())?.with_readers(self.cert_read_only_cn.clone())?;
-        Ok(security.for_server(address)?.with_stores(self.cert_server_cn.clone()))
+        security.with_stores(self.cert_server_cn.clone())?.for_server(address)
     }
 }

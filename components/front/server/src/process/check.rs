@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use metadata::PolicyRecord;
 use net::Security;
 use observe::discard_logger;
 use rights::Policy;
@@ -91,9 +92,9 @@ pub(super) fn data_dir(path: &Path, role: NodeRole) -> Result<(), NodeError> {
 ///
 /// # Errors
 /// `Policy`, `Security`.
-pub(super) fn policy(data_dir: &Path, security: &Security) -> Result<Option<Policy>, NodeError> {
-    let policy = crate::data_dir::policy::read(data_dir)?.map(|(_, policy)| policy);
-    if policy.as_ref().is_some_and(|policy| policy.enabled) {
+pub(super) fn policy(data_dir: &Path, security: &Security) -> Result<Option<(PolicyRecord, Policy)>, NodeError> {
+    let policy = crate::data_dir::policy::read(data_dir)?;
+    if policy.as_ref().is_some_and(|(_, policy)| policy.enabled) {
         security.check_store_name()?;
     }
     Ok(policy)

@@ -105,7 +105,7 @@ async fn start(
     runtime: &NodeRuntime,
 ) -> Result<Started<CoordinatorRole>, NodeError> {
     let settings = &config.coordinator;
-    let Opening { ports, listener, security, judge, guard, starting, shown, started, logger } =
+    let Opening { ports, listener, security, judge, guard, starting, shown, started, logger, .. } =
         Opening::new(NodeRole::Coordinator, config, registry, logger, runtime).await?;
     let own = AdminClient::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use metadata::PolicyRecord;
 use net::Security;
 use observe::{LevelControl, Registry};
 use runtime::clock::{SystemWallClock, WallClock};
@@ -30,6 +31,8 @@ pub(super) struct Opening {
     pub(super) listener: TcpListener,
     pub(super) security: Security,
     pub(super) judge: Judge,
+    /// The store's copy, which the judge has already.
+    pub(super) policy: Option<PolicyRecord>,
     pub(super) guard: Guard,
     pub(super) starting: Arc<Starting>,
     /// The configuration as the status port shows it.
@@ -62,7 +65,7 @@ impl Opening {
         let security = config.security.open(place.advertised, logger)?;
         security.show_in(registry, None);
         check::data_dir(place.data_dir, role)?;
-        let policy = check::policy(place.data_dir, &security)?;
+        let (record, policy) = check::policy(place.data_dir, &security)?.unzip();
         let (listener, address) = listen(place.addr, place.advertised).await?;
         let (status_listener, status_address) = listen(place.status_addr, &place.advertised_status).await?;
         let is_local = |port: &TcpListener| port.local_addr().is_ok_and(|own| own.ip().to_canonical().is_loopback());
@@ -89,6 +92,7 @@ impl Opening {
             listener,
             security,
             judge,
+            policy: record,
             guard,
             starting,
             shown,

@@ -138,7 +138,7 @@ impl StoreNode {
         Ok(started.map(|started| Self { runtime, started }))
     }
 
-    /// What it tells a client of its transactions.
+    /// The store's answer to a client's Hello, for the default space.
     pub(crate) fn hello(&self) -> HelloResponse {
         self.started.role.transactions.as_ref().and_then(|own| own.hello(rights::DEFAULT_SPACE)).unwrap_or_default()
     }
@@ -205,7 +205,7 @@ async fn start(
     through: &Through<'_>,
 ) -> Result<Started<StoreRole>, NodeError> {
     let server = &config.server;
-    let Opening { ports, listener, security, judge, guard, starting, shown, started, .. } =
+    let Opening { ports, listener, security, judge, policy, guard, starting, shown, started, .. } =
         Opening::new(NodeRole::Store, config, registry, logger, runtime).await?;
     let etcd_port = EtcdPort::listen(config).await?;
     let etcd_address = etcd_port.as_ref().map(|port| port.address.clone());
@@ -231,6 +231,7 @@ async fn start(
         clock: &clock,
         security: &security,
         judge: &judge,
+        policy,
         is_loopback: ports.is_loopback,
         guard,
         watch,
@@ -255,7 +256,7 @@ async fn start(
         logger,
     };
     let (pd, membership) = joiner.join(description.clone(), api).await?;
-    // While the early port still answers: other stores may start at the same time (J6).
+    // The early port stays open meanwhile, because stores that start together ask each other for the policy (J6).
     policy.catch_up().await;
     drop(early);
     let objection = standing::objection(&hosted, &pd, &membership);

@@ -3,13 +3,11 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{Extensions, HeaderValue, StatusCode};
+use axum::http::{Extensions, HeaderValue};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use hyper::body::Frame;
@@ -18,6 +16,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use super::{Access, Judge, denied, table};
+use crate::pd::refusal::failure;
 
 /// Marks a request that a server has forwarded to the coordinator's leader. It has the id of the cluster.
 pub(crate) const FORWARDED: &str = "raftyard-forwarded";
@@ -63,10 +62,7 @@ async fn check(State(judge): State<Judge>, mut request: Request, next: Next) -> 
     let access = judge.access_at_main(&request);
     let need = table::need(Port::Main, request.method(), request.uri().path());
     if let Err(refusal) = access.judge(need) {
-        if request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
-            return denied(refusal).into_http();
-        }
-        return (StatusCode::FORBIDDEN, Json(refusal.to_string())).into_response();
+        return failure(request.headers(), &denied(refusal));
     }
     if need != Need::Nothing && !access.is_store() {
         request = request.map(|body| Body::new(Judged { body, access: access.clone(), need }));

@@ -15,9 +15,9 @@ use super::logins::{Logins, Machine};
 use super::needs::{Check, NO_NAME, auth_error};
 use crate::access::{Access, Judge};
 
-/// If the leader has a newer policy, a change waits so long for this server's copy, and so often.
+/// A change waits so long for the next policy at this server, and fails after so many waits in vain.
 const COPY_TIMEOUT: Duration = Duration::from_millis(200);
-const MAX_TRIES: usize = 25;
+const MAX_VAIN_WAITS: usize = 25;
 /// Such a password fits the message of a login.
 const MAX_PASSWORD_BYTES: usize = 1024;
 
@@ -136,7 +136,9 @@ impl Auth {
     /// Returns when this server has the new policy on disk. Health names other servers that are late (J6).
     pub(super) async fn change(&self, access: &Access, change: Change) -> Changed {
         let mut access = access.clone();
-        for _ in 0..MAX_TRIES {
+        // A lost race with another server's change does not count: a burst at the leader wins many in a row.
+        let mut vain_waits = 0;
+        while vain_waits < MAX_VAIN_WAITS {
             let turn = self.turn.lock().await;
             // Before the refresh, so that the leader refuses each policy that the caller was not judged by.
             let rules = self.judge.rules();
@@ -146,14 +148,15 @@ impl Auth {
             // A task: the audit must name the caller, also if that leaves.
             let mut asked =
                 tokio::spawn(ask(self.admin.clone(), access.clone(), rules.policy().revision, change.clone()));
-            // The next change needs only the new policy, while the leader may wait for a late store.
-            let answer = layer::unless(access.clone().changed(), &mut asked).await;
+            // The next change needs only the new policy, while the leader may wait for a late store. A change
+            // without an effect brings no new policy.
+            let answer = layer::unless(timeout(COPY_TIMEOUT, access.clone().changed()), &mut asked).await;
             drop(turn);
             let answer = if let Some(answer) = answer { answer } else { asked.await };
             match answer.map_err(|_| Error::Stopped)?? {
                 Some(state) if state.late_stores.contains(&self.front.config().store.0) => break,
                 Some(_) => return Ok(pb::HeaderResponse { header: self.front.header() }),
-                None => drop(timeout(COPY_TIMEOUT, access.changed()).await),
+                None => vain_waits += usize::from(timeout(COPY_TIMEOUT, access.changed()).await.is_err()),
             }
         }
         Err(Error::Timeout)
@@ -197,7 +200,7 @@ fn check_as_etcd(policy: &Policy, change: &Change) -> Result<(), Error> {
     }
 }
 
-/// `None` if the policy has another revision.
+/// `None` if the policy has another revision. Audits the change, because the leader's line names only a store.
 async fn ask(admin: AdminClient, access: Access, revision: u64, change: Change) -> Result<Option<AuthState>, Error> {
     match admin.change_auth_at(Some(revision), &change).await {
         Ok(outcome) => outcome.map(Some).map_err(of_change).inspect(|_| access.audit_change(&change)),

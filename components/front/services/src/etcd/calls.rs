@@ -1,4 +1,4 @@
-//! The calls of the etcd port: their paths, who may make them, and their way through the server's bounds.
+//! The calls of the etcd port: their paths, and their way through the server's bounds.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,26 +9,26 @@ use axum::http::Uri;
 use axum::http::header::AUTHORIZATION;
 use axum::response::Response;
 use bytes::Bytes;
-use etcd::{Budget, Candidate, Error, Front};
-use futures::future::{BoxFuture, FutureExt, ok, ready, select};
+use etcd::{Candidate, Error};
+use futures::future::{BoxFuture, FutureExt, ready, select};
 use futures::stream::{self, BoxStream, StreamExt};
-use observe::metrics::etcd::{EtcdCall, EtcdFailure};
+use observe::metrics::etcd::EtcdFailure;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb};
-use rights::{Change, Key, Need, Port, Scope};
+use rights::{Need, Port};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::auth::Auth;
-use super::json::{FromJson, ToJson};
+use super::json::ToJson;
 use super::member::Member;
 use super::memory::Pool;
 use super::needs::{Check, of_refusal, of_stream, revocation};
 use super::outbox::Outbox;
 use super::owners::Owners;
+use super::unary::{Call, judge};
 use super::wire::{Messages, Wire, status};
 use crate::access::Access;
 use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
@@ -136,118 +136,6 @@ pub(super) fn enter(
     }
 }
 
-/// A request with one answer.
-trait Call: Message + Default + FromJson + 'static {
-    type Answer: Send;
-    const LABEL: EtcdCall;
-
-    /// Judges what the message needs beyond its path.
-    fn judge(&self, check: &mut Check<'_>) -> Result<(), Error>;
-
-    /// Whether the answer may have any number of keys.
-    fn is_list(&self) -> bool;
-
-    fn serve<'a>(
-        self,
-        service: &'a Service,
-        access: &'a Access,
-        budget: Budget<'a>,
-    ) -> BoxFuture<'a, Result<Self::Answer, Error>>;
-}
-
-macro_rules! calls {
-    (
-        |$request:ident, $check:ident, $access:ident, $budget:ident, $member:ident, $front:ident, $owners:ident, $auth:ident|
-        $($call:ident -> $answer:ty, $label:ident, $judge:expr, $serve:expr $(, list if $is_list:expr)?;)*
-    ) => {$(
-        #[allow(unused_variables, reason = "each call takes the parts that it needs")]
-        impl Call for pb::$call {
-            type Answer = $answer;
-            const LABEL: EtcdCall = EtcdCall::$label;
-
-            fn judge(&self, $check: &mut Check<'_>) -> Result<(), Error> {
-                let $request = self;
-                $judge
-            }
-
-            fn is_list(&self) -> bool {
-                let $request = self;
-                [$($is_list)?].contains(&true)
-            }
-
-            fn serve<'a>(
-                self,
-                service: &'a Service,
-                $access: &'a Access,
-                $budget: Budget<'a>,
-            ) -> BoxFuture<'a, Result<Self::Answer, Error>> {
-                let ($member, $owners, $auth) = (&service.member, &service.owners, &service.auth);
-                let ($request, $front) = (self, &$member.front);
-                $serve.boxed()
-            }
-        }
-    )*};
-}
-
-calls! { |request, check, access, budget, member, front, owners, auth|
-    RangeRequest -> pb::RangeResponse, Range, check.read(&request.key, &request.range_end), front.range(request, budget),
-        list if !request.range_end.is_empty();
-    TxnRequest -> pb::TxnResponse, Txn, check.txn(request), front.txn(request, budget),
-        list if Front::has_range(request);
-    PutRequest -> pb::PutResponse, Put, check.put(request), front.put(request, budget);
-    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, check.delete(request), front.delete_range(request, budget),
-        list if !request.range_end.is_empty();
-    CompactionRequest -> pb::CompactionResponse, Compact, Ok(()), front.compact(request);
-    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, Ok(()), owners.grant(access, request);
-    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, Ok(()), owners.revoke(access, request);
-    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, check.lease(request.id).need(Need::Writer),
-        front.keep_alive(request);
-    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, Ok(()), owners.time_to_live(access, request, budget),
-        list if request.keys;
-    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease, Ok(()),
-        front.leases(access.rights().user().filter(|_| !access.rights().is_root()), budget),
-        list if true;
-    MemberListRequest -> pb::MemberListResponse, Other, Ok(()), member.members(request);
-    StatusRequest -> pb::StatusResponse, Other, Ok(()), member.status().map(Ok);
-    AlarmRequest -> pb::AlarmResponse, Other, check.root_unless(request.action() == AlarmAction::Get),
-        ready(member.alarms(request));
-    // The stores give their space back by themselves.
-    DefragmentRequest -> pb::HeaderResponse, Other, Ok(()), ok(pb::HeaderResponse { header: front.header() });
-    LockRequest -> Candidate, Txn, check.lease(request.lease).compete(&request.name),
-        owners.enlist(access, pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() });
-    UnlockRequest -> pb::HeaderResponse, DeleteRange, check.write(&request.key, &[]), front.unlock(request.key);
-    CampaignRequest -> Candidate, Txn, check.lease(request.lease).compete(&request.name), owners.enlist(access, request);
-    ProclaimRequest -> pb::HeaderResponse, Txn,
-        request.leader.iter().try_for_each(|own| check.lease(own.lease).swap(&own.key, &[])), front.proclaim(request);
-    LeaderRequest -> pb::LeaderResponse, Range, check.observe(&request.name), front.leader(request.name, budget);
-    ResignRequest -> pb::HeaderResponse, Txn, request.leader.iter().try_for_each(|own| check.swap(&own.key, &[])),
-        front.resign(request.leader);
-
-    AuthStatusRequest -> pb::AuthStatusResponse, Other, Ok(()), ok(auth.status());
-    AuthUserGetRequest -> pb::AuthUserGetResponse, Other, Ok(()), ready(auth.user(access, &request.name));
-    AuthRoleGetRequest -> pb::AuthRoleGetResponse, Other, Ok(()), ready(auth.role(access, &request.role));
-    AuthUserListRequest -> pb::AuthUserListResponse, Other, Ok(()), ok(auth.users());
-    AuthRoleListRequest -> pb::AuthRoleListResponse, Other, Ok(()), ok(auth.roles());
-    AuthEnableRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(access, Change::Enable { force: false });
-    AuthDisableRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(access, Change::Disable);
-    AuthUserAddRequest -> pb::HeaderResponse, Other, Ok(()), auth.add_user(access, request);
-    AuthUserChangePasswordRequest -> pb::HeaderResponse, Other, Ok(()), auth.set_password(access, request);
-    AuthUserDeleteRequest -> pb::HeaderResponse, Other, Ok(()),
-        auth.change(access, Change::DeleteUser { user: request.name });
-    AuthUserGrantRoleRequest -> pb::HeaderResponse, Other, Ok(()),
-        auth.change(access, Change::GrantRole { user: request.user, role: request.role });
-    AuthUserRevokeRoleRequest -> pb::HeaderResponse, Other, Ok(()),
-        auth.change(access, Change::RevokeRole { user: request.name, role: request.role });
-    AuthRoleAddRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(access, Change::AddRole { role: request.name });
-    AuthRoleDeleteRequest -> pb::HeaderResponse, Other, Ok(()),
-        auth.change(access, Change::DeleteRole { role: request.role });
-    AuthRoleGrantPermissionRequest -> pb::HeaderResponse, Other, Ok(()), auth.grant(access, request);
-    AuthRoleRevokePermissionRequest -> pb::HeaderResponse, Other, Ok(()), auth.change(
-        access,
-        Change::Revoke { role: request.role, scope: Scope::Etcd(Key(request.key), Key(request.range_end)) },
-    );
-}
-
 impl Service {
     /// Finds a request's caller (J1), and judges it by a path.
     pub(super) fn admit(&self, request: &Request, path: &Uri) -> Result<Access, Status> {
@@ -317,16 +205,12 @@ impl Service {
         let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
         let mut request = decode()?;
         let mut claim = if request.is_list() { self.lists.claim() } else { self.singles.claim() };
-        // The message may come long after the headers.
-        let is_new = access.refresh();
-        let mut check = Check::new(&access);
-        let of_path = if is_new { check.need(access.need_of_call()) } else { Ok(()) };
-        let verdict = if access.rights().is_root() { Ok(()) } else { of_path.and_then(|()| request.judge(&mut check)) };
-        let answer = match verdict.map(|()| self.bounds.admission.admit(message.len())) {
+        let verdict = judge(&mut access, &request);
+        let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
-            Ok(Ok(_ticket)) => loop {
-                if let Err(refusal) = self.owners.judge(&access, &check.leases).await {
+            Ok((leases, Ok(_ticket))) => loop {
+                if let Err(refusal) = self.owners.judge(&access, &leases).await {
                     break Err(refusal);
                 }
                 let answer = request.serve(self, &access, &|bytes| claim.take(bytes)).await;
@@ -335,7 +219,7 @@ impl Service {
                 }
                 request = decode()?;
             },
-            Ok(Err(busy)) => Err(Error::of_bound(busy)),
+            Ok((_, Err(busy))) => Err(Error::of_bound(busy)),
         };
         metrics.request_duration[C::LABEL].observe(began.elapsed().as_secs_f64());
         Ok((answer.map_err(|error| self.member.failure(&error))?, claim.reservation))

@@ -8,8 +8,8 @@
 //!   single keys have their own.
 //! - A call is judged by its path, and then by its keys and leases. Only then does the front act, as a store (J3).
 //!
-//! Reading order: [`json`], `wire`, `outbox`, `memory`, `member`, `needs`, `owners`, `logins`, `auth`, `calls`,
-//! `routes`.
+//! Reading order: [`json`], `wire`, `outbox`, `memory`, `member`, `needs`, `owners`, `logins`, `auth`, `unary`,
+//! `calls`, `routes`.
 
 mod auth;
 mod calls;
@@ -21,6 +21,7 @@ mod needs;
 mod outbox;
 mod owners;
 mod routes;
+mod unary;
 mod wire;
 
 pub use self::member::Member;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode, Uri, header};
+use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
@@ -29,6 +29,7 @@ use crate::access::Judge;
 use crate::health::HealthService;
 use crate::http::guard::{Guard, keep_out};
 use crate::kv::SharedBounds;
+use crate::pd::refusal::is_grpc;
 
 /// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
 const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];
@@ -87,8 +88,7 @@ async fn admit(State(service): State<Arc<Service>>, request: Request, next: Next
 }
 
 fn wire_of(request: &Request) -> Wire {
-    let kind = request.headers().get(header::CONTENT_TYPE);
-    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) { Wire::Grpc } else { Wire::Json }
+    if is_grpc(request.headers()) { Wire::Grpc } else { Wire::Json }
 }
 
 async fn version(State(service): State<Arc<Service>>) -> Json<Value> {

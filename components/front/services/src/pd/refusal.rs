@@ -54,9 +54,13 @@ fn with_code(error: &CoordinatorError) -> String {
     format!("{error} ({})", error.code())
 }
 
+pub(crate) fn is_grpc(request: &HeaderMap) -> bool {
+    request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
 /// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
 pub fn failure(request: &HeaderMap, status: &Status) -> Response {
-    if request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+    if is_grpc(request) {
         return status.clone().into_http();
     }
     (http_status(status), Json(status.message())).into_response()
@@ -66,6 +70,7 @@ pub(crate) fn http_status(status: &Status) -> StatusCode {
     match status.code() {
         Code::NotFound | Code::Unimplemented => StatusCode::NOT_FOUND,
         Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
         Code::OutOfRange => StatusCode::PAYLOAD_TOO_LARGE,
         Code::FailedPrecondition => StatusCode::CONFLICT,
         Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,

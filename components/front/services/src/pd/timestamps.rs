@@ -66,7 +66,8 @@ impl Exchange for TimestampExchange {
         if let Some(watched) = &self.watched {
             watched.check_timestamps(&request, self.conversation.bridge.logger())?;
         }
-        // Before the request is forwarded: a leader of release 0.3 does not learn the caller.
+        // A forwarding server paces, because a leader of release 0.3 does not learn the caller. The leader paces again,
+        // because only the leader sees a user's streams from all servers.
         self.access.refresh();
         pace(&self.access, request.count).await;
         let conversation = &self.conversation;

@@ -1,5 +1,6 @@
 //! Asking the coordinator and the stores.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,18 +44,20 @@ pub struct AdminClient {
     pub(super) pd: Vec<String>,
     pub(super) timeout: Duration,
     pub(super) security: Security,
+    /// From the first answer about the kind. All clones share it.
+    pub(super) is_limited: Arc<OnceLock<bool>>,
 }
 
 impl AdminClient {
     /// The cluster of the coordinator at one of these addresses. Each request has this timeout.
     pub fn new(pd: Vec<String>, timeout: Duration) -> Self {
-        Self { pd, timeout, security: Security::plain() }
+        Self { pd, timeout, security: Security::plain(), is_limited: Arc::default() }
     }
 
     /// The same, with connections protected in this way.
     #[must_use]
     pub fn secured(self, security: Security) -> Self {
-        Self { security, ..self }
+        Self { security, is_limited: Arc::default(), ..self }
     }
 
     /// The same with another timeout.

@@ -22,6 +22,7 @@ impl AdminClient {
     /// See [`pd`](Self::pd).
     pub async fn kind(&self) -> Result<ClusterKind, AskError> {
         let cluster = self.pd_if_known("/cluster").await?;
+        self.is_limited.get_or_init(|| cluster.as_ref().is_some_and(|cluster| cluster["is_caller_limited"] == true));
         if let Some(kind) = cluster.as_ref().and_then(|cluster| cluster["kind"].as_str()) {
             let unknown = || AskError::Answer { who: Whom::Pd, problem: format!("{kind:?} is no kind of cluster") };
             return ClusterKind::from_name(kind).ok_or_else(unknown);
@@ -40,6 +41,11 @@ impl AdminClient {
             }
         }
         Ok(ClusterKind::Raw)
+    }
+
+    /// Whether [`kind`](Self::kind) has learnt that the caller may not read all keys.
+    pub fn is_caller_limited(&self) -> bool {
+        self.is_limited.get() == Some(&true)
     }
 
     /// The barriers, and the kind where the coordinator knows one.

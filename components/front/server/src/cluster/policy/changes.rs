@@ -1,4 +1,5 @@
-//! The policy at the coordinator's leader: `GET` and `POST /raftyard/auth` (J5, J8).
+//! The policy at the coordinator's leader: `GET` and `POST /raftyard/auth` (J5, J8). Also the entrance of
+//! `Compare` at each store, because a store that joins needs the record (J6).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use client::admin::{AUTH_PATH, AuthState};
 use futures::future::join_all;
 use metadata::{CoordinatorError, PolicyRecord, PolicyStamp, View};
 use proto::cluster::PolicyCopy;
+use proto::cluster::policies_server::Policies;
 use rights::{Change, ChangeError, Need, Policy};
 use serde_json::json;
 use services::access::{Access, random_secret};
@@ -21,6 +23,7 @@ use services::pd::bridge::Bridge;
 use services::pd::forward;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
+use tonic::{Code, Status};
 use types::{ClusterKind, StoreId, level};
 
 use super::{INTERVAL, PolicyKeeper};
@@ -34,13 +37,14 @@ const SHOW_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a store is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Makes the changes of the policy, while this store leads the coordinator.
+/// Makes the changes of the policy, while this store leads the coordinator. Clones are the same.
+#[derive(Clone)]
 pub(crate) struct Changes {
     keeper: PolicyKeeper,
     bridge: Bridge,
     lease_prefix: String,
     /// Held from the reading of the policy to the write of the next one.
-    turn: Mutex<()>,
+    turn: Arc<Mutex<()>>,
 }
 
 /// What the coordinator's records say.
@@ -59,20 +63,20 @@ struct Condition {
 }
 
 impl Changes {
-    pub(crate) fn new(keeper: PolicyKeeper, bridge: Bridge, lease_prefix: String) -> Arc<Self> {
-        Arc::new(Self { keeper, bridge, lease_prefix, turn: Mutex::default() })
+    pub(crate) fn new(keeper: PolicyKeeper, bridge: Bridge, lease_prefix: String) -> Self {
+        Self { keeper, bridge, lease_prefix, turn: Arc::default() }
     }
 
-    pub(crate) fn routes(self: &Arc<Self>, guard: Guard) -> Router {
+    pub(crate) fn routes(self, guard: Guard) -> Router {
         Router::new()
             .route(AUTH_PATH, get(show).post(change))
             .route_layer(from_fn_with_state(self.bridge.clone(), forward::request))
             .route_layer(from_fn_with_state(guard, keep_out))
-            .with_state(Arc::clone(self))
+            .with_state(self)
     }
 
-    /// A former leader may have written a record, and told no store. Never ends.
-    pub(crate) async fn follow_record(self: Arc<Self>) {
+    /// A former leader may have written a record, and told no store. So a leader without a copy looks too. Never ends.
+    pub(crate) async fn follow_record(self) {
         loop {
             sleep(INTERVAL).await;
             if self.keeper.hosted.leader().is_some_and(|leader| Some(leader.store) == self.keeper.id()) {
@@ -154,12 +158,7 @@ impl Changes {
         Ok((next.revision != present.revision).then_some(next))
     }
 
-    async fn make(
-        self: Arc<Self>,
-        change: Change,
-        condition: Condition,
-        mut access: Access,
-    ) -> Result<Response, HttpError> {
+    async fn make(self, change: Change, condition: Condition, mut access: Access) -> Result<Response, HttpError> {
         let turn = self.turn.lock().await;
         let recorded = self.reconcile().await?;
         let membership = self.keeper.hosted.membership_list().ok_or(CoordinatorError::NotLeader)?;
@@ -200,6 +199,28 @@ impl Changes {
     }
 }
 
+#[tonic::async_trait]
+impl Policies for Changes {
+    async fn compare(&self, request: tonic::Request<PolicyCopy>) -> Result<tonic::Response<PolicyCopy>, Status> {
+        // A store that joins has no id, and serves by this answer. A new leader's copy may be older than the record.
+        if matches!(request.get_ref(), PolicyCopy { cluster_id: 1.., store_id: 0, .. }) {
+            let record = self.bridge.query(|view| Ok(view.policy())).await;
+            self.keeper.take(record.map_err(|error| Status::unavailable(error.to_string()))?)?;
+        }
+        let access = Access::of(request.extensions());
+        if !access.is_store() {
+            let sentence = format!(
+                "{}only stores share the policy: name the certificates of all servers in security.cert-server-cn",
+                rights::DENIED
+            );
+            access.audit_refusal(&sentence);
+            let is_on = self.keeper.judge.rules().policy().enabled;
+            return Err(Status::new(if is_on { Code::PermissionDenied } else { Code::FailedPrecondition }, sentence));
+        }
+        self.keeper.answer(request.into_inner()).await.map(tonic::Response::new)
+    }
+}
+
 fn read(view: View<'_>) -> Result<Recorded, CoordinatorError> {
     let stores = view.stores(true).map(|store| (store.record.description.id, store.record.description.address.clone()));
     Ok(Recorded { policy: view.policy(), level: view.level(), kind: view.kind(), stores: stores.collect() })
@@ -234,13 +255,13 @@ fn check_enabling(kind: ClusterKind, stores: &[PolicyCopy], force: bool) -> Resu
     Ok(())
 }
 
-async fn show(State(changes): State<Arc<Changes>>) -> Result<Json<AuthState>, HttpError> {
+async fn show(State(changes): State<Changes>) -> Result<Json<AuthState>, HttpError> {
     let recorded = changes.reconcile().await?;
     Ok(changes.state(&recorded, SHOW_TIMEOUT).await)
 }
 
 async fn change(
-    State(changes): State<Arc<Changes>>,
+    State(changes): State<Changes>,
     Query(condition): Query<Condition>,
     request: Request,
 ) -> Result<Response, HttpError> {

@@ -17,13 +17,12 @@ use futures::future::join_all;
 use metadata::{PolicyRecord, PolicyStamp};
 use parking_lot::Mutex;
 use proto::cluster::PolicyCopy;
-use proto::cluster::policies_server::Policies;
 use rights::Policy;
-use services::access::{Access, Judge};
+use services::access::Judge;
 use slog::{Logger, info};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Status};
 use types::{StoreId, level};
 
 pub(super) use self::changes::Changes;
@@ -61,7 +60,7 @@ impl PolicyKeeper {
     /// The judge has the policy of the file already. `is_empty` says that the store neither is in a cluster nor joins.
     pub(super) fn open(parts: &Parts<'_>, hosted: &Hosted, is_empty: bool) -> Result<Self, NodeError> {
         let data_dir = parts.config.server.data_dir.clone();
-        let mut copy = file::read(&data_dir)?.map(|(record, _)| record);
+        let mut copy = parts.policy.clone();
         // The file has outlived its engines, and must not replace the policy of the next cluster.
         if is_empty && copy.is_some() {
             file::remove(&data_dir)?;
@@ -213,7 +212,7 @@ impl PolicyKeeper {
         let _the_old_copy_serves = timeout(TIMEOUT, join_all(comparisons)).await;
     }
 
-    /// Writes the copy of the coordinator's leader to the disk of a store that joins.
+    /// Writes the policy of the coordinator's leader to the disk of a store that joins.
     pub(super) async fn fetch(&self, pd: &PdClient) -> Result<(), Status> {
         let members = pd.get_members().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let address = members.leader.unwrap_or_default().client_urls.into_iter().next().unwrap_or_default();
@@ -229,23 +228,6 @@ impl PolicyKeeper {
             demand_level(&self.data_dir, level::RIGHTS).map_err(unwritten)?;
         }
         self.persist().await
-    }
-}
-
-#[tonic::async_trait]
-impl Policies for PolicyKeeper {
-    async fn compare(&self, request: Request<PolicyCopy>) -> Result<Response<PolicyCopy>, Status> {
-        let access = Access::of(request.extensions());
-        if !access.is_store() {
-            let sentence = format!(
-                "{}only stores share the policy: name the certificates of all servers in security.cert-server-cn",
-                rights::DENIED
-            );
-            access.audit_refusal(&sentence);
-            let is_on = self.judge.rules().policy().enabled;
-            return Err(Status::new(if is_on { Code::PermissionDenied } else { Code::FailedPrecondition }, sentence));
-        }
-        self.answer(request.into_inner()).await.map(Response::new)
     }
 }
 

@@ -28,7 +28,8 @@ use super::evaluate::Evaluator;
 use super::limits::outgoing::with_reservations;
 use super::moves::ask;
 use super::txn::Transactions;
-use crate::access::{Access, denied};
+use crate::access::Access;
+use crate::notices::judge_watch;
 
 /// The largest request: two keys and a cursor, which has keys too.
 pub(super) const MAX_REQUEST_BYTES: usize = 128 << 10;
@@ -42,11 +43,11 @@ pub(super) struct FeedService {
 #[tonic::async_trait]
 impl Feed for FeedService {
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<BoxStream<WatchResponse>>, Status> {
-        let access = Access::of(request.extensions());
+        let mut access = Access::of(request.extensions());
         let transactions = self.transactions(!access.rights().allows(Need::Writer)).await?;
         let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
         // A cursor may have given the range. The reader refuses a cursor of any other range.
-        access.judge(Need::Read((&range).into())).map_err(denied)?;
+        judge_watch(&mut access, &range)?;
         let place = transactions.streams().enter(transactions.config().max_watches, &self.evaluator.metrics)?;
         let cluster = self.evaluator.store().ident().cluster;
         let opener = Opener { transactions: transactions.clone(), cluster, range, options };

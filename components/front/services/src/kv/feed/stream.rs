@@ -11,7 +11,6 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::feed::WatchResponse;
-use rights::Need;
 use store::MemoryBudget;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -19,11 +18,12 @@ use txn::watch::{Batch, ByteWatch, Cursor, Spare, Stall, Start, WatchOptions};
 use types::{ClusterId, KeyRange};
 
 use super::messages::{BATCH_BYTES, response_of, status_of};
-use crate::access::{Access, denied};
+use crate::access::Access;
 use crate::kv::evaluate::Evaluator;
 use crate::kv::limits::outgoing::Reservations;
 use crate::kv::streams::Place;
 use crate::kv::txn::Transactions;
+use crate::notices::judge_watch;
 
 /// The opening of a reader takes at most so long. Nothing polls a stream meanwhile, so it must be less than [`UNREAD`].
 const OPENING: Duration = Duration::from_secs(4);
@@ -171,9 +171,7 @@ impl Stream for WatchStream {
         }
         let batch = ready!(this.poll_reader(cx));
         // Behind the read, so that no later commit passes a revocation. An idle reader has a batch each second (J7).
-        if this.access.refresh() {
-            this.access.judge(Need::Read((&this.opener.range).into())).map_err(denied)?;
-        }
+        judge_watch(&mut this.access, &this.opener.range)?;
         Poll::Ready(Some(batch.and_then(|batch| this.respond(batch))))
     }
 }

@@ -51,6 +51,7 @@ struct Parts {
     life_time: Duration,
     leases: ClientLeases,
     streams: Streams,
+    watched: txn::watch::Locks,
     /// What the tasks take when they start.
     unstarted: Mutex<Option<(Mvcc, TaskQueue)>>,
     tasks: OnceLock<(GcConfig, Tasks)>,
@@ -78,6 +79,7 @@ impl Transactions {
             gate: Gate::new(&client),
             life_time: dependencies.life_time,
             leases: ClientLeases::new(store, &client, dependencies.judge, &dependencies.config.lease_prefix),
+            watched: txn::watch::Locks::of_store(&client),
             client,
             config: dependencies.config,
             streams: Streams::default(),
@@ -141,6 +143,11 @@ impl Transactions {
     /// The streams of watches whose readers use the store's client.
     pub fn streams(&self) -> &Streams {
         &self.0.streams
+    }
+
+    /// The transactions that hold the watches of users (J10).
+    pub(super) fn watched(&self) -> &txn::watch::Locks {
+        &self.0.watched
     }
 
     /// The store's own client.

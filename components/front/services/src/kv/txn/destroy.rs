@@ -10,10 +10,10 @@ use mvcc::key;
 use node::agent::Purpose;
 use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{UnsafeDestroyRangeRequest, UnsafeDestroyRangeResponse};
+use rights::{Keys, Need};
 use store::StoreHandle;
 use types::{KeyRange, RequestError};
 
-use super::needs;
 use super::range_deletes::plain_range;
 use crate::access::Access;
 use crate::kv::evaluate::{Evaluator, InFlight, refused};
@@ -43,7 +43,7 @@ async fn try_destroy(
     request: UnsafeDestroyRangeRequest,
 ) -> Result<(), txn::Error> {
     let admitted = async {
-        needs::clear(access, &request.start_key, &request.end_key).map_err(refused)?;
+        access.judge(Need::Write(Keys::Range(&request.start_key, &request.end_key))).map_err(refused)?;
         request_header(request.context.as_ref(), evaluator.store_id())?;
         let ticket = evaluator.admit()?;
         ask(|responder| evaluator.kind.check(Purpose::Transaction, responder)).await?;

@@ -57,6 +57,7 @@ impl ClientLeases {
         loop {
             let wanted = reaped(self.judge.rules().policy(), &self.prefix, former);
             self.reapers.lock().retain(|prefix, _| wanted.contains(prefix));
+            let mut maybe_used = former.to_vec();
             for prefix in wanted {
                 let leases = Leases::new(&self.client, self.store.ident().cluster, prefix.clone());
                 let is_awaited = self.reapers.lock().get(&prefix).map(Option::is_none);
@@ -67,9 +68,11 @@ impl ClientLeases {
                     let logger = logger.new(o!("prefix" => String::from_utf8_lossy(&prefix).into_owned()));
                     let reaper = leases.start_reaper(metrics, &logger);
                     self.reapers.lock().insert(prefix, Some((leases, reaper)));
+                } else if is_awaited.is_none() {
+                    maybe_used.retain(|other| prefix != *other);
                 }
             }
-            if let Ok(found) = timeout(LOOK_PERIOD, self.first_in_use(former)).await {
+            if let Ok(found) = timeout(LOOK_PERIOD, self.first_in_use(&maybe_used)).await {
                 *self.left_behind.lock() = found;
             }
             let _ = timeout(LOOK_PERIOD, policies.changed()).await;

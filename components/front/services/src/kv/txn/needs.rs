@@ -28,7 +28,7 @@ const IN_DOUBT: RequestError = RequestError::Undetermined {
 pub(super) enum Way {
     /// As for root.
     Direct,
-    /// The caller may not write what it reads, so the store reads again after a lock (J10).
+    /// The caller may only read the keys, so the store reads again after a lock (J10).
     Reader,
     /// The store finds the keys first (J9).
     Keyless,
@@ -36,7 +36,7 @@ pub(super) enum Way {
     Unfit,
 }
 
-/// Judges a request, and takes the hints out of it that reach beyond the caller's WRITE.
+/// Judges a request, and removes its hints that reach beyond the caller's WRITE.
 pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) -> Result<Way, Refusal> {
     let may_write = |keys: Keys<'_>| access.rights().allows(Need::Write(keys));
     // WRITE includes READ.
@@ -69,7 +69,7 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             // The journal of all watches believes a push (W22), and only a writer of the primary key can know of one.
             pushed.retain(|push| push.primary.as_ref().is_some_and(|primary| may_write(Keys::One(primary))));
         }
-        // A log backup learns the version of a region by it. The answer loses the keys beyond READ.
+        // A log backup learns the version of a region by this request. The answer loses the keys beyond READ.
         Request::Waits(_) => access.judge(Need::User)?,
         Request::Prewrite(prewrite) => {
             mutate(access, &prewrite.mutations)?;
@@ -94,10 +94,10 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             write(access, keys.iter())?;
             return Ok(if keys.is_empty() { Way::Keyless } else { Way::Direct });
         }
-        Request::DeleteRange(delete) => clear(access, &delete.start_key, &delete.end_key)?,
+        Request::DeleteRange(delete) => access.judge(Need::Write(Keys::Range(&delete.start_key, &delete.end_key)))?,
         Request::RangeLock(lock) => {
             access.judge(Need::Writer)?;
-            // A transaction also claims what it only reads, and any range lock may be lost (J13).
+            // A transaction also claims the ranges that it only reads, and any range lock may be lost (J13).
             lock.ranges.retain(|range| may_write(keys_of(range)));
         }
         Request::Command(command) => return judge_command(access, command),
@@ -109,15 +109,6 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
         Request::Gc(_) | Request::Detect(_) | Request::Group(_) => access.judge(Need::Root)?,
     }
     Ok(Way::Direct)
-}
-
-/// Judges a range delete. In a space of leases it would also take the records and locks for other users' keys (J14).
-pub(super) fn clear(access: &Access, start: &Bytes, end: &Bytes) -> Result<(), Refusal> {
-    let range = KeyRange::new(start.clone(), end.clone());
-    access.judge(Need::Write((&range).into()))?;
-    let default = access.issuer().and_then(|judge| judge.rules().policy().lease_prefix.clone());
-    let mut spaces = default.as_deref().into_iter().chain([rights::SPACES]).map(KeyRange::prefix);
-    if spaces.any(|space| space.overlaps(&range)) { access.judge(Need::Root) } else { Ok(()) }
 }
 
 /// Only a commit and a plain renewal name all keys that they touch (J13).

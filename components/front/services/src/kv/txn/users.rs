@@ -3,17 +3,19 @@
 //! A lock is *foreign* when its caller may not write all keys that the lock names. The caller cannot resolve it, so the
 //! store does that with its own client (J10). Nor may such a caller decide the kind of an open cluster (T21).
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use mvcc::{Answer, Request};
+use mvcc::{Answer, MAX_PUSHED, Request};
 use node::agent::Purpose;
 use proto::kvrpcpb::{
     BatchGetResponse, Context, KeyError, LockInfo, PessimisticLockResponse, PessimisticRollbackRequest,
     PrewriteResponse, ResolveLockRequest, ScanLockRequest, ScanResponse,
 };
-use proto::txn::{ChangesResponse, CommandResponse, PollResponse, command_response};
+use proto::txn::{
+    ChangesRequest, ChangesResponse, CommandResponse, PollRequest, PollResponse, Pushed, command_response,
+};
 use rights::{Keys, Need, Rights};
 use tokio::sync::oneshot;
 use types::{ClusterKind, Instant, RequestError, Responder, Timestamp, successor};
@@ -35,10 +37,6 @@ const STOPPED: RequestError = RequestError::ServerIsBusy { reason: "the store st
 const LOCKED: RequestError = RequestError::ServerIsBusy { reason: "a transaction has locked a key of the request" };
 /// A request without keys looks at so many locks at a time.
 const PAGE_LOCKS: u32 = 256;
-/// A younger lock in the way of a watch is left to its own client.
-const WATCH_PATIENCE: Duration = Duration::from_millis(100);
-/// The store works so long on the locks in one answer to a watch. The next answer has the rest.
-const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Evaluator {
     /// Judges a request, and starts it. `deliver` gets its outcome once.
@@ -94,10 +92,15 @@ impl Evaluator {
         self: &Arc<Self>,
         access: Access,
         way: Way,
-        request: Request,
+        mut request: Request,
         conditions: Conditions,
         deliver: Deliver,
     ) {
+        if let Request::Changes(ChangesRequest { pushed, .. }) | Request::Poll(PollRequest { pushed, .. }) =
+            &mut request
+        {
+            self.add_own_pushes(pushed);
+        }
         let evaluator = Arc::clone(self);
         let deadline = conditions.deadline;
         let repeat = (way == Way::Reader).then(|| Box::new((request.clone(), conditions.clone())));
@@ -134,7 +137,7 @@ impl Evaluator {
             Answer::CheckTxnStatus(status) => status.lock_info.as_deref().into_iter().for_each(meet),
             Answer::Command(CommandResponse { outcome: Some(command_response::Outcome::Locked(lock)) }) => meet(lock),
             Answer::Changes(ChangesResponse { locks, .. }) | Answer::Poll(PollResponse { locks, .. }) => {
-                self.clear_for_watch(rights, locks);
+                self.clear_for_watch(locks);
             }
             // The transaction meets these locks again at its keys.
             Answer::RangeLock(claim) => claim.locks.retain(|lock| !is_foreign(rights, lock)),
@@ -144,17 +147,28 @@ impl Evaluator {
         foreign
     }
 
-    /// The answer to a watch is true with its locks, and does not wait for their end.
-    fn clear_for_watch(self: &Arc<Self>, rights: &Rights, locks: &[LockInfo]) {
+    /// The answer to a watch is true with its locks, and does not wait for their end. The caller's own locks count too,
+    /// because a watch asks about no lock after a refusal.
+    fn clear_for_watch(&self, locks: &[LockInfo]) {
         let Some(transactions) = &self.transactions else { return };
-        let is_due = |lock: &LockInfo| transactions.client().age_of(Timestamp(lock.lock_version)) >= WATCH_PATIENCE;
-        let due = Vec::from_iter(locks.iter().filter(|lock| is_foreign(rights, lock) && is_due(lock)).cloned());
-        if !due.is_empty() {
-            self.in_task(self.store().now() + WATCH_TIMEOUT, Box::new(|_, _| {}), |_, client| async move {
-                let _asked_again = client.snapshot(Timestamp::ZERO).lock_resolver().clear_regions(due).await;
-                Err(LOCKED)
+        let due = transactions.watched().take_due(locks, Timestamp::ZERO);
+        if !due.is_empty()
+            && let Ok(ticket) = self.admit()
+        {
+            let own = transactions.clone();
+            transactions.client().host().spawn(async move {
+                own.watched().resolve(due).await;
+                drop(ticket);
             });
         }
+    }
+
+    /// The highest push of each transaction stays.
+    fn add_own_pushes(&self, pushed: &mut Vec<Pushed>) {
+        pushed.extend(self.transactions.iter().flat_map(|transactions| transactions.watched().pushed()));
+        pushed.sort_by_key(|push| (push.start_ts, push.primary.clone(), Reverse(push.min_commit_ts)));
+        pushed.dedup_by_key(|push| (push.start_ts, push.primary.clone()));
+        pushed.truncate(MAX_PUSHED);
     }
 
     /// Resolves or passes foreign locks, and reads again until none is in the way.

@@ -1,0 +1,141 @@
+//! The requests with one answer: what each needs of its caller, and which part serves it.
+
+use bytes::Bytes;
+use etcd::{Budget, Candidate, Error, Front};
+use futures::future::{BoxFuture, FutureExt, ok, ready};
+use observe::metrics::etcd::EtcdCall;
+use prost::Message;
+use proto::etcdserverpb as pb;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use rights::{Change, Key, Need, Scope};
+
+use super::calls::Service;
+use super::json::FromJson;
+use super::needs::Check;
+use crate::access::Access;
+
+/// A request with one answer.
+pub(super) trait Call: Message + Default + FromJson + 'static {
+    type Answer: Send;
+    const LABEL: EtcdCall;
+
+    /// Judges what the message needs beyond its path.
+    fn judge(&self, check: &mut Check<'_>) -> Result<(), Error>;
+
+    /// Whether the answer may have any number of keys.
+    fn is_list(&self) -> bool;
+
+    fn serve<'a>(
+        self,
+        service: &'a Service,
+        access: &'a Access,
+        budget: Budget<'a>,
+    ) -> BoxFuture<'a, Result<Self::Answer, Error>>;
+}
+
+macro_rules! calls {
+    (
+        |$request:ident, $check:ident, $access:ident, $budget:ident, $member:ident, $front:ident, $owners:ident, $auth:ident|
+        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, needs $judge:expr)? $(, list if $is_list:expr)?;)*
+    ) => {$(
+        #[allow(unused_variables, reason = "each call takes the parts that it needs")]
+        impl Call for pb::$call {
+            type Answer = $answer;
+            const LABEL: EtcdCall = EtcdCall::$label;
+
+            fn judge(&self, $check: &mut Check<'_>) -> Result<(), Error> {
+                let $request = self;
+                $($judge?;)?
+                Ok(())
+            }
+
+            fn is_list(&self) -> bool {
+                let $request = self;
+                [$($is_list)?].contains(&true)
+            }
+
+            fn serve<'a>(
+                self,
+                service: &'a Service,
+                $access: &'a Access,
+                $budget: Budget<'a>,
+            ) -> BoxFuture<'a, Result<Self::Answer, Error>> {
+                let ($member, $owners, $auth) = (&service.member, &service.owners, &service.auth);
+                let ($request, $front) = (self, &$member.front);
+                $serve.boxed()
+            }
+        }
+    )*};
+}
+
+// A call without `needs` is judged by its path, and by `owners` or `auth` if these serve it.
+calls! { |request, check, access, budget, member, front, owners, auth|
+    RangeRequest -> pb::RangeResponse, Range, front.range(request, budget),
+        needs check.read(&request.key, &request.range_end), list if !request.range_end.is_empty();
+    TxnRequest -> pb::TxnResponse, Txn, front.txn(request, budget),
+        needs check.txn(request), list if Front::has_range(request);
+    PutRequest -> pb::PutResponse, Put, front.put(request, budget), needs check.put(request);
+    DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, front.delete_range(request, budget),
+        needs check.delete(request), list if !request.range_end.is_empty();
+    CompactionRequest -> pb::CompactionResponse, Compact, front.compact(request);
+    LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, owners.grant(access, request);
+    LeaseRevokeRequest -> pb::LeaseRevokeResponse, Lease, owners.revoke(access, request);
+    LeaseKeepAliveRequest -> pb::LeaseKeepAliveResponse, KeepAlive, front.keep_alive(request),
+        needs check.lease(request.id).need(Need::Writer);
+    LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, owners.time_to_live(access, request, budget),
+        list if request.keys;
+    LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease,
+        front.leases(access.rights().user().filter(|_| !access.rights().is_root()), budget), list if true;
+    MemberListRequest -> pb::MemberListResponse, Other, member.members(request);
+    StatusRequest -> pb::StatusResponse, Other, member.status().map(Ok);
+    AlarmRequest -> pb::AlarmResponse, Other, ready(member.alarms(request)),
+        needs check.root_unless(request.action() == AlarmAction::Get);
+    // The stores give their space back by themselves.
+    DefragmentRequest -> pb::HeaderResponse, Other, ok(pb::HeaderResponse { header: front.header() });
+    LockRequest -> Candidate, Txn,
+        owners.enlist(access, pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() }),
+        needs check.lease(request.lease).compete(&request.name);
+    UnlockRequest -> pb::HeaderResponse, DeleteRange, front.unlock(request.key), needs check.write(&request.key, &[]);
+    CampaignRequest -> Candidate, Txn, owners.enlist(access, request),
+        needs check.lease(request.lease).compete(&request.name);
+    ProclaimRequest -> pb::HeaderResponse, Txn, front.proclaim(request),
+        needs request.leader.iter().try_for_each(|own| check.lease(own.lease).swap(&own.key, &[]));
+    LeaderRequest -> pb::LeaderResponse, Range, front.leader(request.name, budget), needs check.observe(&request.name);
+    ResignRequest -> pb::HeaderResponse, Txn, front.resign(request.leader),
+        needs request.leader.iter().try_for_each(|own| check.swap(&own.key, &[]));
+
+    AuthStatusRequest -> pb::AuthStatusResponse, Other, ok(auth.status());
+    AuthUserGetRequest -> pb::AuthUserGetResponse, Other, ready(auth.user(access, &request.name));
+    AuthRoleGetRequest -> pb::AuthRoleGetResponse, Other, ready(auth.role(access, &request.role));
+    AuthUserListRequest -> pb::AuthUserListResponse, Other, ok(auth.users());
+    AuthRoleListRequest -> pb::AuthRoleListResponse, Other, ok(auth.roles());
+    AuthEnableRequest -> pb::HeaderResponse, Other, auth.change(access, Change::Enable { force: false });
+    AuthDisableRequest -> pb::HeaderResponse, Other, auth.change(access, Change::Disable);
+    AuthUserAddRequest -> pb::HeaderResponse, Other, auth.add_user(access, request);
+    AuthUserChangePasswordRequest -> pb::HeaderResponse, Other, auth.set_password(access, request);
+    AuthUserDeleteRequest -> pb::HeaderResponse, Other, auth.change(access, Change::DeleteUser { user: request.name });
+    AuthUserGrantRoleRequest -> pb::HeaderResponse, Other,
+        auth.change(access, Change::GrantRole { user: request.user, role: request.role });
+    AuthUserRevokeRoleRequest -> pb::HeaderResponse, Other,
+        auth.change(access, Change::RevokeRole { user: request.name, role: request.role });
+    AuthRoleAddRequest -> pb::HeaderResponse, Other, auth.change(access, Change::AddRole { role: request.name });
+    AuthRoleDeleteRequest -> pb::HeaderResponse, Other, auth.change(access, Change::DeleteRole { role: request.role });
+    AuthRoleGrantPermissionRequest -> pb::HeaderResponse, Other, auth.grant(access, request);
+    AuthRoleRevokePermissionRequest -> pb::HeaderResponse, Other, auth.change(
+        access,
+        Change::Revoke { role: request.role, scope: Scope::Etcd(Key(request.key), Key(request.range_end)) },
+    );
+}
+
+/// Judges a message by the present policy. Gives the leases that it uses, which `owners` must still judge.
+pub(super) fn judge(access: &mut Access, request: &impl Call) -> Result<Vec<i64>, Error> {
+    // The message may come long after the headers.
+    if access.refresh() {
+        Check::new(access).need(access.need_of_call())?;
+    }
+    let mut check = Check::new(access);
+    if !access.rights().is_root() {
+        request.judge(&mut check)?;
+    }
+    Ok(check.leases)
+}
