@@ -54,9 +54,9 @@ help: ## show this list
 	@sed -nE 's/^([a-z0-9-]+):[^#]*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 
 run: LOAD := --load 100000
-run: ARGS ?= --api txn
+run: ARGS ?= --api txn --example-ports
 run: setup ## build and start a transactional playground: three stores, a load of 100,000 keys, a prompt; ARGS other than --api replace the load
-	@$(PROGRAM); exec "$$program" playground $(ARGS) $(if $(ARGS),$(if $(filter-out --api --api=% raw txn,$(ARGS)),,$(LOAD)))
+	@$(PROGRAM); exec "$$program" playground $(ARGS) $(if $(ARGS),$(if $(filter-out --api --api=% raw txn --example-ports,$(ARGS)),,$(LOAD)))
 
 dashboards: ARGS ?= --api txn --load 10000 --traffic 300
 dashboards: export WANTED := prometheus
@@ -91,7 +91,7 @@ s3: setup ## lint and test the folders in S3, against a server on loopback; only
 
 # Debian's package, unless a command shows that it is there.
 unless = $(shell $(1) >/dev/null 2>&1 || echo $(2))
-clients: export WANTED = curl $(call unless,python3 -m pip --version,python3-pip) $(call unless,go version,golang-go) \
+clients: export WANTED = curl $(call unless,etcdctl --help,etcd-client) $(call unless,python3 -m pip --version,python3-pip) $(call unless,go version,golang-go) \
   $(call unless,javac -version,default-jdk-headless) $(call unless,mvn --version,maven)
 clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java and Rust; also jetcd, etcd3gw, grpcio, refusals and kills; skips none
 	@$(call long_tests,system::clients_page:: system::etcd::clients:: system::rights::foreign:: ::raw_requests_over_the_kill,RAFTYARD_NO_SKIP=1)
@@ -100,13 +100,14 @@ page picture: export WANTED := $(if $(CHROMIUM),,chromium) $(if $(shell command 
 page: setup ## test the status page in Chromium, or in the browser at CHROMIUM; leaves pictures in target/page
 	@$(PROGRAM); RAFTYARD="$$program" node $(ARGS) tests/page/tests.mjs
 
+picture: MINUTES = 8
 picture: export WANTED += pngquant
-picture: setup ## make the README's picture of the status page anew, from twelve minutes of load
-	@$(PROGRAM); mkdir -p target; RAFTYARD="$$program" node tests/page/picture.mjs target/status-page.png
+picture: setup ## make the README's picture of the status page anew, from MINUTES of full load on the release build, or on the program BUILT
+	@$(RELEASE_PROGRAM); mkdir -p target; MINUTES=$(MINUTES) RAFTYARD="$$program" node tests/page/picture.mjs target/status-page.png
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
 # Stores come and go, and the other tests with a seed or a large load run once.
-BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: jobs:: overload:: recovery:: rights::policy:: rights::ctl:: rights::etcd_changes:: rights::walk::random::) regions_split_and_move \
+BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: diagnosis:: jobs:: overload:: recovery:: rights::bench:: rights::policy:: rights::ctl:: rights::etcd_changes:: rights::walk::random::) regions_split_and_move \
   while_stores_are_killed a_transaction_of_100_mb $(addprefix library::,recovery:: backups:: log_backups::) thirty_members
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
@@ -205,7 +206,7 @@ counts: setup
 	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $${origin}$(ALLOCATOR)" \
 	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench $(BENCH) $(ARGS)
 
-release dist dist-test deb: RELEASE := yes
+release dist dist-test deb picture: RELEASE := yes
 release dist dist-test deb: export WANTED := curl
 # Such a program must run on other machines.
 release dist dist-test deb: export ROCKSDB := compiled

@@ -1,4 +1,4 @@
-//! A job queue. When a worker dies, its job returns to the queue. `docs/embedding.md` explains it.
+//! A job queue. When a worker dies, its job returns to the queue. `docs/reference/job-queue.md` explains it.
 //!
 //! It runs with a store inside, or at the servers whose addresses are its arguments.
 

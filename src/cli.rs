@@ -8,9 +8,9 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{cert, coordinator, explain, manual, process_args, server};
-use crate::{ctl, playground};
+use crate::{bench, ctl, hints, playground};
 
-/// A multi-raft sharded storage engine that speaks TiKV's protocol.
+/// A distributed key-value store with transactions, for Rust programs and for the clients of etcd and TiKV.
 #[derive(Debug, Parser)]
 #[command(name = "raftyard", version, propagate_version = true, arg_required_else_help = true)]
 struct Cli {
@@ -28,6 +28,8 @@ enum Command {
     Playground(playground::PlaygroundArgs),
     /// Read and write keys, and manage a running cluster.
     Ctl(ctl::CtlArgs),
+    /// Measure the throughput and latency of a running cluster, or of an etcd.
+    Bench(bench::BenchArgs),
     /// Make certificates for TLS.
     Cert(cert::CertArgs),
     /// Print the cause and the remedy of an error code, such as RY-CTL-004.
@@ -36,6 +38,17 @@ enum Command {
     Completions(manual::CompletionsArgs),
     /// Print the manual page, or write a page for each command.
     Man(manual::ManArgs),
+}
+
+/// The command line, with the default settings in the help of their flags.
+fn command_line() -> clap::Command {
+    let ::server::config::Config { server, coordinator, log, .. } = ::server::config::Config::default();
+    let of_server = [server.addr, server.status_addr, server.data_dir.display().to_string(), log.level.clone()];
+    let of_coordinator =
+        [coordinator.addr, coordinator.status_addr, coordinator.data_dir.display().to_string(), log.level];
+    Cli::command()
+        .mut_subcommand("server", |command| process_args::with_defaults(command, of_server))
+        .mut_subcommand("coordinator", |command| process_args::with_defaults(command, of_coordinator))
 }
 
 /// Does what the command line asks for. Each error is one line on standard error. Scripts rely on that, so only a
@@ -47,9 +60,13 @@ pub fn run() -> ExitCode {
         }
         error.exit()
     };
-    let matches = Cli::command().try_get_matches().unwrap_or_else(|error| refuse(error));
+    let grouped = command_line().mut_subcommand("ctl", |command| ctl::args::with_groups(command, "raftyard ctl"));
+    let matches = grouped.try_get_matches().unwrap_or_else(|error| refuse(error));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| refuse(error));
     warn_of_variables(&cli.command);
+    if let Some(flags) = matches.subcommand_matches("ctl") {
+        hints::remember(flags);
+    }
     let is_export = matches!(&cli.command, Command::Ctl(args) if ctl::exports_to_standard_output(args));
     let done = match cli.command {
         Command::Server(args) => server::run(&args),
@@ -60,10 +77,11 @@ pub fn run() -> ExitCode {
             let has_timeout = source == Some(ValueSource::CommandLine);
             ctl::run(&ctl::CtlArgs { has_timeout, ..args }).map_err(Into::into)
         }
+        Command::Bench(args) => bench::run(&args),
         Command::Cert(args) => cert::run(&args),
         Command::Explain(args) => explain::run(&args),
         Command::Completions(args) => manual::completions(&args, Cli::command()),
-        Command::Man(args) => manual::man(&args, Cli::command()),
+        Command::Man(args) => manual::man(&args, command_line()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -71,9 +89,10 @@ pub fn run() -> ExitCode {
             if is_export {
                 ctl::mark_failed_export();
             }
-            eprintln!("raftyard: {failure}");
+            hints::tell(&format!("raftyard: {failure}"));
             if io::stderr().is_terminal() && matches.subcommand_name() != Some("explain") {
-                eprintln!("For the cause and the remedy: raftyard explain {}", failure.codes().join(" "));
+                let program = hints::program(&io::stderr());
+                eprintln!("For the cause and the remedy: {program} explain {}", failure.codes().join(" "));
             }
             failure.exit_code()
         }
@@ -98,14 +117,71 @@ fn names_export(words: impl Iterator<Item = OsString>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
+    use std::path::Path;
+
+    use clap::error::ErrorKind::{
+        DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand, InvalidValue, MissingSubcommand, ValueValidation,
+    };
 
     use super::*;
     use crate::playground::words::split_words;
 
     #[test]
     fn the_command_line_is_sound() {
-        Cli::command().debug_assert();
+        command_line().debug_assert();
+    }
+
+    #[test]
+    fn the_help_of_a_process_has_its_defaults() {
+        for (name, default) in
+            [("server", "[default: 127.0.0.1:20160]"), ("coordinator", "[default: data/coordinator]")]
+        {
+            let help = command_line().try_get_matches_from(["raftyard", name, "--help"]).expect_err("the help");
+            assert!(help.to_string().contains(default), "{help}");
+        }
+    }
+
+    /// The product's code below a path, without tests and comments. Continued lines of strings are joined.
+    fn code(path: &Path) -> String {
+        if path.file_stem().is_some_and(|name| name == "tests" || name == "testing") {
+            return String::new();
+        }
+        if let Ok(entries) = path.read_dir() {
+            return entries.flatten().map(|entry| code(&entry.path())).collect();
+        }
+        if path.extension().is_none_or(|extension| extension != "rs") || path.ends_with("src/hints.rs") {
+            return String::new();
+        }
+        let text = std::fs::read_to_string(path).expect("a source is text");
+        let lines = text.lines().map(str::trim).take_while(|line| *line != "mod tests {");
+        Vec::from_iter(lines.filter(|line| !line.starts_with("//"))).join("\n").replace("\\\n", "") + "\n"
+    }
+
+    #[test]
+    fn each_command_in_a_message_is_understood() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let code = ["src", "components"].map(|folder| code(&root.join(folder))).concat();
+        let starts = ["`raftyard ", "\nraftyard ", "\"  raftyard "].into_iter();
+        let hints = starts.flat_map(|start| code.split(start).skip(1));
+        let hints = Vec::from_iter(hints.filter_map(|rest| rest.split(['`', '\n', '"', '\\', '|', '<']).next()));
+        assert!(hints.len() > 80, "{hints:?}");
+        let mut cli = Cli::command();
+        let mut wrong = Vec::new();
+        for hint in hints {
+            // A word in braces or in capitals stands for a value.
+            let is_value = |word: &str| word.starts_with('{') || word.chars().all(char::is_uppercase);
+            let words = hint.split_whitespace();
+            let filled =
+                words.clone().filter_map(|word| if is_value(word) { Some("1") } else { word.split('{').next() });
+            let Err(error) = cli.try_get_matches_from_mut(std::iter::once("raftyard").chain(filled)) else { continue };
+            match error.kind() {
+                // The name of a family of commands, which shows them.
+                DisplayHelp | DisplayHelpOnMissingArgumentOrSubcommand | MissingSubcommand => {}
+                InvalidValue | ValueValidation if error.to_string().contains("'1'") && words.clone().any(is_value) => {}
+                _ => wrong.push(format!("raftyard {hint}: {error}")),
+            }
+        }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 
     #[test]
@@ -147,7 +223,8 @@ mod tests {
             include_str!("../docs/transactions.md"),
             include_str!("../docs/placement.md"),
             include_str!("../docs/upgrading.md"),
-            include_str!("../docs/coordinators.md"),
+            include_str!("../docs/diagnosing.md"),
+            include_str!("../docs/reference/coordinators.md"),
             include_str!("../docs/rights.md"),
             include_str!("../docs/tour.md"),
             include_str!("../README.md"),

@@ -52,6 +52,14 @@ struct Embedding;
 struct Raw;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/reference/raw-keys.md")]
+struct RawKeys;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/reference/job-queue.md")]
+struct JobQueue;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedded-clusters.md")]
 struct EmbeddedClusters;
 

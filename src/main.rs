@@ -1,9 +1,11 @@
 //! The `raftyard` binary: a store, a coordinator, a whole cluster to play with, or a tool for one that runs. [`cli`] is
 //! where to begin.
 
+mod bench;
 mod cli;
 mod commands;
 mod ctl;
+mod hints;
 mod playground;
 mod progress;
 mod resolver;

@@ -11,6 +11,7 @@ set -euo pipefail
 repository=$(realpath "$(dirname "$0")/..")
 profile=${PROFILE:-release}
 read -ra flags <<<"${CARGO_FLAGS:-}"
+features=$(grep -oP -m 1 '^cargo install .*--features \K\S+' "$repository/README.md")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
@@ -23,6 +24,7 @@ block() {
 
 # Three stores take 10,000 keys and give every one of them back.
 try_program() {
+    grep -qa AWS4-HMAC-SHA256 "$1" || { echo "$1 cannot sign a request to S3"; return 1; }
     "$1" playground --load 10000 --exit --data-dir "$work/data" >"$work/said" 2>&1 || { cat "$work/said"; return 1; }
     grep 'read back 10000 keys' "$work/said"
     rm -r "$work/data"
@@ -38,13 +40,13 @@ try_rocksdb() {
 }
 
 try_path() {
-    cargo install --locked --profile "$profile" "${flags[@]}" --path "$repository" --root "$work/path"
+    cargo install --locked --profile "$profile" "${flags[@]}" --features "$features" --path "$repository" --root "$work/path"
     try_program "$work/path/bin/raftyard"
 }
 
 # What is committed, that is.
 try_git() {
-    cargo install --locked --profile "$profile" "${flags[@]}" --git "file://$repository" --root "$work/git"
+    cargo install --locked --profile "$profile" "${flags[@]}" --features "$features" --git "file://$repository" --root "$work/git"
     try_program "$work/git/bin/raftyard"
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 use super::children::{Process, free_addresses};
-use super::etcd_client::EtcdClient;
+use super::etcd_client::{self, EtcdClient};
 use crate::harness::sample::REPLICAS;
 use crate::harness::wait;
 
@@ -68,7 +68,7 @@ impl Etcd {
         let mut ended = Ok(());
         wait::until("etcd to serve", START, || {
             ended = self.members.iter_mut().try_for_each(Process::check);
-            ended.is_err() || clients.iter().all(|client| client.is_served(runtime))
+            ended.is_err() || clients.iter().all(|client| etcd_client::is_served(client, runtime))
         })?;
         ended
     }
@@ -83,6 +83,6 @@ impl Etcd {
     /// # Errors
     /// When an address makes no sense.
     pub fn connect(&self, connections: usize, runtime: &Runtime) -> Result<Vec<EtcdClient>, String> {
-        EtcdClient::connect(&self.addresses, connections, runtime)
+        etcd_client::connect(&self.addresses, connections, runtime)
     }
 }

@@ -13,7 +13,7 @@ use types::KeyRange;
 
 use super::batched::Batched;
 use super::children::{Process, free_addresses};
-use super::etcd_client::EtcdClient;
+use super::etcd_client::{self, EtcdClient};
 use super::{first_key, key};
 use crate::harness::clients::Client;
 use crate::harness::sample::REPLICAS;
@@ -129,7 +129,7 @@ impl Service {
     pub fn as_etcd(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
         let mut service = Self::host(true, directory, runtime)?;
         let clients = service.etcd_clients(1, runtime)?;
-        service.await_service(|_| clients.iter().all(|client| client.is_served(runtime)))?;
+        service.await_service(|_| clients.iter().all(|client| etcd_client::is_served(client, runtime)))?;
         Ok(service)
     }
 
@@ -328,7 +328,7 @@ impl Service {
     /// # Errors
     /// When an address makes no sense.
     pub fn etcd_clients(&self, connections: usize, runtime: &Runtime) -> Result<Vec<EtcdClient>, String> {
-        EtcdClient::connect(&self.etcd_addresses, connections, runtime)
+        etcd_client::connect(&self.etcd_addresses, connections, runtime)
     }
 
     /// Our own client of transactions.

@@ -13,6 +13,7 @@ spec:
   ports:
     - {name: main, port: 20160}
     - {name: status, port: 20180}
+    - {name: etcd, port: 2479}
 ---
 # Two stores that are away together may cost a region its quorum.
 apiVersion: policy/v1
@@ -67,6 +68,8 @@ spec:
             - --addr=0.0.0.0:20160
             - --advertise-addr=$(POD).raftyard.$(NAMESPACE).svc:20160
             - --status-addr=0.0.0.0:20180
+            # Remove this line for a raw cluster.
+            - --etcd-addr=0.0.0.0:2479
             # The seeds are the first three pods, however many pods there are.
             - --join=raftyard-0.raftyard.$(NAMESPACE).svc:20160,raftyard-1.raftyard.$(NAMESPACE).svc:20160,raftyard-2.raftyard.$(NAMESPACE).svc:20160
             - --data-dir=/var/lib/raftyard/store
@@ -76,6 +79,7 @@ spec:
           ports:
             - {name: main, containerPort: 20160}
             - {name: status, containerPort: 20180}
+            - {name: etcd, containerPort: 2479}
           # With certificates, add `scheme: HTTPS` to both probes.
           livenessProbe:
             httpGet: {path: /livez, port: status}

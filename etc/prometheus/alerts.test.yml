@@ -1,5 +1,5 @@
 # `promtool test rules alerts.test.yml`: each alert is inactive before a failure, fires during it, and is inactive
-# afterwards. The tests are named after their alerts; no other alert may fire in them.
+# afterwards. The tests are named after their alerts; no other alert may fire in them, except RaftyardNoStoreFound.
 
 rule_files: [recording.yml, alerts.yml]
 evaluation_interval: 5m
@@ -10,9 +10,17 @@ tests:
     input_series:
       - {series: 'up{job="raftyard-store"}', values: 1x29 0x29 1x180}
     promql_expr_test:
-      - {eval_time: 25m, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: []}
+      - {eval_time: 25m, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing", alertname!="RaftyardNoStoreFound"})', exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreUnreachable"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardNoStoreFound
+    interval: 1m
+    input_series:
+      - {series: 'up{job="raftyard-store"}', values: 1x29 stale _x29 1x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: &all 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: []}
+      - {eval_time: 55m, expr: *all, exp_samples: [{labels: '{alertname="RaftyardNoStoreFound"}', value: 1}]}
+      - {eval_time: 3h, expr: *all, exp_samples: []}
   - name: RaftyardCoordinatorUnreachable
     interval: 1m
     input_series:
@@ -28,6 +36,14 @@ tests:
     promql_expr_test:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreFailed"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreNotServing
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="store-not-serving"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreNotServing"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardProcessRestarts
     interval: 1m
@@ -94,6 +110,14 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRenewalFailed"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardRecoveryUnfinished
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="recovery-unfinished"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRecoveryUnfinished"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardKeysWithTwoOwners
     interval: 1m
     input_series:
@@ -109,6 +133,14 @@ tests:
     promql_expr_test:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardTimestampsAhead"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardReplicasLag
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="members-down"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardReplicasLag"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardReplicasNotIsolated
     interval: 1m
@@ -467,6 +499,14 @@ tests:
       - {eval_time: 40m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreShedsReplicas"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardEvictionStuck
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="eviction-stalled"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardEvictionStuck"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardStoreStaysEvicted
     interval: 1m
     input_series:
@@ -508,6 +548,14 @@ tests:
     promql_expr_test:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardCertificateEndsSoon"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreTooOld
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="store-too-old"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreTooOld"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardVersionsMixed
     interval: 1m

@@ -14,6 +14,14 @@ groups:
           summary: "Start the store at {{ $labels.instance }} again, or replace the store if its disk is lost."
           runbook: docs/alerts.md#a-process-does-not-answer
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-process-does-not-answer"
+      - alert: RaftyardNoStoreFound
+        expr: (count(up{job="raftyard-store"}) or vector(0)) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Start the servers that prometheus.yml names, correct their addresses, or run `raftyard ctl init`: no store is monitored."
+          runbook: docs/alerts.md#dashboards
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#dashboards"
       - alert: RaftyardCoordinatorUnreachable
         expr: up{job="raftyard-coordinator"} == 0
         for: 30s
@@ -28,6 +36,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Read the log of store {{ $labels.store }}: an error has stopped the store."
+          runbook: docs/alerts.md#a-store-has-failed
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-has-failed"
+      - alert: RaftyardStoreNotServing
+        expr: sum by (cluster) (raftyard_health_problems{kind="store-not-serving"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Read the log of the store that `raftyard ctl health` names: it runs, and serves no request."
           runbook: docs/alerts.md#a-store-has-failed
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-has-failed"
       - alert: RaftyardProcessRestarts
@@ -116,8 +132,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Run `raftyard ctl health`: {{ $value }} regions are frozen or take no write."
-          runbook: docs/alerts.md#regions-stand-still
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-stand-still"
+          runbook: docs/alerts.md#regions-are-stuck
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-are-stuck"
+      - alert: RaftyardRecoveryUnfinished
+        expr: sum by (cluster) (raftyard_health_problems{kind="recovery-unfinished"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Repeat the command that `raftyard ctl health` prints: a recovery has stopped replicas, and has not ended."
+          runbook: docs/failures.md#recover
+          runbook_url: "{{ $externalURL }}/user/viewer.html?failures.md#recover"
       - alert: RaftyardKeysWithTwoOwners
         expr: sum by (cluster) (raftyard_health_problems{kind="regions-overlap"}) > 0
         labels: {severity: critical}
@@ -131,8 +155,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Run `raftyard ctl health`, and start the stores of the keys that it names: clients cannot find these keys."
-          runbook: docs/alerts.md#regions-stand-still
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-stand-still"
+          runbook: docs/alerts.md#regions-are-stuck
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-are-stuck"
 
       - alert: RaftyardReplicasMissing
         expr: sum by (cluster) (raftyard_health_unwell_regions{ailment="lacks-replica"}) > 0
@@ -140,6 +164,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Start or replace the stores that `raftyard ctl health` names: {{ $value }} regions lack a replica."
+          runbook: docs/alerts.md#regions-lack-a-replica
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
+      - alert: RaftyardReplicasLag
+        expr: sum by (cluster) (raftyard_health_problems{kind=~"members-down|members-pending"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Check the disk and the network of the store that `raftyard ctl health` names: its replicas do not catch up."
           runbook: docs/alerts.md#regions-lack-a-replica
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
       - alert: RaftyardReplicasNotIsolated
@@ -179,7 +211,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Run `raftyard ctl health`: a drain, a replacement or an operator stands still, or repairs are switched off."
+          summary: "Run `raftyard ctl health`: a drain, a replacement or an operator is stuck, or repairs are switched off."
           runbook: docs/alerts.md#repairs-cannot-proceed
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#repairs-cannot-proceed"
       - alert: RaftyardHealthUnknown
@@ -232,7 +264,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Look on the dashboard of stores for the slow store: one {{ $labels.type }} in a hundred takes over a second."
+          summary: "Run `raftyard ctl slow`: one {{ $labels.type }} in a hundred takes over a second."
           runbook: docs/alerts.md#requests-are-slow
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardLogSyncSlow
@@ -337,30 +369,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: a watch gives no changes."
-          runbook: docs/alerts.md#a-watch-stands-still
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-watch-stands-still"
+          runbook: docs/alerts.md#a-watch-is-stuck
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-watch-is-stuck"
       - alert: RaftyardSweepsFail
         expr: sum by (cluster) (raftyard_health_problems{kind="sweeps-fail"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: old versions fill the disks."
-          runbook: docs/alerts.md#sweeps-fail
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#sweeps-fail"
+          runbook: docs/alerts.md#gc-fails
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#gc-fails"
       - alert: RaftyardKeyLeasesStay
         expr: sum by (cluster) (raftyard_health_problems{kind="key-leases-stay"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Run `raftyard ctl health`, and remove the cause that it names: leased keys do not expire."
-          runbook: docs/alerts.md#key-leases-stay
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#key-leases-stay"
+          runbook: docs/alerts.md#leases-do-not-expire
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#leases-do-not-expire"
       - alert: RaftyardEtcdStuck
         expr: sum by (cluster) (raftyard_health_problems{kind="etcd-stuck"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Run `raftyard ctl health`, and remove the cause that it names: an etcd port or its watches stand still."
+          summary: "Run `raftyard ctl health`, and remove the cause that it names: an etcd port or its watches are stuck."
           runbook: docs/alerts.md#the-etcd-port-fails
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#the-etcd-port-fails"
       - alert: RaftyardEtcdRequestsFail
@@ -412,8 +444,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Stop the program that advances the GC safe point without resolving locks; `raftyard ctl locks` lists the keys."
-          runbook: docs/alerts.md#locks-outlive-the-collection
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#locks-outlive-the-collection"
+          runbook: docs/alerts.md#locks-are-older-than-gc
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#locks-are-older-than-gc"
 
       - alert: RaftyardOperatorsTimeOut
         expr: increase(raftyard_pd_operator_total{event="timed_out"}[1h]) > 5
@@ -448,6 +480,14 @@ groups:
           summary: "Free space on the disk of store {{ $labels.store }}, or add a store: the disk stays nearly full."
           runbook: docs/alerts.md#a-disk-fills-up
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
+      - alert: RaftyardEvictionStuck
+        expr: sum by (cluster) (raftyard_health_problems{kind="eviction-stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health` before you stop the evicted store: it still leads regions."
+          runbook: docs/placement.md#maintenance
+          runbook_url: "{{ $externalURL }}/user/viewer.html?placement.md#maintenance"
       - alert: RaftyardStoreStaysEvicted
         expr: raftyard_pd_store_status{status="evicted"} > 0
         for: 6h
@@ -495,16 +535,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Correct the certificate files of the store that `raftyard ctl health` names: it would not start again."
-          runbook: docs/alerts.md#a-certificate-ends
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-certificate-ends"
+          runbook: docs/alerts.md#a-certificate-expires
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-certificate-expires"
       - alert: RaftyardCertificateEndsSoon
         expr: (raftyard_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
         labels: {severity: warning}
         annotations:
-          summary: "Renew the certificate of {{ $labels.instance }}: it ends within 30 days."
-          runbook: docs/alerts.md#a-certificate-ends
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-certificate-ends"
+          summary: "Renew the certificate of {{ $labels.instance }}: it expires within 30 days."
+          runbook: docs/alerts.md#a-certificate-expires
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-certificate-expires"
 
+      - alert: RaftyardStoreTooOld
+        expr: sum by (cluster) (raftyard_health_problems{kind="store-too-old"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Upgrade the store that `raftyard ctl health` names: its release is too old for the cluster."
+          runbook: docs/upgrading.md#servers
+          runbook_url: "{{ $externalURL }}/user/viewer.html?upgrading.md#servers"
       - alert: RaftyardVersionsMixed
         expr: count by (cluster) (count by (cluster, version) (raftyard_build_info)) > 1
         for: 1d

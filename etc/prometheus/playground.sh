@@ -22,23 +22,29 @@ port=${PROMETHEUS_PORT:-9090}
 while (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do port=$((port + 1)); done
 
 # A playground does not last long, so it is scraped more often; and it may listen elsewhere than the files say.
-sed 's/_interval: 15s/_interval: 2s/' "$here/prometheus.yml" >"$dir/prometheus.yml"
+configure() {
+  local script='s/_interval: 15s/_interval: 2s/' nth=0 address
+  for address; do script+="; s|127.0.0.1:2018$((++nth))/targets?cluster=raftyard|$address/targets?cluster=playground|"; done
+  sed "$script; /cluster=raftyard/d" "$here/prometheus.yml" >"$dir/prometheus.yml"
+}
+configure
 cp "$here/recording.yml" "$here/alerts.yml" "$dir"
 prometheus --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/data" --web.listen-address="127.0.0.1:$port" \
   --web.external-url="http://127.0.0.1:$port" --web.user-assets="$here/../../docs" 2>"$dir/prometheus.log" &
 prometheus=$!
 
 # The addresses for status requests in what the playground says, behind this beginning of a line.
-targets() {
-  printf -- '- labels: {cluster: playground}\n  targets:\n'
-  sed -n "s|^$1\([^ ]*\).*|  - \1|p" "$dir/said"
+addresses() {
+  sed -n "s|^$1\([^ ]*\).*|\1|p" "$dir/said"
 }
 
 watch() {
-  until grep -q '^coordinator: ' "$dir/said"; do sleep 0.2; done
-  targets ' *[0-9]*  [a-z][a-z]*   *127.0.0.1:[0-9]*   *' >"$dir/stores.yml"
+  until grep -q '^coordinator: ' "$dir/said" && grep -q 'Server is ready' "$dir/prometheus.log"; do sleep 0.2; done
+  configure $(addresses ' *[0-9]*  [a-z][a-z]*   *127.0.0.1:[0-9]*   *')
+  kill -HUP "$prometheus"
   # A hosted coordinator's metrics are among those of its store.
-  grep -q '^the stores host' "$dir/said" || targets 'coordinator: .*http://' >"$dir/coordinators.yml"
+  grep -q '^the stores host' "$dir/said" ||
+    echo "- {labels: {cluster: playground}, targets: ['$(addresses 'coordinator: .*http://')']}" >"$dir/coordinators.yml"
 }
 
 cat <<TEXT

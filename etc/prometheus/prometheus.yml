@@ -1,5 +1,4 @@
-# Prometheus for Raftyard: scrapes every store, and watches the rules beside this file. The stores stand in stores.yml,
-# and a single coordinator in coordinators.yml; Prometheus takes up changes of those two by itself.
+# Prometheus for Raftyard: finds and scrapes every store, and watches the rules beside this file.
 
 global:
   scrape_interval: 15s
@@ -7,18 +6,22 @@ global:
 
 rule_files: [recording.yml, alerts.yml]
 
-# With certificates (docs/configuration.md, "Encryption"), give both jobs:
-#   scheme: https
-#   tls_config: {ca_file: /etc/raftyard/ca.pem}
 scrape_configs:
   - job_name: raftyard-store
+    # With TLS, write https here and in each url, and {ca_file: /etc/raftyard/ca.pem} in place of {}.
+    # Prometheus needs no certificate of its own.
+    scheme: &scheme http
+    tls_config: &tls {}
+    # The status addresses of three servers. Each lists all stores, so one that answers is enough. Give all three the
+    # same name after `cluster=`: Prometheus then scrapes each store once.
+    http_sd_configs:
+      - {url: "http://127.0.0.1:20181/targets?cluster=raftyard", refresh_interval: 15s, tls_config: *tls}
+      - {url: "http://127.0.0.1:20182/targets?cluster=raftyard", refresh_interval: 15s, tls_config: *tls}
+      - {url: "http://127.0.0.1:20183/targets?cluster=raftyard", refresh_interval: 15s, tls_config: *tls}
     file_sd_configs: [{files: [stores.yml]}]
-    # Or let the seeds name all stores, in place of the line above. With certificates, each entry needs https and the
-    # tls_config. http_sd_configs:
-    #   - url: http://10.0.0.1:20180/targets?cluster=raftyard
-    #   - url: http://10.0.0.2:20180/targets?cluster=raftyard
-    #   - url: http://10.0.0.3:20180/targets?cluster=raftyard
   - job_name: raftyard-coordinator
+    scheme: *scheme
+    tls_config: *tls
     file_sd_configs: [{files: [coordinators.yml]}]
 
 # Alerts reach people through an Alertmanager:

@@ -1,4 +1,4 @@
-# The status address of every store, as `raftyard ctl store` lists them. One entry for each cluster, with a name of its
-# own.
+# Only for stores that no server in prometheus.yml lists, such as programs that embed a store. A store that is known
+# under two addresses counts twice.
 - labels: {cluster: raftyard}
-  targets: ["127.0.0.1:20181", "127.0.0.1:20182", "127.0.0.1:20183"]
+  targets: []  # such as "10.0.0.1:9100"

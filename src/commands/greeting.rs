@@ -10,16 +10,25 @@ use super::tls::Holder;
 
 /// Prints a line on standard output, so that it also shows beside a log file.
 pub fn print(line: &str) {
+    let line = line.replace(": raftyard ctl ", &format!(": {} ctl ", crate::hints::program(&std::io::stdout())));
     // A process serves also when its output is closed.
     let _ = crate::stdout::write(format!("raftyard: {line}\n").as_bytes());
 }
 
 /// For a server that has found no cluster.
 pub fn without_cluster(config: &Config) -> String {
-    let ctl = ctl(&config.server.endpoints().join(","), &config.security);
+    let seeds = config.server.endpoints().join(",");
     let api = proposed_kind(config);
+    // The default of --join is a separate coordinator, which takes no `init`.
+    if config.server.pd_endpoints == Config::default().server.pd_endpoints && config.server.advertised() != seeds {
+        return format!(
+            "this server waits for a coordinator at {seeds}. For a cluster of several servers, start it again with \
+             --join and their addresses. For a cluster of one server, start it again with: --single --api {api}"
+        );
+    }
+    let ctl = ctl(&seeds, &config.security);
     format!(
-        "this server waits for its cluster. To found a new one, start all seeds and run once: {ctl} init --api {api}"
+        "this server waits for its cluster. To create a new one, start all seeds and run once: {ctl} init --api {api}"
     )
 }
 
@@ -121,7 +130,9 @@ mod tests {
     #[test]
     fn the_proposed_kind_fits_the_settings() {
         let mut config = Config::default();
-        assert!(without_cluster(&config).ends_with(": raftyard ctl --pd 127.0.0.1:2379 init --api txn"));
+        assert!(without_cluster(&config).ends_with(": --single --api txn"));
+        config.server.pd_endpoints = vec![config.server.addr.clone()];
+        assert!(without_cluster(&config).ends_with(": raftyard ctl --pd 127.0.0.1:20160 init --api txn"));
         assert!(without_kind(&config, "ctl").ends_with("(recommended): ctl init --api txn"));
         config.storage.enable_ttl = true;
         assert!(without_kind(&config, "ctl").ends_with("raw keys: ctl init --api raw"));

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Command};
 use server::config::{Config, Loaded, LogConfig, Machine, SAMPLE};
 use server::data_dir::role::NodeRole;
 use server::process::check;
@@ -120,6 +120,20 @@ impl ProcessArgs {
         set(place.advertise_status_addr, &self.advertise_status_addr);
         set(place.data_dir, &self.data_dir);
     }
+}
+
+/// Writes the defaults of `--addr`, `--status-addr`, `--data-dir` and `--log-level` into their help. A default of
+/// clap's own would override the file.
+pub fn with_defaults(command: Command, defaults: [String; 4]) -> Command {
+    ["addr", "status_addr", "data_dir", "log_level"].into_iter().zip(defaults).fold(
+        command,
+        |command, (id, default)| {
+            command.mut_arg(id, |flag| {
+                let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
+                flag.help(format!("{help} [default: {default}]"))
+            })
+        },
+    )
 }
 
 /// Prints the warnings that a start would log.

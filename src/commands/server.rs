@@ -28,7 +28,7 @@ pub struct ServerArgs {
     /// that runs by itself.
     #[arg(long = "join", visible_aliases = ["pd-endpoints", "pd"], value_name = "HOST:PORT,…", value_delimiter = ',')]
     pd_endpoints: Option<Vec<String>>,
-    /// Be a whole cluster: found one with one replica in an empty data directory, and admit no other server. Add --api
+    /// Be a whole cluster: make one with one replica in an empty data directory, and admit no other server. Add --api
     /// txn for transactions.
     #[arg(long, conflicts_with = "pd_endpoints")]
     single: bool,

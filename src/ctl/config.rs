@@ -48,7 +48,7 @@ pub async fn run(
             let answer = cluster.pd(Method::Post, "/config", Some(Value::Object(body))).await?;
             output.show(&answer, || format!("{name} is {value}"))?;
             if let Some(warning) = change.and_then(|(before, now)| fewer_replicas(before, now)) {
-                eprintln!("warning: {warning}");
+                crate::hints::tell(&format!("warning: {warning}"));
             }
             if name.ends_with("location-labels") || name.ends_with("isolation-level") {
                 warn_of_isolation(cluster).await;
@@ -62,7 +62,7 @@ pub async fn run(
 async fn warn_of_isolation(cluster: &AdminClient) {
     let overview = Watch::new(cluster, Vec::new).overview().await;
     for problem in overview.problems.iter().filter(|problem| problem.kind == Kind::NotIsolated) {
-        eprintln!("warning: {}", printable(&problem.text));
+        crate::hints::tell(&format!("warning: {}", printable(&problem.text)));
     }
 }
 

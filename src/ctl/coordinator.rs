@@ -1,5 +1,6 @@
 //! `raftyard ctl init` and `raftyard ctl coordinator`.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use client::admin::{AdminClient, AskError, Founding, Watch};
@@ -69,6 +70,8 @@ pub async fn init(
     }
     let kind = wanted.or(before);
     let did = match (founded, kind == before) {
+        (true, _) if io::stdout().is_terminal() => "was created, and is ready",
+        // Scripts look for these words.
         (true, _) => "is founded, and serves",
         (false, true) => "exists already; nothing was changed",
         (false, false) => "exists already, and has its kind now",
@@ -78,7 +81,7 @@ pub async fn init(
     output.show(&answer, || format!("cluster {cluster_id} {did}\n\n{}", told(&hosting)))?;
     // Programs take standard output as it always was.
     match kind {
-        Some(ClusterKind::Open) => eprintln!("{}", kind::STILL_OPEN),
+        Some(ClusterKind::Open) => crate::hints::tell(kind::STILL_OPEN),
         Some(kind) if !output.json => eprintln!("kind: {kind}"),
         _ => {}
     }

@@ -16,7 +16,7 @@ use super::rule_file::RuleFileError;
 use crate::commands::failure::{Failure, STATUS_FAILED, STATUS_USAGE};
 
 /// The coordinator or a store did not answer.
-const STATUS_UNREACHABLE: u8 = 3;
+pub const STATUS_UNREACHABLE: u8 = 3;
 
 /// The coordinator or a store refused.
 const STATUS_REFUSED: u8 = 4;
@@ -99,7 +99,7 @@ pub enum CtlError {
     NoTransactions(ClusterKind),
     /// The server has joined no cluster.
     #[error(
-        "this server has joined no cluster: found a new one with `raftyard ctl init`, or check that the seeds of its --join run"
+        "this server has joined no cluster: create a new one with `raftyard ctl init`, or check that the seeds of its --join run"
     )]
     NotFounded,
     /// The command is for a hosted coordinator.
@@ -114,7 +114,7 @@ pub enum CtlError {
     )]
     CannotMoveIn,
     /// The cluster exists, and serves no client.
-    #[error("cluster {cluster} is founded, but does not serve yet; `raftyard ctl init` waits again. {why}")]
+    #[error("cluster {cluster} was created, but is not ready yet; `raftyard ctl init` waits again. {why}")]
     NotReady {
         /// The cluster's id.
         cluster: u64,

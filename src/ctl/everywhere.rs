@@ -55,6 +55,12 @@ pub async fn compact(
             eprintln!("warning: store {store_id} keeps some old versions: {error}");
         }
     }
+    if !output.json
+        && let Some(reasons) = cluster.gc_state().await.ok().and_then(super::du::retention)
+    {
+        reasons.lines().for_each(|line| eprintln!("note: {line}"));
+        crate::hints::tell("note: `raftyard ctl du --exact` shows the size of the old versions.");
+    }
     Ok(gathered.check()?)
 }
 

@@ -7,6 +7,7 @@
 //! Reading order: [`args`], [`run`], [`client::admin`], then a file for each command; [`keys`] and [`error`] say how
 //! keys are written and what the program ends with. The playground's prompt runs the same commands.
 
+pub mod activity;
 pub mod args;
 mod auth;
 mod backup;
@@ -14,6 +15,7 @@ mod config;
 pub mod confirm;
 mod coordinator;
 pub mod data;
+mod du;
 pub mod error;
 mod etcd;
 mod everywhere;
@@ -49,6 +51,7 @@ use overview::hosting::Mode;
 use serde_json::{Value, json};
 use types::{ClusterKind, RegionId, StoreId};
 
+pub use self::auth::password::ask_password;
 pub use self::backup::{exports_to_standard_output, mark_failed_export};
 use answers::Region;
 pub use args::CtlArgs;
@@ -85,14 +88,7 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
 /// [`CtlError`].
 pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
     let security = args.security.open()?;
-    // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the
-    // second.
-    if args.pd == DEFAULT_PD {
-        let first = AdminClient::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone()).hosting().await;
-        if !matches!(first, Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. })) {
-            args.pd.truncate(1);
-        }
-    }
+    choose_default(&mut args, &security).await;
     let cluster = AdminClient::new(args.pd.clone(), args.timeout()).secured(security);
     let outcome = tokio::select! {
         outcome = execute(&args, &cluster) => outcome,
@@ -102,6 +98,26 @@ pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
         Err(error) => Err(explained(&args, &cluster, error).await),
         done => done,
     }
+}
+
+/// Narrows the default addresses to those of one cluster.
+pub async fn choose_default(args: &mut CtlArgs, security: &net::Security) {
+    // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the
+    // second.
+    if args.pd == DEFAULT_PD {
+        let first = AdminClient::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone());
+        match first.hosting().await {
+            Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. }) => {}
+            Ok(hosting) if hosting.mode == Mode::Single && is_etcd_port(&first).await => args.pd = args.pd.split_off(1),
+            _ => args.pd.truncate(1),
+        }
+    }
+}
+
+/// Whether a server has its etcd port at this address. The usual port of etcd is also that of a coordinator.
+async fn is_etcd_port(address: &AdminClient) -> bool {
+    let answer = address.pd(Method::Get, "/cluster", None).await;
+    matches!(answer, Err(AskError::Refused { status: 404, message, .. }) if message.contains("the etcd port does not"))
 }
 
 /// Where no process answers as a coordinator, the state of the servers says more than the failure of the protocol.
@@ -170,7 +186,10 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         return Err(error.into());
     }
     // An overview would take a refusal for a problem of the cluster.
-    if matches!(args.command, CtlCommand::Health | CtlCommand::Status | CtlCommand::Top) {
+    if matches!(
+        args.command,
+        CtlCommand::Health | CtlCommand::Status | CtlCommand::Top { .. } | CtlCommand::Slow { .. }
+    ) {
         check_right(args, cluster.with_timeout(STATUS_TIMEOUT).coordinator()).await?;
     }
     if args.etcd {
@@ -181,7 +200,8 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
     let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
     let kind = if args.command.needs_kind() { cluster.kind().await? } else { ClusterKind::Raw };
     let is_kv = matches!(args.command, CtlCommand::Kv(_));
-    let text = if is_kv { Notation::Literal } else { Notation::Escaped };
+    let is_literal = is_kv || matches!(args.command, CtlCommand::Du { .. });
+    let text = if is_literal { Notation::Literal } else { Notation::Escaped };
     let keys = if args.hex { Notation::Hex } else { text };
     let output = Output {
         json: args.json,
@@ -199,7 +219,9 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         }
         CtlCommand::Coordinator { command } => coordinator::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Health => health::run(cluster, output).await,
-        CtlCommand::Top => top::run(cluster, output).await,
+        CtlCommand::Top { by: None, .. } => top::run(cluster, output).await,
+        CtlCommand::Top { by: Some(by), limit } => activity::top(cluster, output, *by, usize::from(*limit)).await,
+        CtlCommand::Slow { limit } => activity::slow(cluster, output, usize::from(*limit)).await,
         CtlCommand::Status => top::status(cluster, output).await,
         CtlCommand::Kv(KvCommand::Keys(command)) => data::run(args, cluster, output, command).await,
         CtlCommand::Escaped(command) => data::run(args, cluster, output, &command.clone().into()).await,
@@ -225,6 +247,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         CtlCommand::Transfer { region, store } => {
             transfer(cluster, output, RegionId(*region), StoreId(store.id(cluster).await?)).await
         }
+        CtlCommand::Du { prefix, exact } => du::run(args, cluster, output, prefix.as_deref(), *exact).await,
         CtlCommand::Compact { stores, range } => everywhere::compact(cluster, output, stores, range).await,
         CtlCommand::LogLevel { level, stores } => {
             everywhere::log_level(cluster, output, stores, level.as_deref()).await

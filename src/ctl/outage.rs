@@ -56,7 +56,7 @@ pub async fn of_region(args: &CtlArgs, cluster: &AdminClient, border: &[u8], is_
     };
     let error = CtlError::Outage { cause, is_write };
     if args.has_timeout {
-        eprintln!("waiting: {error}");
+        crate::hints::tell(&format!("waiting: {error}"));
         return pending().await;
     }
     error
@@ -75,7 +75,10 @@ async fn why_unserved(args: &CtlArgs, cluster: &AdminClient, border: &[u8]) -> O
 
 /// Says once why the command waits for the coordinator, unless that reason ends the command.
 pub async fn tell(args: &CtlArgs, cluster: &AdminClient) -> Infallible {
-    let names_problems = matches!(args.command, CtlCommand::Health | CtlCommand::Status | CtlCommand::Top);
+    let names_problems = matches!(
+        args.command,
+        CtlCommand::Health | CtlCommand::Status | CtlCommand::Top { .. } | CtlCommand::Slow { .. }
+    );
     let is_local = matches!(
         args.command,
         CtlCommand::Bulk(BulkCommand::Backup(BackupCommand::Verify { .. } | BackupCommand::List { .. }))
@@ -83,7 +86,7 @@ pub async fn tell(args: &CtlArgs, cluster: &AdminClient) -> Infallible {
     if !names_problems && !is_local {
         sleep(SILENCE).await;
         if let Some(error) = check(args, cluster).await.err().filter(|error| !ends_command(args, error)) {
-            eprintln!("waiting: {}", printable(&error.to_string()));
+            crate::hints::tell(&printable(&format!("waiting: {error}")));
         }
     }
     pending().await

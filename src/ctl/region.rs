@@ -145,7 +145,7 @@ fn one(region: &Region, keys: Notation) -> String {
         ("region", region.id.to_string()),
         ("from", keys.start(&region.start_key.0)),
         ("to", keys.end(&region.end_key.0)),
-        ("epoch", format!("{} of its members, {} of its range", region.epoch.conf_ver, region.epoch.version)),
+        ("epoch", format!("conf_ver {}, version {}", region.epoch.conf_ver, region.epoch.version)),
         ("leader", leader(region)),
         ("peers", list(members(region).into_iter().map(|known| format!("{} on store {}", known.id, peer(known))))),
         ("size", size(region)),
@@ -261,8 +261,7 @@ mod tests {
     #[test]
     fn a_region_has_a_card() {
         let shown = one(&region(), Notation::Escaped);
-        for part in ["5 of its members, 2 of its range", "11 on store 1, 12 on store 2 (Learner)", "size     96.00 MiB"]
-        {
+        for part in ["conf_ver 5, version 2", "11 on store 1, 12 on store 2 (Learner)", "size     96.00 MiB"] {
             assert!(shown.contains(part), "{part} is missing in\n{shown}");
         }
     }

@@ -68,7 +68,7 @@ pub async fn status(cluster: &AdminClient, output: Output) -> Result<(), CtlErro
 }
 
 fn summary(overview: &Overview) -> String {
-    [told(overview), kind(overview), stores(&overview.stores)].join("\n\n")
+    [told(overview), kind(overview), stores(overview)].join("\n\n")
 }
 
 /// Problems, then the kind and the stores, then the busiest regions.
@@ -85,15 +85,26 @@ fn kind(Overview { kind, safe_points, .. }: &Overview) -> String {
     }
 }
 
-fn stores(stores: &[StoreRow]) -> String {
+/// The bytes of some regions in a second. Gives their plain sum if the coordinator tells no period.
+fn flow(regions: &[&RegionRow], of: fn(&RegionRow) -> u64) -> String {
+    let sum: u64 = regions.iter().copied().map(of).sum();
+    if sum > 0 && regions.iter().all(|region| region.flow_seconds.is_none()) {
+        return bytes(sum);
+    }
+    let rates = regions.iter().filter_map(|region| Some(of(region).div_ceil(region.flow_seconds?.max(1))));
+    format!("{}/s", bytes(rates.sum()))
+}
+
+fn stores(Overview { stores, regions, .. }: &Overview) -> String {
     let row = |store: &StoreRow| {
+        let led = Vec::from_iter(regions.iter().filter(|region| region.leader == Some(store.id)));
         [
             right("store", store.id),
             left("state", &store.state),
             right("leaders", store.leaders),
             right("regions", store.regions),
-            right("written", bytes(store.written_bytes)),
-            right("read", bytes(store.read_bytes)),
+            right("written", flow(&led, |region| region.written_bytes)),
+            right("read", flow(&led, |region| region.read_bytes)),
             right("used", bytes(store.disk_used)),
             right("free", bytes(store.disk_available)),
             left("address", &store.address),
@@ -109,8 +120,8 @@ fn regions(regions: &[&RegionRow], keys: Notation) -> String {
             right("region", region.id),
             right("leader", region.leader.map_or_else(|| "none".to_owned(), |store| store.to_string())),
             left("on stores", list(region.members.iter().map(|member| member.store.to_string()))),
-            right("written", bytes(region.written_bytes)),
-            right("read", bytes(region.read_bytes)),
+            right("written", flow(&[*region], |region| region.written_bytes)),
+            right("read", flow(&[*region], |region| region.read_bytes)),
             left("from", from),
             left("to", to),
         ]
@@ -121,7 +132,8 @@ fn regions(regions: &[&RegionRow], keys: Notation) -> String {
 /// Puts a picture over the one before, as far as it fits the terminal.
 fn draw(picture: &str) -> io::Result<()> {
     let size = tcgetwinsize(io::stdout())?;
-    let fitted = fit(&printable(picture), usize::from(size.ws_row), usize::from(size.ws_col));
+    let picture = crate::hints::completed(picture, &io::stdout());
+    let fitted = fit(&printable(&picture), usize::from(size.ws_row), usize::from(size.ws_col));
     let mut out = io::stdout().lock();
     write!(out, "{HOME}{fitted}{END}")?;
     out.flush()
@@ -195,7 +207,8 @@ mod tests {
     #[test]
     fn problems_come_first_and_the_busiest_regions_last() {
         let regions = json!([
-            { "id": 7, "end_key": "6D", "written_bytes": 10, "peers": [{ "store_id": 1 }], "leader": { "store_id": 1 } },
+            { "id": 7, "end_key": "6D", "written_bytes": 20 << 10, "flow_seconds": 10,
+              "peers": [{ "store_id": 1 }], "leader": { "store_id": 1 } },
             { "id": 8, "start_key": "6D", "written_bytes": 3 << 20, "peers": [{ "store_id": 1 }] },
             { "id": 9, "start_key": "7A" },
         ]);
@@ -209,6 +222,7 @@ mod tests {
         let place = |part: &str| shown.find(part).unwrap_or_else(|| panic!("{part} is missing in\n{shown}"));
         let places = ["!! The cluster cannot be examined", "a:1", "3.00 MiB", "(first)"].map(place);
         assert!(places.is_sorted(), "{shown}");
+        assert!(shown.contains("2.00 KiB/s"), "{shown}");
         assert!(!shown.contains('z'), "region 9 has nothing to do:\n{shown}");
     }
 

@@ -43,6 +43,8 @@ pub struct ClusterPlan {
     pub api: Api,
     /// The etcd port of the first store, if the stores have one.
     pub etcd_addr: Option<String>,
+    /// Whether it takes the ports of the manual's examples, as far as they are free.
+    pub has_example_ports: bool,
     /// Stores, unless the data directory holds more of them.
     pub stores: usize,
     /// Regions that a fresh cluster begins with.
@@ -53,7 +55,7 @@ pub struct ClusterPlan {
 
 /// The running cluster. Each process of it has a metric registry of its own, as if it were one.
 pub struct LocalCluster {
-    entrance: Entrance,
+    pub(super) entrance: Entrance,
     /// The kind, once a client has decided it.
     pub(super) decided: OnceLock<ClusterKind>,
     plan: ClusterPlan,
@@ -86,9 +88,9 @@ impl LocalCluster {
                 CoordinatorNode::start(config, &Registry::new(), &env.logger)
                     .inspect(|node| node.offer_log_level(&env.log_level))
             };
-            Entrance::Single(Box::new(ports::start_at_free_ports(&mut settings, start)?))
+            Entrance::Single(Box::new(ports::start_at_free_ports(&mut settings, false, start)?))
         } else {
-            Entrance::hosted(&env.runtime)?
+            Entrance::hosted(&env.runtime, plan.has_example_ports)?
         };
         // A store that lacks its data must not found a second cluster beside the other stores.
         let may_found = matches!(entrance, Entrance::Hosted { .. }) && known.iter().all(|number| *number == 1);
@@ -168,8 +170,9 @@ impl LocalCluster {
         let logger = self.env.logger.clone();
         let network = self.network.clone();
         let level = self.env.log_level.clone();
+        let may_move_etcd = self.plan.has_example_ports;
         let start = move || {
-            let node = ports::start_at_free_ports(&mut config, |config| {
+            let node = ports::start_at_free_ports(&mut config, may_move_etcd, |config| {
                 let through = |from, outside| network.seen_from(from, outside);
                 StoreNode::start_through(config, &Registry::new(), &logger, &through)
                     .inspect(|node| node.offer_log_level(&level))
@@ -387,7 +390,14 @@ mod tests {
     use super::*;
 
     fn plan(stores: usize, regions: usize) -> ClusterPlan {
-        ClusterPlan { api: Api::Auto, etcd_addr: None, stores, regions, data_dir: PathBuf::from("/d") }
+        ClusterPlan {
+            api: Api::Auto,
+            etcd_addr: None,
+            has_example_ports: false,
+            stores,
+            regions,
+            data_dir: PathBuf::from("/d"),
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use client::bench::keys_in_transaction;
 use slog::{Logger, error, info};
 use tokio::task::JoinSet;
 use types::seed::Seed;
@@ -15,10 +16,6 @@ use crate::ctl::CtlError;
 use crate::ctl::key_client::KeyClient;
 use crate::ctl::keys::Notation;
 use crate::progress;
-
-/// Most keys in a transaction, and most bytes of their values.
-const TRANSACTION_KEYS: u64 = 128;
-const TRANSACTION_BYTES: u64 = 1 << 20;
 
 /// Most keys under way at a time.
 const IN_FLIGHT: u64 = 512;
@@ -122,8 +119,7 @@ impl Load {
 
     /// How many keys go together.
     fn group(self, is_transactional: bool) -> u64 {
-        let most = if is_transactional { TRANSACTION_KEYS } else { 1 };
-        (TRANSACTION_BYTES / (self.value_bytes as u64).max(1)).clamp(1, most)
+        if is_transactional { keys_in_transaction(self.value_bytes) } else { 1 }
     }
 
     fn in_flight(self) -> u64 {
@@ -207,9 +203,6 @@ mod tests {
         assert_eq!(load(0).in_flight(), IN_FLIGHT);
         assert_eq!(load(100).in_flight(), IN_FLIGHT);
         assert!(load(6 << 20).in_flight() < 16);
-        assert_eq!(
-            [load(100).group(false), load(100).group(true), load(6 << 20).group(true)],
-            [1, TRANSACTION_KEYS, 1]
-        );
+        assert_eq!([load(100).group(false), load(100).group(true), load(6 << 20).group(true)], [1, 128, 1]);
     }
 }

@@ -67,6 +67,10 @@ pub struct PlaygroundArgs {
     /// cluster transactional.
     #[arg(long, value_name = "HOST:PORT")]
     etcd_addr: Option<String>,
+    /// Also listen where the manual's examples connect: at 127.0.0.1:20160, and with --api txn for etcd's clients at
+    /// 127.0.0.1:2479. A port that is in use is replaced by a free one.
+    #[arg(long, conflicts_with = "etcd_addr")]
+    example_ports: bool,
     /// Stores.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u16).range(1..=MAX_STORES as i64))]
     stores: u16,
@@ -127,9 +131,12 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
 }
 
 fn play(args: &PlaygroundArgs, data_dir: &DataDir, env: PlaygroundEnv) -> Result<(), PlaygroundError> {
+    // Only on request: an etcd port writes keys of its own, and a restore refuses to run beside it.
+    let example_etcd = (args.example_ports && args.api == Some(Api::Txn)).then(|| ports::ETCD.to_owned());
     let plan = ClusterPlan {
         api: args.api.or(args.etcd_addr.as_ref().map(|_| Api::Txn)).map(Into::into).unwrap_or_default(),
-        etcd_addr: args.etcd_addr.clone(),
+        etcd_addr: args.etcd_addr.clone().or(example_etcd),
+        has_example_ports: args.example_ports,
         stores: args.stores.into(),
         regions: args.regions as usize,
         data_dir: data_dir.path().to_owned(),

@@ -13,6 +13,12 @@ pub const COORDINATOR: &str = "127.0.0.1:2379";
 /// The coordinator's address for status requests.
 pub const COORDINATOR_STATUS: &str = "127.0.0.1:2381";
 
+/// The default address of a server, which the examples for clients name.
+pub const SERVER: &str = "127.0.0.1:20160";
+
+/// The etcd port of the first store, which those examples name too.
+pub const ETCD: &str = "127.0.0.1:2479";
+
 /// The address of a store for clients and other stores; stores are counted from 1.
 pub fn store(number: usize) -> String {
     format!("127.0.0.1:{}", 20160 + number)
@@ -46,11 +52,17 @@ pub fn in_use_by_others(stores: usize, actual: &[&str]) -> Vec<String> {
 /// Those of `start`.
 pub fn start_at_free_ports<T>(
     config: &mut Config,
+    may_move_etcd: bool,
     mut start: impl FnMut(&Config) -> Result<T, NodeError>,
 ) -> Result<T, NodeError> {
     loop {
         let result = start(config);
         let Err(NodeError::Listen { address: taken, .. }) = &result else { return result };
+        // An etcd port of the user's own choice stays.
+        if may_move_etcd && config.etcd.addr == *taken && taken != ANY {
+            ANY.clone_into(&mut config.etcd.addr);
+            continue;
+        }
         let Config { server, coordinator, .. } = config;
         let addresses =
             [&mut server.addr, &mut server.status_addr, &mut coordinator.addr, &mut coordinator.status_addr];
@@ -78,12 +90,29 @@ mod tests {
         let mut config = Config::default();
         config.server.addr = store(1);
         config.server.status_addr = store_status(1);
-        let started = start_at_free_ports(&mut config, |config| match config.server.status_addr.as_str() {
+        let started = start_at_free_ports(&mut config, false, |config| match config.server.status_addr.as_str() {
             ANY => Ok(config.server.addr.clone()),
             address => Err(taken(address)),
         });
         assert_eq!(started.unwrap(), store(1));
         assert_eq!(config.server.status_addr, ANY);
+    }
+
+    #[test]
+    fn an_etcd_port_of_the_users_choice_stays() {
+        for may_move in [true, false] {
+            let mut config = Config::default();
+            config.etcd.addr = etcd(ETCD, 2);
+            let start = |config: &Config| if config.etcd.addr == ANY { Ok(()) } else { Err(taken(&config.etcd.addr)) };
+            assert_eq!(start_at_free_ports(&mut config, may_move, start).is_ok(), may_move);
+        }
+    }
+
+    #[test]
+    fn the_manual_names_the_usual_ports() {
+        let page = include_str!("../../docs/clients.md");
+        let usual = page.matches(SERVER).count() + page.matches(ETCD).count();
+        assert_eq!(usual, page.matches("127.0.0.1:").count());
     }
 
     #[test]
@@ -98,7 +127,7 @@ mod tests {
     #[test]
     fn a_machine_without_any_free_port_is_an_error() {
         let mut tries = 0;
-        let result = start_at_free_ports(&mut Config::default(), |config| {
+        let result = start_at_free_ports(&mut Config::default(), false, |config| {
             tries += 1;
             Err::<(), _>(taken(&config.server.addr))
         });

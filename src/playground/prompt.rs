@@ -201,6 +201,10 @@ fn suggestion(nearest: &Option<String>) -> String {
 /// When it is no command.
 pub fn parse(line: &str) -> Result<Option<PromptCommand>, PromptError> {
     let mut words = split_words(line)?;
+    // Hints name the commands of `ctl` as a shell takes them.
+    if matches!(&words[..], [program, command, ..] if program == "raftyard" && command == "ctl") {
+        words.remove(0);
+    }
     let Some(first) = words.first_mut() else {
         return Ok(None);
     };

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::path::Path;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use client::{ClientConfig, PdClient, PdConfig};
 use slog::{info, warn};
 use store::StopProgress;
@@ -21,12 +22,15 @@ use super::prompt::{self, CtlLine, PromptCommand};
 use super::traffic::Traffic;
 use super::watch::Watch;
 use super::{ports, tables};
-use crate::ctl::args::{NewOperator, SchedulerCommand, TIMEOUT};
+use crate::commands::greeting::quoted;
+use crate::ctl::args::{NewOperator, SchedulerCommand, TIMEOUT, with_groups};
 use crate::ctl::data::KeyRequest;
 use crate::ctl::key_client::KeyClient;
+use crate::ctl::keys::Notation;
 use crate::ctl::output::Output;
 use crate::ctl::store_name::StoreName;
 use crate::ctl::{self, CtlArgs, CtlError};
+use crate::hints;
 use crate::waiting::{Waiting, poll};
 
 /// Regions that are shown without being asked for.
@@ -111,9 +115,20 @@ impl Session {
         writeln!(out, "{}", tables::regions(&self.cluster.regions(), REGIONS_AT_START))?;
         writeln!(out, "{}", kind(self.cluster.kind()?))?;
         writeln!(out, "coordinator: {address} (clients connect here), status http://{status}")?;
-        let etcd = self.cluster.etcd_addresses().join(",");
+        let server = self.cluster.entrance.server_address();
+        writeln!(out, "raftyard-db and TiKV's clients: {server}")?;
+        let etcd = self.cluster.etcd_addresses();
         if !etcd.is_empty() {
-            writeln!(out, "etcd's clients: etcdctl --endpoints {etcd}")?;
+            writeln!(out, "etcd's clients: etcdctl --endpoints {}", etcd.join(","))?;
+        }
+        for (usual, actual) in [(ports::SERVER, server), (ports::ETCD, etcd.first().copied().unwrap_or(ports::ETCD))] {
+            if usual != actual {
+                writeln!(out, "in the examples of the manual, replace {usual} by {actual}")?;
+            }
+        }
+        if let Some(directory) = hints::outside_of_path().as_deref().and_then(Path::parent) {
+            let directory = quoted(&directory.to_string_lossy());
+            writeln!(out, "for `raftyard` in another terminal: export PATH={directory}:\"$PATH\"")?;
         }
         let addresses = stores.iter().flat_map(|store| [store.address.as_str(), &store.status_address]);
         let addresses: Vec<&str> = addresses.chain([address, status]).collect();
@@ -288,10 +303,12 @@ impl Session {
 
     fn ctl(&self, words: &[String]) -> Result<(), PlaygroundError> {
         let pd = self.cluster.coordinator_addresses().0.to_owned();
-        match CtlLine::try_parse_from(words) {
+        let matches = with_groups(CtlLine::command(), "ctl").try_get_matches_from(words);
+        match matches.and_then(|matches| CtlLine::from_arg_matches(&matches)) {
             // It would take the playground's signals, and end its process.
             Ok(line) if line.command.is_watch() => {
-                Err(CtlError::Usage(format!("run `raftyard ctl --pd {pd} kv watch` in another terminal")).into())
+                let program = hints::program(&io::stdout());
+                Err(CtlError::Usage(format!("run `{program} ctl --pd {pd} kv watch` in another terminal")).into())
             }
             Ok(line) => {
                 Ok(self.env.wait(ctl::run_async(CtlArgs { yes: line.yes, ..CtlArgs::new(pd, line.command) }))??)
@@ -377,7 +394,7 @@ impl Session {
 
 /// How `ctl` shows its answers at the prompt.
 fn output() -> Output {
-    Output { at_prompt: true, ..Output::default() }
+    Output { at_prompt: true, keys: Notation::Literal, ..Output::default() }
 }
 
 /// A line about the clients that a cluster serves.

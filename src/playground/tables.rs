@@ -79,7 +79,7 @@ fn state(running: Option<&RunningStoreRow>) -> String {
 /// A table of the first `limit` regions, with a line about those that were left out.
 pub fn regions(rows: &[RegionRow], limit: usize) -> String {
     let row = |row: &RegionRow| {
-        let [from, to] = Notation::Escaped.borders(&row.range.start, &row.range.end);
+        let [from, to] = Notation::Literal.borders(&row.range.start, &row.range.end);
         [
             right("region", row.id),
             left("from", from),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::interval;
 use txn::Transaction;
@@ -17,17 +18,32 @@ use crate::ctl::key_client::KeyClient;
 /// Most requests in a second.
 pub const MAX_RATE: u32 = 1000;
 
-/// Keys that are read and written again and again, so that the data does not grow.
-const KEYS: u64 = 10_000;
+/// One kind of record of a shop.
+struct Records {
+    prefix: &'static str,
+    /// They are read and written again and again, so that the data does not grow.
+    keys: u64,
+    value_bytes: usize,
+    write_percent: u64,
+}
 
-/// The size of each value in bytes.
-const VALUE_BYTES: usize = 128;
+/// The busiest come first. The first letters are hex digits, because the playground cuts its regions at those.
+const SHOP: [Records; 5] = [
+    Records { prefix: "catalog/", keys: 500, value_bytes: 1024, write_percent: 10 },
+    Records { prefix: "baskets/", keys: 2000, value_bytes: 256, write_percent: 60 },
+    Records { prefix: "events/", keys: 5000, value_bytes: 128, write_percent: 90 },
+    Records { prefix: "accounts/", keys: 1000, value_bytes: 128, write_percent: 25 },
+    Records { prefix: "deliveries/", keys: 1500, value_bytes: 512, write_percent: 50 },
+];
 
 /// Pairs that a scan asks for.
 const SCANNED: usize = 20;
 
 /// The key that transactions wait for.
-const COUNTER: &str = "counter";
+const COUNTER: &str = "counters/sales";
+
+/// The places in its queue. Each waiter makes a turn dearer, so a long queue would not drain after an outage.
+static COUNTING: Semaphore = Semaphore::const_new(4);
 
 /// Most requests under way: those that find no leader wait for long.
 const IN_FLIGHT: usize = 256;
@@ -69,13 +85,23 @@ async fn go_on(client: KeyClient, pause: Duration) {
 /// One request; the number chooses its kind, its key and its value.
 async fn request(client: KeyClient, number: u64) -> Result<(), CtlError> {
     let mut rng = Rng::new(number);
-    let key_number = rng.below(KEYS);
-    let key = load_key(key_number);
-    match (rng.below(20), &client) {
-        (0..=1, _) => client.write(key, None).await,
-        (2..=3, _) => client.scanner().await?.page(KeyRange::new(key, ""), SCANNED, false).await.map(drop),
-        (4..=9, _) => client.write(key, Some(load_value(Seed(number), key_number, VALUE_BYTES))).await,
-        (10, KeyClient::Txn(client)) => Ok(client.transact(move |txn| count(txn, key.clone())).await?),
+    // The lower of two draws prefers the first records.
+    let kinds = SHOP.len() as u64;
+    let Records { prefix, keys, value_bytes, write_percent } = SHOP[rng.below(kinds).min(rng.below(kinds)) as usize];
+    let key_number = rng.below(keys);
+    let key = Bytes::from([prefix.as_bytes(), &load_key(key_number)[..]].concat());
+    let is_write = rng.below(100) < write_percent;
+    match (is_write, rng.below(10), &client) {
+        (true, 0..=1, _) => client.write(key, None).await,
+        (true, 2, KeyClient::Txn(client)) => {
+            let Ok(_place) = COUNTING.try_acquire() else { return Ok(()) };
+            Ok(client.transact(move |txn| count(txn, key.clone())).await?)
+        }
+        (true, ..) => client.write(key, Some(load_value(Seed(number), key_number, value_bytes))).await,
+        (false, 0..=1, _) => {
+            let rest = KeyRange::new(key, KeyRange::prefix(prefix).end);
+            client.scanner().await?.page(rest, SCANNED, false).await.map(drop)
+        }
         _ => client.get(key).await.map(drop),
     }
 }

@@ -10,7 +10,7 @@ import { directory, kill, start, until } from "./processes.mjs";
 
 /** @typedef {{address: string, status: string, child: import("./processes.mjs").Child}} Process */
 
-const PROGRAM = process.env.RAFTYARD ?? "target/debug/raftyard";
+export const PROGRAM = process.env.RAFTYARD ?? "target/debug/raftyard";
 const MOST_UNDER_WAY = 500;
 let nextPort = Number(process.env.FIRST_PORT ?? 32000);
 

@@ -3,21 +3,31 @@
 import { createServer } from "node:http";
 import { launch, newAddress } from "./cluster.mjs";
 import { call, frame } from "./grpc.mjs";
-import { until } from "./processes.mjs";
+import { kill, until } from "./processes.mjs";
 
 /** The id of the first region. */
 const FIRST = 1_000_000;
 
+/** A new cluster refuses a store of a lower level. */
+const LEVEL = 1;
+
 /** @type {(count: number, hot: number, label: string) => Promise<import("./cluster.mjs").Process>} Region `n` begins at `key/n`. */
 export async function coordinatorOf(count, hot, label) {
   const coordinator = await launch(newAddress(), "coordinator", "--api", "raw", "--replicas", "1", "--initial-regions", "1");
-  const { address } = coordinator, store = newAddress();
+  // A process that lives on would keep a failed test from ending.
+  await fill(coordinator.address, count, hot, label).catch(error => { kill(coordinator.child); throw error; });
+  return coordinator;
+}
+
+/** @type {(address: string, count: number, hot: number, label: string) => Promise<void>} */
+async function fill(address, count, hot, label) {
+  const store = newAddress();
   createServer((_, answer) => answer.end('{"store_id": 1, "points": []}')).listen(Number(store.split(":")[1]), "127.0.0.1").unref();
   // The id has too many digits for a number.
   const id = async () => (await (await fetch(`http://${address}/pd/api/v1/cluster`)).text()).match(/"id":(\d+)/)?.[1];
   const header = { 1: BigInt(await until("the coordinator leads", id)) };
   await call(address, "pdpb.PD/AllocID", frame({ 1: header }));
-  await call(address, "pdpb.PD/PutStore", frame({ 1: header, 2: { 1: 1, 2: store, 4: { 1: "zone", 2: label }, 5: "8.5.6", 7: store } }));
+  await call(address, "pdpb.PD/PutStore", frame({ 1: header, 2: { 1: 1, 2: store, 4: { 1: "zone", 2: label }, 5: "8.5.6", 7: store, 1002: LEVEL } }));
   for (const step of ["GetLayout", "ConfirmBootstrap"]) await call(address, `raftyard.coordinator.Coordinator/${step}`, frame({ ...header, 2: 1, 3: 1 }));
   /** @type {(nth: number) => string} */
   const key = nth => nth % count ? `key/${String(nth).padStart(6, "0")}` : "";
@@ -27,5 +37,4 @@ export async function coordinatorOf(count, hot, label) {
     return frame({ 1: header, 2: region, 3: peer, 10: 200 << 20, 12: { 2: seconds }, 14: 9, 16: { 7: writes * seconds } });
   });
   await call(address, "pdpb.PD/RegionHeartbeat", Buffer.concat(reports));
-  return coordinator;
 }

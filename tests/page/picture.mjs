@@ -1,37 +1,49 @@
-// Writes a picture of the status page to the file in its argument: `make picture`. A real cluster works for it, for
-// some minutes.
+// Writes a picture of the status page to the file in its argument: `make picture`. A transactional playground works for
+// it under the full load of `raftyard bench`, for MINUTES. A multiple of 4 fills the page's time axis.
 
+import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Browser } from "./browser.mjs";
-import { Cluster } from "./cluster.mjs";
+import { PROGRAM, ctl, json, newAddress } from "./cluster.mjs";
+import { start, until } from "./processes.mjs";
 
-const LOAD_MS = 12 * 60_000;
+const MINUTES = Number(process.env.MINUTES || 8);
+assert.ok(MINUTES >= 1 && MINUTES <= 60, "MINUTES must be from 1 to 60");
 
-/** @type {(name: string, regions: number) => string[]} */
-const keys = (name, regions) => Array.from({ length: regions }, (_, nth) => `${name}/${String(nth).padStart(2, "0")}`);
-/** @type {(at: number, middle: number, width: number) => number} */
-const bell = (at, middle, width) => Math.exp(-(((at - middle) / width) ** 2));
+/** A shop. `from` and `to` are shares of the time; a load without `to` outlasts the picture. */
+const LOADS = [
+  { prefix: "carts/", load: "put", clients: 8, from: 0 },
+  { prefix: "orders/", load: "put", clients: 24, from: 0 },
+  { prefix: "products/", load: "get", clients: 16, from: 0 },
+  { prefix: "stock/", load: "put", clients: 24, from: 0.3, to: 0.5 },
+  { prefix: "sessions/", load: "put", clients: 12, from: 0.6 },
+  { prefix: "/services/", load: "put", clients: 4, from: 0, isEtcd: true },
+];
 
-const began = Date.now();
-const cluster = await Cluster.start(["a", "b", "c"], [...keys("cart", 7), ...keys("order", 24), ...keys("stock", 8), ...keys("user", 8)]);
-// A shop: orders are appended, some carts are always busy, and a job rewrites the stock.
-cluster.load(key => {
-  const [name, number] = key.split("/"), nth = Number(number), time = (Date.now() - began) / LOAD_MS;
-  const writes = {
-    cart: bell(nth, 3, 1.2) * (16 + 8 * Math.sin(14 * time)),
-    order: 50 * bell(nth, 1 + 21 * time, 1.3),
-    stock: 25 * bell(time, 0.4, 0.08) * bell(nth, 3.5, 3),
-    user: 6 * bell(nth, 4, 1.5),
-  }[name] ?? 0;
-  return { writes, reads: name === "user" ? 20 + 15 * bell(time, 0.7, 0.2) : 0 };
-});
-console.log(`a load runs for ${LOAD_MS / 60_000} minutes: http://${cluster.stores[0].status}/`);
-const browser = await Browser.start();
-await sleep(began + LOAD_MS + 8000 - Date.now());
-await browser.open(cluster.stores[0].status);
-await browser.shows("#peak", "order");
+const browser = await Browser.start(), etcd = newAddress();
+const playground = start(PROGRAM, ["playground", "--api", "txn", "--regions", "1", "--etcd-addr", etcd], ["pipe", "pipe", "inherit"]);
+playground.on("exit", () => assert.fail("the playground has ended"));
+let said = "";
+playground.stdout?.on("data", text => { said += text; });
+const [, address, status] = await until("the playground serves", async () => said.match(/^ *\d+ +[a-z]+ +(127\.0\.0\.1:\d+) +(127\.0\.0\.1:\d+)/m));
+await ctl(address, "split", ...LOADS.map(({ prefix, isEtcd }) => isEtcd ? `etcd/k/${prefix}` : prefix).sort().slice(1));
+
+for (const { prefix, load, clients, from, to = 10, isEtcd } of LOADS) {
+  const words = [load, isEtcd ? `--etcd=${etcd}` : `--pd=${address}`, `--prefix=${prefix}`, `--clients=${clients}`, `--seconds=${Math.ceil((to - from) * MINUTES * 60)}`];
+  setTimeout(() => start(PROGRAM, ["bench", ...words], ["ignore", "ignore", "inherit"])
+    .on("exit", code => assert.equal(code, 0, `the load of ${prefix} has failed`)), from * MINUTES * 60_000);
+}
+console.log(`a load runs for ${MINUTES} minutes: http://${status}/`);
+await sleep((MINUTES - 1) * 60_000);
+// One more step would lengthen the time axis.
+await until("the curves are complete", async () => (await json(status, "/traffic")).points.length >= 4 * MINUTES);
+await browser.open(status);
+await browser.shows("#verdict", "The cluster is healthy");
+await browser.shows("#top-prefixes", "orders/");
+await browser.shows("#keys", "carts/");
 // The curves of the stores come with the next overview.
 await sleep(3000);
 writeFileSync(process.argv[2], await browser.picture("#stores"));
+console.log((await browser.texts("#curves figure")).map(text => text.split("\n").slice(0, 2).join(": ")).join("\n"));
 process.exit();

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { Browser } from "./browser.mjs";
 import { Cluster, ctl, json } from "./cluster.mjs";
 import { coordinatorOf } from "./large.mjs";
+import { Mock } from "./mock.mjs";
 import { kill, until } from "./processes.mjs";
 
 const HOSTILE = ["</code><img src=x onerror=document.title='taken'>", "<script>document.title='taken'</script>"];
@@ -15,7 +16,7 @@ const FROM = "#regions td[data-name=From]";
 /** @type {(browser: Browser, name: string) => Promise<void>} */
 async function looksRight(browser, name) {
   mkdirSync("target/page", { recursive: true });
-  for (const width of [380, 900, 1280]) {
+  for (const width of [390, 900, 1280]) {
     for (const scheme of ["dark", "light"]) {
       await browser.look(width, scheme);
       writeFileSync(`target/page/${name}-${width}-${scheme}.png`, await browser.picture("#list"));
@@ -46,7 +47,8 @@ test("a cluster of four stores", async t => {
   await t.test("a hot range appears where it is, and a click names its region", async () => {
     for (const [by, from, to] of [["writes", "p", "q"], ["reads", ...HOSTILE]]) {
       await browser.click(`#by [value=${by}]`);
-      await browser.shows("#peak", `Most ${by} in the last minute: ${from} to ${to}`);
+      await browser.shows("#peak", `Most ${by} in the last minute: `);
+      await browser.shows("#peak", `${from} to ${to}`);
       const down = await hottest(browser), { id } = await json(first.address, `/pd/api/v1/region/key/${encodeURIComponent(from)}`);
       assert.equal(SPLIT_KEYS[Math.floor(down * (SPLIT_KEYS.length + 1)) - 1], from);
       await browser.click("#map", 0.99, down);
@@ -59,6 +61,17 @@ test("a cluster of four stores", async t => {
   });
 
   await t.test("curves show the load", () => browser.shows("#curves b", /^[4-9]\d\/s\n[2-4]\d\/s\n[\d.]+ m?s\n[\d.]+ m?s\n/).then(() => {}));
+
+  await t.test("the load names its client, prefix and key, and a click measures the disk", async () => {
+    await browser.shows("#top-clients", "127.0.0.1");
+    await browser.shows("#top-prefixes", "</");
+    await browser.shows("#top-keys", `${HOSTILE[0]}!`);
+    await browser.shows("#keys", "</");
+    await browser.shows("#threshold", "500 ms");
+    assert.deepEqual(await browser.texts("#usage"), []);
+    await browser.click("#measure-disk");
+    await browser.shows("#usage-note", /The data directories take [1-9]/);
+  });
 
   await t.test("hostile keys stay text", async () => {
     assert.deepEqual((await browser.texts(FROM)).slice(1, 3), HOSTILE);
@@ -114,13 +127,39 @@ test("a cluster of four stores", async t => {
     await browser.shows("#heat-note", "The map has no new figures");
     await browser.shows("#curves-note", "3 stores");
     await browser.shows("#curves figure:last-child b", /^[1-9]/);
-    await browser.shows("#keys", "first key");
+    await browser.shows("#keys", "p to q");
     await looksRight(browser, "outage");
     await browser.click("summary");
     await browser.shows("#findings", `(${second.address}) does not answer`);
     kill(last.child);
     await browser.shows("#verdict", `${last.status} does not answer`);
   });
+});
+
+test("slow requests, names of rows, and missing rights", async t => {
+  const mock = await Mock.start(HOSTILE[0]), browser = await Browser.start();
+  t.after(() => { mock.close(); browser.close(); });
+  await browser.open(mock.address);
+  await browser.shows("#slow td[data-name='Longest phase']", /^queue 640 ms\nreplicate 270 ms/);
+  for (const column of ["Request", "Client", "Key"]) await browser.shows(`#slow td[data-name=${column}]`, HOSTILE[0]);
+  await browser.shows("#slow", "blocked at orders/8");
+  await browser.shows("#top-clients", /billing\s+800\/s · 80 %/);
+  await browser.shows("#peak", "etcd /app/, orders/ (keys a to o)");
+  await browser.shows("#keys", "table stock");
+  assert.ok(!mock.asked.has("/du"), "only a click measures the disk");
+  await browser.click("#measure-disk");
+  await browser.shows("#usage", HOSTILE[0]);
+  for (const id of ["load", "slow", "usage"]) await browser.shows(`#${id}-note`, "Without store 3: it does not answer");
+  await looksRight(browser, "activity");
+
+  mock.mayReadKeys = false;
+  await browser.open(mock.address);
+  await browser.shows("#peak", ": keys a to o");
+  for (const id of ["load", "slow"]) await browser.shows(`#${id}-note`, "the right to read all keys");
+  await browser.click("#measure-disk");
+  await browser.shows("#usage-note", "raftyard:monitor");
+  await browser.shows("#verdict", "healthy");
+  await looksRight(browser, "no-right");
 });
 
 test("100,000 regions draw within a second", async t => {

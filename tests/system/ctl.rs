@@ -499,7 +499,7 @@ async fn prometheus_finds_the_stores(cluster: &Cluster) {
 
 fn stores_do_as_they_are_told(ctl: &Ctl) {
     let shown = ctl.says(&["compact"]);
-    assert_eq!(shown.lines().count(), 1 + 3, "{shown}");
+    assert_eq!(shown.lines().filter(|line| !line.starts_with("note: ")).count(), 1 + 3, "{shown}");
     let one = id(&ctl.json(&["store"])["stores"][0]["store"]["id"]);
     let compacted = ctl.json(&["compact", &one, "--from", "a", "--to", "m"]);
     assert_eq!((compacted.as_array().unwrap().len(), id(&compacted[0]["store_id"])), (1, one));

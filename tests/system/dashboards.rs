@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use client::http::{Method, request};
 use net::Security;
+use overview::problem::Kind;
 use serde_json::Value;
 
 use crate::etcd::Fronts;
@@ -88,6 +89,39 @@ fn every_alert_has_a_test_and_a_section_for_operators() {
     }
 }
 
+#[test]
+fn every_kind_of_problem_has_an_alert() {
+    // These alerts read another metric, which tells more or needs no coordinator.
+    let by_other_metric = [
+        (Kind::NotFounded, "RaftyardNoStoreFound"),
+        (Kind::NoQuorum, "RaftyardRegionsWithoutLeader"),
+        (Kind::RegionsFrozen, "RaftyardRegionsStandStill"),
+        (Kind::RegionsStalled, "RaftyardRegionsStandStill"),
+        (Kind::ReplicasDiffer, "RaftyardReplicasDiffer"),
+        (Kind::DiskFull, "RaftyardDiskFull"),
+        (Kind::StoreSilent, "RaftyardStoreUnreachable"),
+        (Kind::CoordinatorLeaderless, "RaftyardCoordinatorWithoutLeader"),
+        (Kind::DiskNearlyFull, "RaftyardDiskNearlyFull"),
+        (Kind::StoresOverloaded, "RaftyardStoresOverloaded"),
+        (Kind::ReplicasMissing, "RaftyardReplicasMissing"),
+        (Kind::StoreSheds, "RaftyardStoreShedsReplicas"),
+        (Kind::RuleUnmet, "RaftyardNoStoreFits"),
+        (Kind::SchedulersWait, "RaftyardSchedulersWait"),
+        (Kind::CertificateExpires, "RaftyardCertificateEndsSoon"),
+    ];
+    let rules = read("etc/prometheus/alerts.yml");
+    let selectors = rules.split("raftyard_health_problems{kind=").skip(1);
+    let mut watched: BTreeSet<&str> = selectors.flat_map(|rest| rest.split('"').nth(1).unwrap().split('|')).collect();
+    for (kind, alert) in by_other_metric {
+        assert!(rules.contains(&format!("- alert: {alert}\n")), "{kind:?} has lost {alert}");
+        watched.insert(kind.name());
+    }
+    for kind in Kind::ALL {
+        assert!(watched.remove(kind.name()), "{} needs an alert in etc/prometheus/alerts.yml", kind.name());
+    }
+    assert!(watched.is_empty(), "alerts wait for kinds that do not exist: {watched:?}");
+}
+
 /// What a link to a heading ends in.
 fn anchor(heading: &str) -> String {
     let kept = heading.chars().filter(|letter| letter.is_alphanumeric() || [' ', '-'].contains(letter));
@@ -141,7 +175,9 @@ fn every_panel_and_every_alert_has_an_answer() {
     runtime.block_on(async {
         let mut waiting = panel_expressions();
         waiting.extend(alert_expressions(&prometheus).await);
-        // Nor has it an etcd port.
+        // Three servers list all stores, and each store counts once.
+        waiting.push(r#"count(up{job="raftyard-store"}) == 3"#.to_owned());
+        // Nor has the playground an etcd port.
         let fronts = Fronts::single(ClusterShape::default()).await;
         let targets = format!("- targets: ['{status}', '{}']", fronts.cluster.stores[0].status_address);
         fs::write(Path::new(&files).join("coordinators.yml"), targets).unwrap();

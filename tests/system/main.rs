@@ -13,6 +13,7 @@ mod command_line;
 mod ctl;
 mod dashboards;
 mod database;
+mod diagnosis;
 mod embedding;
 mod etcd;
 mod expiry;

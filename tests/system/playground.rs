@@ -123,6 +123,7 @@ fn a_transactional_playground_has_plain_keys_and_keeps_its_kind() {
     let (status, said) =
         run(&first, "put pear green\nput veg leek\nsplit q\nkill 1\ndelete veg\nput quince hard\nquit\n");
     assert!(status == Some(0) && said.contains("read back 300 keys") && said.contains("kind: txn"), "{said}");
+    assert!(!said.contains("etcd's clients") && !said.contains("clients: 127.0.0.1:20160"), "{said}");
     assert_eq!(rows(&answer(&said, "split q"), "q").len(), 2, "{said}");
 
     let (status, said) = run(&arguments, "get pear\nscan p\nregions\nquit\n");
@@ -183,12 +184,21 @@ fn the_prompt_takes_keys_as_they_are_and_runs_the_commands_of_ctl() {
         "ctl help",
         "scheduler pause all",
         "ctl --pd 127.0.0.1:1 store",
+        "put 🍎 🍐",
+        "get 🍎",
+        "scan c",
+        "raftyard ctl kv count",
+        "heal",
     ];
     let (status, said) = run(&["playground", "--stores", "1", "--regions", "1"], &commands.join("\n"));
-    assert!(status == Some(1) && said.contains("1 of 10 commands failed"), "{said}");
+    assert!(status == Some(1) && said.contains("1 of 15 commands failed"), "{said}");
     for (command, end) in [
         (r"ctl get a\\x41", "-"),
         ("scan 1", "-\n… and more, from 'b' on"),
+        ("put 🍎 🍐", "'🍎' is set"),
+        ("get 🍎", "🍐"),
+        ("scan c", "🍐"),
+        ("raftyard ctl kv count", "3"),
         ("scan b a", "there is no key in this range"),
         ("ctl scan --from b --yes", "KEY  VALUE\nb    2"),
         ("scheduler pause all", "until `scheduler resume all`"),

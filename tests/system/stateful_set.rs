@@ -19,7 +19,8 @@ fn start_pod(pod: usize, addresses: &[String], volume: &Path) -> Program {
     for (pod, address) in addresses.iter().enumerate() {
         text = text.replace(&format!("raftyard-{pod}.raftyard.$(NAMESPACE).svc:20160"), address);
     }
-    text = text.replace("0.0.0.0:20180", "127.0.0.1:0");
+    assert!(text.contains("--etcd-addr=0.0.0.0:2479") && MANIFEST.contains("{name: etcd, port: 2479}"));
+    text = text.replace("0.0.0.0:20180", "127.0.0.1:0").replace("0.0.0.0:2479", "127.0.0.1:0");
     text = text.replace("/var/lib/raftyard", volume.join(pod.to_string()).to_str().unwrap());
     let arguments: Vec<&str> = text.lines().filter_map(|line| line.trim().strip_prefix("- ")).collect();
     assert!(!text.contains(".svc") && !text.contains("0.0.0.0"), "an address is not local: {arguments:?}");

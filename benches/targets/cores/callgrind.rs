@@ -1,6 +1,7 @@
 //! Counts the instructions of each thread of another process, for a part of its life.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -82,6 +83,17 @@ impl Callgrind {
         Ok(threads)
     }
 
+    /// The same counts for all threads together, by function and without the function's calls.
+    pub fn functions(&self) -> BTreeMap<String, u64> {
+        let start = format!("profile.{}-", self.dumps.get());
+        let files = self.directory.read_dir().into_iter().flatten().flatten();
+        let mut counts = BTreeMap::new();
+        for file in files.filter(|file| file.file_name().to_string_lossy().starts_with(&start)) {
+            add_functions(&String::from_utf8_lossy(&fs::read(file.path()).unwrap_or_default()), &mut counts);
+        }
+        counts
+    }
+
     fn pipes(&self) -> String {
         format!("--vgdb-prefix={}", self.directory.join("vgdb").display())
     }
@@ -99,5 +111,24 @@ impl Callgrind {
             return Err(format!("vgdb {words} ({}): {}", output.status, String::from_utf8_lossy(&output.stderr)));
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}
+
+/// A profile names a function once, as in `fn=(7) name'2`, and later by its number. The `'2` marks a recursion.
+fn add_functions(profile: &str, counts: &mut BTreeMap<String, u64>) {
+    let mut names = BTreeMap::new();
+    let mut function = "";
+    let mut lines = profile.lines();
+    while let Some(line) = lines.next() {
+        if line.starts_with(|first: char| first.is_ascii_digit() || "+-*".contains(first)) {
+            let count = line.split_once(' ').and_then(|(_, count)| count.parse().ok());
+            *counts.entry(function.to_owned()).or_default() += count.unwrap_or(0);
+        } else if line.starts_with("calls=") {
+            let _count_of_the_call = lines.next();
+        } else if let Some((key @ ("fn" | "cfn"), value)) = line.split_once('=') {
+            let (number, name) = value.split_once(' ').unwrap_or((value, ""));
+            let name = *names.entry(number).or_insert(name.trim_end_matches("'2"));
+            function = if key == "fn" { name } else { function };
+        }
     }
 }

@@ -14,13 +14,14 @@ use crate::harness::clients::{self, Client};
 use crate::harness::load::Load;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
-use crate::sides::etcd_client::EtcdClient;
+use crate::sides::etcd_client::{self, EtcdClient};
 
 const LOAD: Load = Load { writers: 1, regions: 1, value_bytes: 256, rate: None };
 
 pub fn delays(options: &Options, report: &mut Report) -> Result<(), String> {
     let turns = Turns::take(options, |cluster: &Cluster| {
-        let watch = cluster.runtime.block_on(cluster.clients[1].watch(KeyRange::prefix("0"))).map_err(words)?;
+        let watch =
+            cluster.runtime.block_on(etcd_client::watch(&cluster.clients[1], KeyRange::prefix("0"))).map_err(words)?;
         let writer = Watched { writer: cluster.clients[0].clone(), watch: Arc::new(Mutex::new(watch)) };
         clients::run(&cluster.runtime, &[writer], cluster.processes(), LOAD, options)
     })?;

@@ -14,7 +14,7 @@ use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::sample::Sample;
 use crate::harness::wait;
-use crate::sides::etcd_client::EtcdClient;
+use crate::sides::etcd_client::{self, EtcdClient};
 use crate::sides::region_and_number;
 
 const PUTS: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None };
@@ -74,7 +74,8 @@ fn update(
 ) -> Result<Sample, String> {
     let events = Arc::new(AtomicU64::new(0));
     for (watcher, client) in cluster.spread().take(WATCHERS).enumerate() {
-        let watch = cluster.runtime.block_on(client.watch(KeyRange::prefix(prefix(watcher)))).map_err(words)?;
+        let watch =
+            cluster.runtime.block_on(etcd_client::watch(&client, KeyRange::prefix(prefix(watcher)))).map_err(words)?;
         let events = Arc::clone(&events);
         cluster.runtime.spawn(watch.for_each(move |found| {
             events.fetch_add(found.len() as u64, Ordering::Relaxed);
@@ -114,7 +115,7 @@ impl Client for Updater {
         let (at, _) = region_and_number(&drawn);
         let key = Bytes::from(format!("{}default/object-{}", resource(at), self.number));
         let before = self.revisions[at].load(Ordering::Relaxed);
-        let Some(revision) = self.client.compare_and_put(key, before, value).await else { return false };
+        let Some(revision) = etcd_client::compare_and_put(&self.client, key, before, value).await else { return false };
         self.revisions[at].store(revision, Ordering::Relaxed);
         self.updates.fetch_add(1, Ordering::Relaxed);
         true

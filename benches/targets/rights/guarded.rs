@@ -120,7 +120,7 @@ impl Guarded {
     pub fn etcd(&self, runtime: &Runtime) -> Result<EtcdClient, String> {
         let _in_runtime = runtime.enter();
         let channel = net::grpc::connect_lazily(&self.addresses[2], LIMIT, &self.user);
-        Ok(EtcdClient::over(channel.ok_or("the address of the etcd port makes no sense")?))
+        Ok(EtcdClient::over([channel.ok_or("the address of the etcd port makes no sense")?].into(), 0))
     }
 }
 

@@ -7,6 +7,8 @@
 mod guarded;
 mod guesses;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use futures::future::join_all;
 use proto::etcdserverpb::RangeRequest;
@@ -26,10 +28,6 @@ use crate::sides::etcd_client::EtcdClient;
 const TOGETHER: u64 = 16;
 /// Gets go to so many keys.
 const READ_KEYS: u64 = 64;
-const MAX_ROUNDS: usize = 5;
-/// A turn counts with the least of so many short samples. The server's periodic work falls into some of them, and its
-/// TLS handshakes cost as much as a thousand gets.
-const SAMPLES: usize = 4;
 const VALUE: &[u8] = &[7; 200];
 
 #[derive(Clone, Copy)]
@@ -48,11 +46,12 @@ enum Work {
 type Part = (Work, &'static str, u64);
 
 const RAW: &[Part] = &[(Work::RawGet, "a raw get", 256)];
+/// The gets come first, so that all of them find the same data.
 const TRANSACTIONAL: &[Part] = &[
     (Work::Get, "a transactional get", 128),
-    (Work::Put, "a transactional put", 128),
     (Work::EtcdGet, "an etcd get", 64),
     (Work::EtcdGetByToken, "an etcd get with a token", 64),
+    (Work::Put, "a transactional put", 128),
     (Work::EtcdPut, "an etcd put", 64),
 ];
 
@@ -91,38 +90,43 @@ fn compare(
     server.turn(false, runtime)?;
     let (_, process) = server.processes[0].for_what();
     callgrind.slow_down(process)?;
-    let mut counts = vec![[Vec::<f64>::new(), Vec::new()]; parts.len()];
     let mut next = READ_KEYS;
-    // In this order, a store that slows down with its data favours neither side.
-    for is_on in [false, true, true, false].into_iter().cycle().take(2 * options.rounds.min(MAX_ROUNDS)) {
-        server.turn(is_on, runtime)?;
-        for (&(work, what, requests), counts) in parts.iter().zip(&mut counts) {
+    for &(work, what, requests) in parts {
+        let mut samples = [Vec::new(), Vec::new()];
+        // The first turn is not counted: it fills the caches, and a put into an empty memtable is cheaper.
+        for (turn, is_on) in [true, false, true, true, false].into_iter().enumerate() {
+            server.turn(is_on, runtime)?;
             let mut worker = Worker::connect(&server, work, runtime)?;
             if is_on && matches!(work, Work::EtcdGetByToken) {
                 wait::until("the login", LIMIT, || runtime.block_on(worker.etcd.log_in(USER, PASSWORD)).is_ok())?;
             }
-            let mut least = u64::MAX;
-            for _ in 0..SAMPLES {
-                wait::until(what, LIMIT, || worker.run(0, 2 * TOGETHER, runtime))?;
+            let warming = if turn == 0 { 8 * requests } else { 2 * TOGETHER };
+            wait::until(what, LIMIT, || worker.run(next, warming, runtime))?;
+            next += warming;
+            for _ in 0..if turn == 0 { 0 } else { options.rounds } {
                 callgrind.begin(process)?;
                 if !worker.run(next, requests, runtime) {
                     return Err(format!("{what} has failed"));
                 }
                 callgrind.end(process)?;
                 next += requests;
-                let threads = callgrind.threads(process)?.into_iter().filter(|(name, _)| !name.starts_with("rocksdb"));
-                least = least.min(threads.map(|(_, count)| count).sum::<u64>() / requests);
+                samples[usize::from(is_on)].push(callgrind.functions());
             }
-            println!("  {what}, rights {}: {least}", if is_on { "on" } else { "off" });
-            counts[usize::from(is_on)].push(least as f64);
         }
-    }
-    for ((_, what, _), [off, on]) in parts.iter().zip(counts) {
-        let more = Spread::of(off.iter().zip(on).map(|(off, on)| (on / off - 1.0) * 100.0));
+        let [off, on] = samples.map(|samples| least(&samples) as f64 / requests as f64);
+        println!("  {what}: {off:.0} instructions without rights, and {on:.0} with them");
+        let more = Spread::of([(on / off - 1.0) * 100.0]);
         report.add("RIGHTS", format!("{what}: % more instructions with rights"), more, Goal::AtMost(3.0));
-        report.add("", "  instructions without", Spread::of(off), Goal::None);
+        report.add("", "  instructions without", Spread::of([off]), Goal::None);
     }
     Ok(())
+}
+
+/// The sum of each function's lowest count. Most samples have some of the server's periodic work, which costs as much
+/// as ten to a thousand gets. But no periodic work is in all of them.
+fn least(samples: &[BTreeMap<String, u64>]) -> u64 {
+    let lowest = |name| samples.iter().map(|sample| sample.get(name).copied().unwrap_or(0)).min();
+    samples.iter().take(1).flat_map(BTreeMap::keys).filter_map(lowest).sum()
 }
 
 /// The user's client for one kind of work.

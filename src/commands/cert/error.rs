@@ -10,7 +10,7 @@ use crate::commands::Failure;
 #[derive(Debug, thiserror::Error)]
 pub enum CertError {
     #[error(
-        "{} exists, and is never overwritten: choose another name. `raftyard cert server` and `raftyard cert client` add \
+        "{} exists, and is never overwritten: choose another name. `raftyard cert server NAME HOST` and `raftyard cert client NAME` add \
          certificates to an authority",
         .0.display()
     )]

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use overview::activity::MAX_ROWS;
 
 use super::operators::{NewOperator, OperatorCommand};
 use super::placement::{ConfigCommand, RuleCommand, SchedulerCommand};
 use super::regions::{RegionArgs, RegionBy};
 use super::stores::StoreArgs;
 use crate::commands::api::Api;
+use crate::ctl::activity::Grouping;
 use crate::ctl::auth::RightsCommand;
 use crate::ctl::backup::BulkCommand;
 use crate::ctl::data::{EscapedCommand, KV_NOTES, KvCommand};
@@ -47,7 +49,21 @@ pub enum CtlCommand {
     /// Show the cluster's problems, the most severe first. Ends with status 6 when there are problems.
     Health,
     /// Show problems, stores and the busiest regions, and refresh them on a terminal. `q` quits.
-    Top,
+    Top {
+        /// Show the load of the last 10 seconds instead, once: requests, bytes, time and conflicts.
+        #[arg(long, value_enum)]
+        by: Option<Grouping>,
+        /// The most rows of --by.
+        #[arg(long, value_name = "N", default_value_t = 20, requires = "by")]
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_ROWS as i64))]
+        limit: u16,
+    },
+    /// Show the newest slow requests, and where their time went.
+    Slow {
+        /// The most requests. Each store keeps its last 256.
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+        limit: u16,
+    },
     /// Show the locks of long transactions, and the transactions that wait for them. Changes nothing.
     Locks(LocksArgs),
     /// Show the holds that keep old versions for watchers and log backups, or remove one.
@@ -96,6 +112,14 @@ pub enum CtlCommand {
         region: u64,
         /// The store's id or address.
         store: StoreName,
+    },
+    /// Show what takes the disk space: the size of each prefix, and the parts of each data directory.
+    Du {
+        /// Show the level below this prefix. A prefix is a table, or ends at a slash or a colon.
+        prefix: Option<std::ffi::OsString>,
+        /// Also count the keys, and the bytes of live and old versions. Reads all values, and waits for the end.
+        #[arg(long)]
+        exact: bool,
     },
     /// Compact the data of stores, and wait for the end. Old versions below the GC safe point are deleted first.
     Compact {

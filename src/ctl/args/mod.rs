@@ -2,6 +2,7 @@
 //! commands.
 
 mod commands;
+mod groups;
 mod operators;
 mod placement;
 mod regions;
@@ -13,6 +14,7 @@ use clap::Args;
 use net::{CertificateFiles, Security};
 
 pub use self::commands::{CoordinatorCommand, CtlCommand, EtcdCommand, HoldCommand, LocksArgs, UpgradeCommand};
+pub use self::groups::with_groups;
 pub use self::operators::{NewOperator, OperatorCommand, SplitBy};
 pub use self::placement::{ConfigCommand, RuleCommand, SchedulerCommand};
 pub use self::regions::{Measure, RegionArgs, RegionBy};
@@ -45,8 +47,8 @@ pub struct CtlArgs {
     /// Take and print keys and values as hex, two digits for each byte.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
-    /// The keys are those of the etcd port, as its clients write them. For `kv`, `region`, `split`, `export`, `import`,
-    /// `backup`, `restore`, `role grant` and `role revoke`.
+    /// The keys are those of the etcd port, as its clients write them. For `kv`, `du`, `region`, `split`, `export`,
+    /// `import`, `backup`, `restore`, `role grant` and `role revoke`.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub etcd: bool,
     /// Do not ask before a command that lowers the number of replicas or cannot be undone. Only a terminal gets such
@@ -93,7 +95,7 @@ impl CtlArgs {
 #[derive(Clone, Debug, Default, Args)]
 pub struct SecurityArgs {
     #[command(flatten)]
-    flags: TlsArgs,
+    pub(crate) flags: TlsArgs,
     /// True for a parsed command line, and false by default.
     #[arg(skip = true)]
     reads_variables: bool,

@@ -3,7 +3,7 @@
 //! Reading order: `args`, this file, `scope`, `show`, `password`.
 
 mod args;
-mod password;
+pub mod password;
 mod scope;
 mod show;
 

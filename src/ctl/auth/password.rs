@@ -12,20 +12,26 @@ const MAX_BYTES: usize = 1024;
 
 /// Reads a password, and gives its hash (J17). A terminal asks twice, and does not show it.
 pub fn read() -> Result<Password, CtlError> {
-    let Ok(before) = tcgetattr(io::stdin()) else { return Ok(Password::new(&line()?, random_secret())) };
+    Ok(Password::new(&ask_password(&["Password: ", "Again: "])?, random_secret()))
+}
+
+/// Reads a password. A terminal asks each of one or more questions, and the answers must be equal.
+pub fn ask_password(questions: &[&str]) -> Result<String, CtlError> {
+    let Ok(before) = tcgetattr(io::stdin()) else { return line() };
     let mut hidden = before.clone();
     hidden.local_modes = before.local_modes.difference(LocalModes::ECHO) | LocalModes::ECHONL;
     tcsetattr(io::stdin(), OptionalActions::Now, &hidden).map_err(io::Error::from)?;
-    let [first, second] = ["Password: ", "Again: "].map(|question| {
+    let answers = Vec::from_iter(questions.iter().map(|question| {
         eprint!("{question}");
         line()
-    });
+    }));
     tcsetattr(io::stdin(), OptionalActions::Now, &before).map_err(io::Error::from)?;
-    let password = first?;
-    if password != second? {
+    let mut answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let password = answers.pop().unwrap_or_default();
+    if answers.iter().any(|answer| *answer != password) {
         return Err(CtlError::Usage("the two passwords differ: repeat the command".to_owned()));
     }
-    Ok(Password::new(&password, random_secret()))
+    Ok(password)
 }
 
 fn line() -> Result<String, CtlError> {

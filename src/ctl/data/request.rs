@@ -11,7 +11,7 @@ use crate::ctl::error::CtlError;
 use crate::ctl::key_client::{KeyClient, use_etcdctl};
 use crate::ctl::kind::STILL_OPEN;
 use crate::ctl::output::{Output, tell_decision};
-use crate::stdout;
+use crate::{hints, stdout};
 
 /// A command for keys, with its keys and values as bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,8 @@ impl KeyRequest {
                 if output.json && !raw {
                     return output.show(&output.object(&[("key", &key[..]), ("value", &value[..])]), String::new);
                 }
-                let bytes = if raw || value::is_exact(keys) { value } else { value::lines(&value, keys).into() };
+                let is_exact = raw || (value::is_exact(keys) && !output.at_prompt);
+                let bytes = if is_exact { value } else { value::lines(&value, keys).into() };
                 Ok(stdout::write(&bytes)?)
             }
             Self::Write { key, value } => {
@@ -89,7 +90,7 @@ impl KeyRequest {
             Self::PutFor { key, value, seconds } => {
                 if kind == ClusterKind::Open {
                     // First a read: even a refused put would make the cluster raw for life.
-                    client.ttl(key.clone()).await.inspect_err(|_| eprintln!("{STILL_OPEN}"))?;
+                    client.ttl(key.clone()).await.inspect_err(|_| hints::tell(STILL_OPEN))?;
                 }
                 client.put_for(key, value, seconds).await?;
                 tell_decision(kind);

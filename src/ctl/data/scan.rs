@@ -9,7 +9,7 @@ use types::KeyRange;
 use super::value;
 use crate::ctl::error::CtlError;
 use crate::ctl::key_client::KeyClient;
-use crate::ctl::output::{Output, left, table};
+use crate::ctl::output::{Output, left, printable, table};
 use crate::stdout;
 
 /// A scan ends early behind so many bytes of keys and values.
@@ -77,7 +77,8 @@ pub fn show(Found { pairs, next }: &Found, reverse: bool, columns: Columns, outp
         return output.show(&json!({ "count": shown.len(), "pairs": shown, "next": next }), String::new);
     }
     if columns == Columns::Both && (!output.is_kv || io::stdout().is_terminal()) {
-        return output.show(&Value::Null, || list(pairs, next, end, output));
+        // Not by `Output::show`, which would complete a hint inside a value.
+        return Ok(stdout::write((printable(&list(pairs, next, end, output)) + "\n").as_bytes())?);
     }
     let lines: Vec<u8> = pairs.iter().flat_map(|(key, value)| line(key, value, columns, output)).collect();
     stdout::write(&lines)?;
@@ -117,7 +118,7 @@ fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, output: Output
         [left("key", output.listed_key(key)), left("value", shown)]
     };
     let Some(next) = next else { return table(pairs.iter().map(row), "there is no key in this range") };
-    let hint = if at_prompt { format!("… and more, from '{}' on", keys.show(next)) } else { keys.go_on(end, next) };
+    let hint = if at_prompt { format!("… and more, from {} on", keys.quote(next)) } else { keys.go_on(end, next) };
     format!("{}\n{hint}", table(pairs.iter().map(row), "no key is shown"))
 }
 

@@ -120,7 +120,7 @@ fn to_json(recovery: &Recovery, is_done: bool) -> Value {
 
 fn told(recovery: &Recovery, is_done: bool, keys: Notation) -> String {
     if !recovery.is_needed {
-        return "All keys are served, so nothing was changed. `raftyard ctl store remove` takes a lost store out."
+        return "All keys are served, so nothing was changed. `raftyard ctl store remove STORE --lost` takes a lost store out."
             .to_owned();
     }
     let silence = recovery.silence.map(|silence| format!("; the others were last heard {} ago", duration(silence)));

@@ -1,7 +1,7 @@
-//! The programs of `docs/clients.md`, each against a new server that the page's own command starts. Only the addresses
-//! change.
+//! The programs of `docs/clients.md`, at a playground, and with TLS at a server that the page's own command starts.
+//! Only the addresses change.
 //!
-//! The programs in Go and Java take seconds to build, so only `make clients` runs them.
+//! The programs in Go and Java take seconds to build, and etcd3gw to install, so only `make clients` runs them.
 
 mod page;
 mod rust;
@@ -13,7 +13,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use self::page::{block, fits, quoted, read, replace_once, session};
+use self::page::{block, blocks, fits, quoted, read, replace_once, session};
 use self::server::Server;
 use crate::support::foreign::{reason_not_here, skip};
 use crate::support::program::Program;
@@ -30,7 +30,7 @@ fn curl_puts_gets_and_watches() {
         return;
     }
     run(async {
-        for server in [Server::plain().await, Server::with_tls().await] {
+        for server in [Server::playground(), Server::with_tls().await] {
             let text = server.addressed(&block("console"));
             let [put, get, watch] = &session(&text)[..] else { panic!("the page has no put, get and watch:\n{text}") };
             let start = |line: &str| {
@@ -61,12 +61,87 @@ fn curl_puts_gets_and_watches() {
     });
 }
 
+/// Runs a program to its successful end, and gives its output.
+fn output_of(mut command: Command) -> String {
+    command.env("no_proxy", "*");
+    let (status, said) = Program::run(command, "").end();
+    assert!(status.success(), "{status}:\n{said}");
+    said
+}
+
+#[test]
+fn etcdctl_writes_and_reads() {
+    if Command::new("etcdctl").arg("version").output().is_err() {
+        skip::<()>("etcdctl", "etcdctl is not installed");
+        return;
+    }
+    let server = Server::playground();
+    let [_, lines] = blocks("sh");
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &server.addressed(&lines)]);
+    shell.env("ETCDCTL_DIAL_TIMEOUT", "60s").env("ETCDCTL_COMMAND_TIMEOUT", "60s");
+    assert!(output_of(shell).lines().any(|line| line == "apple"));
+}
+
+#[test]
+#[ignore = "make clients runs it"]
+fn etcd3gw_writes_and_reads() {
+    let libraries = TempDir::new().unwrap();
+    let mut pip = Command::new("python3");
+    pip.arg("-m").args(quoted("pip install etcd3gw").split(' '));
+    pip.args(["--constraint", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd_clients/constraints.txt")]);
+    let installed = pip.args(["--no-compile", "--target"]).arg(libraries.path()).output().unwrap();
+    assert!(installed.status.success(), "pip has failed:\n{}", String::from_utf8_lossy(&installed.stderr));
+    run(async {
+        for server in [Server::playground(), Server::with_tls().await] {
+            let tls = server.client.as_ref().map(|[ca, cert, key]| {
+                format!(", protocol='https', ca_cert={ca:?}, cert_cert={cert:?}, cert_key={key:?}")
+            });
+            let port = server.etcd_address.rsplit(':').next().unwrap();
+            let program = replace_once(&block("python"), "2479", &format!("{port}{}", tls.unwrap_or_default()));
+            let mut python = Command::new("python3");
+            python.env("PYTHONPATH", libraries.path()).args(["-c", &program]);
+            python.env_remove("REQUESTS_CA_BUNDLE").env_remove("CURL_CA_BUNDLE");
+            assert!(output_of(python).lines().any(|line| line == "apple"));
+        }
+    });
+}
+
+#[test]
+#[ignore = "make clients runs it"]
+fn the_default_ports_need_no_flags() {
+    let script = r#"
+        raftyard=$0
+        trap 'kill $!; wait' EXIT
+        start() {
+            "$raftyard" "$@" --data-dir "$1" >"$1.out" </dev/null &
+            timeout 100 sh -c "until grep -qs \"etcd's clients\" $1.out; do sleep 0.1; done"
+        }
+        ip link set lo up
+        start playground --api txn --example-ports --stores 1 --regions 1
+        "$raftyard" ctl --pd 127.0.0.1:20160 kv put --etcd fruit apple
+        etcdctl --endpoints 127.0.0.1:2479 get fruit | grep apple
+        kill $!; wait
+        start server --single --etcd-addr 127.0.0.1:2379
+        "$raftyard" ctl kv put fruit apple
+    "#;
+    let in_namespace = Command::new("unshare").args(["-rn", "ip", "link"]).output();
+    if !in_namespace.is_ok_and(|output| output.status.success()) {
+        skip::<()>("the default ports", "`unshare -rn ip link` fails");
+        return;
+    }
+    let directory = TempDir::new().unwrap();
+    let mut shell = Command::new("unshare");
+    shell.args(["-rn", "sh", "-ec", script, env!("CARGO_BIN_EXE_raftyard")]).current_dir(directory.path());
+    output_of(shell);
+}
+
 #[test]
 fn python_writes_and_reads() {
     let libraries = TempDir::new().unwrap();
     let mut pip = Command::new("python3");
     // The newest version that the page names. A later release must not change the result of this test.
-    pip.arg("-m").args(format!("{}<=0.0.4", quoted("pip install")).split(' '));
+    pip.arg("-m").args(format!("{}<=0.0.4", quoted("pip install tikv-client")).split(' '));
     pip.args(["--no-compile", "--disable-pip-version-check", "--target"]).arg(libraries.path());
     let lack = match pip.output() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Some("Python is not installed".to_owned()),
@@ -77,11 +152,11 @@ fn python_writes_and_reads() {
         return;
     }
     run(async {
-        let server = Server::plain().await;
+        let server = Server::playground();
         let python = || {
             let mut python = Command::new("python3");
             // The client's threads can crash an interpreter that is shutting down.
-            let program = server.addressed(&block("python")) + "\nimport os; os._exit(0)";
+            let program = server.addressed(include_str!("tikv_fruit.py")) + "\nimport os; os._exit(0)";
             python.env("PYTHONPATH", libraries.path()).args(["-u", "-c", &program]);
             python
         };
@@ -94,7 +169,7 @@ fn python_writes_and_reads() {
 fn go_writes_and_reads() {
     let Some(module) = client_go::program::Program::build() else { return };
     run(async {
-        for server in [Server::plain().await, Server::with_tls().await] {
+        for server in [Server::playground(), Server::with_tls().await] {
             let mut source = server.addressed(&block("go"));
             if let Some([ca, cert, key]) = &server.client {
                 let security = format!("config.NewSecurity({ca:?}, {cert:?}, {key:?}, nil)");
@@ -114,7 +189,7 @@ fn go_writes_and_reads() {
 fn java_writes_and_reads() {
     let Some(project) = client_java::program::Program::build() else { return };
     run(async {
-        for server in [Server::plain().await, Server::with_tls().await] {
+        for server in [Server::playground(), Server::with_tls().await] {
             let mut source = block("java");
             if let Some([ca, cert, key]) = &server.client {
                 let plain = r#"TiConfiguration.createDefault("127.0.0.1:20160")"#;

@@ -16,13 +16,19 @@ pub fn read(file: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap()
 }
 
-/// The page's block of code in a language. A second block would stay untested, so it is an error.
+/// The page's only block of code in a language.
 pub fn block(language: &str) -> String {
+    let [only] = blocks(language);
+    only
+}
+
+/// The page's blocks of code in a language. One more block would stay untested, so it is an error.
+pub fn blocks<const N: usize>(language: &str) -> [String; N] {
     let page = read(PAGE);
     let blocks = page.split("```").skip(1).step_by(2);
     let blocks: Vec<_> = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect();
-    assert_eq!(blocks.len(), 1, "{PAGE} must have one block of {language}");
-    blocks[0].to_owned()
+    assert_eq!(blocks.len(), N, "{PAGE} must have {N} blocks of {language}");
+    std::array::from_fn(|at| blocks[at].to_owned())
 }
 
 /// The text between backticks that has this beginning.

@@ -1,11 +1,11 @@
-//! The server of the page's first command.
+//! The server of the page's first command, or a playground.
 
 use std::process::Command;
 
 use tempfile::TempDir;
 use testkit::ports::free_address;
 
-use super::page::{block, replace_once};
+use super::page::{blocks, replace_once};
 use crate::support::certificates::Authority;
 use crate::support::process::Process;
 use crate::support::program::{Program, run};
@@ -20,8 +20,10 @@ const TIMEOUTS: [&str; 4] = ["Timeout expired", "Deadline Exceeded", "deadline e
 
 /// A new server, at free ports.
 pub struct Server {
-    pub process: Process,
-    etcd_address: String,
+    process: Option<Process>,
+    _playground: Option<Program>,
+    pub address: String,
+    pub etcd_address: String,
     /// With TLS: the paths of the CA's certificate, a client's certificate, and its key.
     pub client: Option<[String; 3]>,
     /// Last, because the process must end before its directory goes.
@@ -29,9 +31,16 @@ pub struct Server {
 }
 
 impl Server {
-    pub async fn plain() -> Self {
+    /// A small playground of the kind of `make run`, at the addresses that its greeting prints.
+    pub fn playground() -> Self {
         let dir = TempDir::new().unwrap();
-        Self::start(Process::new("server", "server", dir.path()), None, dir).await
+        let data = dir.path().to_str().unwrap();
+        let words =
+            ["playground", "--api", "txn", "--example-ports", "--stores", "1", "--regions", "1", "--data-dir", data];
+        let mut playground = Program::start(&words, "");
+        let [address, etcd_address] = ["TiKV's clients: ", "etcd's clients: "]
+            .map(|line| playground.wait_for(line).rsplit(' ').next().unwrap().to_owned());
+        Self { process: None, _playground: Some(playground), address, etcd_address, client: None, dir }
     }
 
     pub async fn with_tls() -> Self {
@@ -44,18 +53,19 @@ impl Server {
 
     async fn start(mut process: Process, client: Option<[String; 3]>, dir: TempDir) -> Self {
         let etcd_address = free_address();
-        let command = replace_once(&block("sh"), ETCD, &etcd_address);
+        let [command, _] = blocks("sh");
+        let command = replace_once(&command, ETCD, &etcd_address);
         let flags = command.strip_prefix("raftyard server ").unwrap();
         process.start_once_with(&Vec::from_iter(flags.split_whitespace()));
         process.ready().await;
-        Self { process, etcd_address, client, dir }
+        Self { address: process.address.clone(), process: Some(process), _playground: None, etcd_address, client, dir }
     }
 
     /// A text of the page, with this server's addresses.
     pub fn addressed(&self, text: &str) -> String {
-        let addressed = text.replace(ETCD, &self.etcd_address).replace(TIKV, &self.process.address);
+        let addressed = text.replace(ETCD, &self.etcd_address).replace(TIKV, &self.address);
         // A program with another address would write to a server that is not the test's.
-        let own = addressed.matches(&self.etcd_address).count() + addressed.matches(&self.process.address).count();
+        let own = addressed.matches(&self.etcd_address).count() + addressed.matches(&self.address).count();
         assert!(
             own > 0 && own == addressed.matches("127.0.0.1:").count(),
             "only {TIKV} and {ETCD} may stand in:\n{text}"
@@ -65,7 +75,7 @@ impl Server {
 
     /// The exit status and the output of `raftyard ctl kv get fruit`.
     pub fn get_fruit(&self) -> (Option<i32>, String) {
-        let mut words = vec!["ctl", "--pd", &self.process.address, "kv", "get", "fruit"];
+        let mut words = vec!["ctl", "--pd", &self.address, "kv", "get", "fruit"];
         if let Some([ca, cert, key]) = &self.client {
             words.extend(["--ca-path", ca, "--cert-path", cert, "--key-path", key]);
         }
@@ -85,6 +95,6 @@ impl Server {
         .await;
         assert!(status.success() && said.lines().any(|line| line == "apple"), "{status}:\n{said}");
         assert_eq!(self.get_fruit(), (Some(0), "apple".to_owned()));
-        self.process.assert_no_panic();
+        self.process.iter().for_each(Process::assert_no_panic);
     }
 }

@@ -92,6 +92,15 @@ fn servers_with_certificates_say_how_to_connect_and_are_numbered() {
             paste(&format!("raftyard ctl --pd {} --certs-dir '{certs}/{client}' {words}", seeds[0]))
         };
         ctl("", "put fruit apple").unwrap();
+        // On a terminal, a hint has the program's path, the address and the certificates.
+        let mut asking = Command::new(this_version());
+        asking
+            .args(["ctl", "config", "show", "unknown", "--pd", &seeds[0], "--certs-dir", &certs])
+            .env("PATH", "/none");
+        let (_, said) = Terminal::run(asking, 24, 200).end();
+        let hint = said.split('`').find(|part| part.ends_with(" config")).unwrap();
+        assert!(hint.contains(&seeds[0]), "{said}");
+        paste(&format!("PATH=/none; {hint}")).unwrap();
         for words in ["put fruit pear", "config set max-replicas 1", "log-level debug"] {
             let refusal = ctl("reports", words).unwrap_err();
             assert!(refusal.contains("may only read"), "{words}: {refusal}");

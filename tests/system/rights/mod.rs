@@ -1,5 +1,6 @@
 //! Users and rights (J1 to J17), on servers with TLS. [`Guarded`] is the cluster of all these tests.
 
+mod bench;
 mod ctl;
 mod data;
 mod database;

@@ -127,7 +127,7 @@ impl Front {
         let delay = self.hub.delay();
         if delay >= MAX_WATCH_DELAY {
             let cause = self.hub.obstacle().unwrap_or_else(|| "a region or the coordinator does not answer".to_owned());
-            return Some(format!("the watches have stood still for {} s: {cause}", delay.as_secs()));
+            return Some(format!("the watches have been stuck for {} s: {cause}", delay.as_secs()));
         }
         self.start.history_failure.lock().as_ref().map(|error| format!("a Compact frees no space: {error}"))
     }

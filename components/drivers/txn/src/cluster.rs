@@ -4,12 +4,14 @@
 //! know of such a try pass an [`UndeterminedFlag`].
 
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
+use layer::slow::{Phase, during};
 use layer::{BoxFuture, Host, Retry, Target, in_parallel};
 use mvcc::{Answer, Command, Mvcc, Request, key};
 use types::range::HexKey;
@@ -343,7 +345,7 @@ pub async fn pause_after(error: RequestError, retry: &mut Retry<'_>) -> Result<(
     if !may_pass || retry.left() < LAST_TRY {
         return Err(error);
     }
-    retry.pause_or(error).await
+    during(Phase::Leader, pin!(retry.pause_or(error))).await
 }
 
 pub fn response<C: Command>(answer: Option<Answer>) -> Result<C::Response, Error> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use layer::slow::{Phase, Phases};
 use mvcc::{Answer, Request};
 use types::{Instant, RequestError, Responder, Timestamp};
 
@@ -101,12 +102,15 @@ impl Gate {
             if gate.has_reached(timestamp) {
                 return responder.respond(result);
             }
+            let phases = Phases::take();
+            let since = gate.cluster.host().now();
             gate.cluster.host().clone().spawn(async move {
                 if let Some(early) = early {
                     gate.cluster.host().before(deadline, early).await;
                 }
                 let reached = if gate.has_reached(timestamp) { Ok(()) } else { gate.reach(timestamp, deadline).await };
-                responder.respond(if reached.is_ok() { result } else { Err(UNCONFIRMED) });
+                let phases = phases.with(Phase::Coordinator, gate.cluster.host().now().since(since));
+                phases.hand_over(|| responder.respond(if reached.is_ok() { result } else { Err(UNCONFIRMED) }));
             });
         })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::channel::oneshot;
+use layer::slow::{Phase, during};
 use layer::{Host, Pauses, Reply, Retry};
 use mvcc::Mvcc;
 use parking_lot::Mutex;
@@ -279,8 +281,10 @@ impl SharedOracle {
     async fn retry<T>(&self, deadline: Instant, ask: &(dyn Fn() -> Reply<T> + Sync)) -> Result<T, RequestError> {
         let mut retry = Retry::until(&**self.host.executor(), PAUSES, deadline);
         loop {
-            match self.host.before(deadline, ask()).await.unwrap_or(Err(SILENT)) {
-                Err(error) if !matches!(error, RequestError::Invalid { .. }) => retry.pause_or(error).await?,
+            match self.host.before(deadline, during(Phase::Coordinator, ask())).await.unwrap_or(Err(SILENT)) {
+                Err(error) if !matches!(error, RequestError::Invalid { .. }) => {
+                    during(Phase::Coordinator, pin!(retry.pause_or(error))).await?;
+                }
                 outcome => return outcome,
             }
         }

@@ -1,10 +1,12 @@
 //! The owner's side of an advisory range lock (A1 to A3).
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
+use layer::slow::{Phase, during};
 use layer::{BoxFuture, unless};
 use mvcc::MAX_LOCKED_RANGES;
 use parking_lot::Mutex;
@@ -94,7 +96,9 @@ impl RangeLock {
         let mut deadline = cluster.deadline();
         let mut stands_since = None;
         loop {
-            let (mut response, beyond) = cluster.call_range(from, Direction::Forward, &request).await?;
+            let phase = if ahead == u32::MAX { Phase::Store } else { Phase::Lock };
+            let (mut response, beyond) =
+                during(phase, pin!(cluster.call_range(from, Direction::Forward, &request))).await?;
             let now = cluster.host().now();
             // Time in a queue that moves does not count.
             if response.ahead < ahead {

@@ -5,10 +5,12 @@
 //! store's tasks all use this one resolver.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use layer::slow::{Phase, during, note_obstacle};
 use layer::{BoxFuture, Retry};
 use mvcc::Outcome;
 use proto::kvrpcpb::{
@@ -198,7 +200,8 @@ impl<'a> LockResolver<'a> {
             return Ok(());
         }
         let lock = staying.first().copied().unwrap_or(&met[0]);
-        self.retry.pause_or(Error::locked(lock)).await
+        note_obstacle(&lock.key, false);
+        during(Phase::Lock, pin!(self.retry.pause_or(Error::locked(lock)))).await
     }
 }
 

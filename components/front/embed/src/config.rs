@@ -31,6 +31,7 @@ pub struct Config {
     pub(crate) has_locks_in_memory: bool,
     pub(crate) lease_prefix: Option<Bytes>,
     pub(crate) timeout: Duration,
+    pub(crate) slow_threshold: Duration,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) store_config: StoreConfig,
     pub(crate) merge_after: Option<Duration>,
@@ -66,6 +67,7 @@ impl Config {
             has_locks_in_memory: false,
             lease_prefix: None,
             timeout: Duration::from_secs(10),
+            slow_threshold: layer::slow::THRESHOLD,
             network,
             store_config: StoreConfig::default().with_cores(runtime::spawn::cores()),
             merge_after: Some(Duration::from_secs(3600)),
@@ -83,6 +85,14 @@ impl Config {
     #[must_use]
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.member.cluster = cluster;
+        self
+    }
+
+    /// A request or a transaction that takes so long goes to the [logger](Self::logger) as a warning, with its key and
+    /// its phases. 500 ms by default; zero logs none.
+    #[must_use]
+    pub fn slow_threshold(mut self, threshold: Duration) -> Self {
+        self.slow_threshold = threshold;
         self
     }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use coordinator::member::{ClusterHandle, Replicas, open_member};
 use crossbeam_channel::never;
 use futures::channel::oneshot;
+use layer::slow::SlowLog;
 use layer::{Host, Layer};
 use node::members::{Network, OnFailure};
 pub use node::route::ScanOptions;
@@ -157,6 +158,8 @@ impl Store {
             }
             replicas
         });
+        let slow_clock = Arc::clone(&clock);
+        let slow_log = SlowLog::new(config.slow_threshold, move || slow_clock.now(), txn::slow_lines(logger.clone()));
         let environment = Environment {
             engines,
             instance: entropy_seed().into(),
@@ -173,6 +176,7 @@ impl Store {
             store.handle().attach_groups(config.groups);
             store.start(&ThreadSpawner)
         })?;
+        node.store().attach_slow_log(Arc::new(slow_log));
         upgraded::keep(&node, &member.data_dir, &logger);
         let tasks = node.take_tasks();
         let node = Arc::new(node);

@@ -113,7 +113,8 @@ impl Unstarted {
         let (leases, reaper) = self.leases.map(start_leases).unzip();
         let client = leases.as_ref().map_or(&client, Leases::client).with_timeout(timeout);
         let missing_members = Box::new(node.missing_members());
-        let parts = DatabaseParts { client, cluster, life_time, leases, reaper, missing_members };
+        let slow_log = node.store().slow_log().cloned();
+        let parts = DatabaseParts { client, cluster, life_time, leases, reaper, slow_log, missing_members };
         Transactions { parts: Arc::new(parts), tasks }
     }
 }

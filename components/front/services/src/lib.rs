@@ -20,13 +20,16 @@
 //! | [`config`] | the settings of the services |
 //! | [`port`] | serves routes at a port |
 //! | [`health`], [`access`] | gRPC's health check; who may make which request |
+//! | [`activity`] | the slow log, and the samples of the load |
 //! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
 //! | [`notices`] | the stream of a watch of raw keys |
 //! | [`pd`] | the coordinator's gRPC services |
 //! | [`http`] | the guard and the errors of all HTTP paths |
 //! | [`etcd`] | the etcd port: gRPC and the JSON gateway |
+//! | [`usage`] | what takes a store's space |
 
 pub mod access;
+pub mod activity;
 #[cfg(feature = "jemalloc")]
 mod allocator;
 pub mod config;
@@ -37,3 +40,4 @@ pub mod kv;
 pub mod notices;
 pub mod pd;
 pub mod port;
+pub mod usage;

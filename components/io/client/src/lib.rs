@@ -9,6 +9,7 @@
 //!   the other clients find regions with it. For transactions it is the oracle.
 //! - [`http::request`] sends one HTTP request to a store's status port or to the coordinator.
 //! - [`admin`] asks a whole cluster over HTTP, for `raftyard ctl` and the status page.
+//! - [`bench`](mod@crate::bench) has the loads of `raftyard bench`, and a client of etcd's API.
 //! - [`store_report`] asks a store for its view of the cluster.
 //!
 //! Invariants:
@@ -22,6 +23,7 @@
 //! Reading order: [`pd`], then [`raw`] and [`layer`](mod@crate::layer); [`http`] and [`survey`] are independent.
 
 pub mod admin;
+pub mod bench;
 pub mod database;
 pub mod feed;
 pub mod forwarding;

@@ -116,7 +116,7 @@ pub(crate) fn fault_of_certificate(alert: AlertDescription) -> Option<&'static s
         AlertDescription::AccessDenied => "of a name that is not allowed there",
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
-        | AlertDescription::CertificateUnknown => "wrong",
+        | AlertDescription::CertificateUnknown => "invalid there; the log of that side has the reason",
         _ => return None,
     })
 }

@@ -74,6 +74,21 @@ impl Security {
         Self::load(files, Vec::new(), Vec::new(), None, logger.into().unwrap_or_else(discard_logger))
     }
 
+    /// TLS for a client that checks the server, and shows no certificate. A change of the file has no effect.
+    ///
+    /// # Errors
+    /// When the file holds no authority.
+    #[doc(hidden)]
+    pub fn anonymous(ca: PathBuf) -> Result<Self, SecurityError> {
+        let configs = tls::load_anonymous(&ca)?;
+        let files = CertificateFiles { ca, ..CertificateFiles::default() };
+        let stamps = files.stamps();
+        let seen = Seen { stamps, looked: Instant::now(), configs, failure: None, warned: None, must_be_store: false };
+        let (seen, logger) = (Mutex::new(seen), discard_logger());
+        let own = Certificates { files, readers: Vec::new(), stores: Vec::new(), host: None, seen, logger };
+        Ok(Self(Some(Arc::new(own))))
+    }
+
     /// The same files, for a process that others reach at `address`. The certificate must be one that these others take
     /// from a server, now and at each renewal.
     ///

@@ -9,7 +9,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, ResolvesServerCertUsingSni, WebPkiClientVerifier};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
     SignatureScheme,
@@ -98,6 +98,19 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
         name: Fields::of(&chain[0]).and_then(|fields| fields.common_name()).unwrap_or_default().into(),
         expires_at: expiry(&chain, &authorities).ok_or_else(|| refused("has no last day".to_owned()))?,
     })
+}
+
+/// Reads the authorities of a client without a certificate. As a server it fails each handshake.
+pub(crate) fn load_anonymous(ca: &Path) -> Result<Configs, SecurityError> {
+    let wrong = |error: rustls::Error| SecurityError::File { path: ca.to_owned(), problem: error.to_string() };
+    let mut roots = RootCertStore::empty();
+    read_certificates(ca)?.into_iter().try_for_each(|authority| roots.add(authority)).map_err(wrong)?;
+    let client = ClientConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
+    let client = Arc::new(client.map_err(wrong)?.with_root_certificates(roots).with_no_client_auth());
+    let server = ServerConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
+    let no_certificate = Arc::new(ResolvesServerCertUsingSni::new());
+    let strict = Arc::new(server.map_err(wrong)?.with_no_client_auth().with_cert_resolver(no_certificate));
+    Ok(Configs { client, lenient: Arc::clone(&strict), strict, expires_at: u64::from(u32::MAX), name: "".into() })
 }
 
 /// Judges a chain as a client does that connects to `name`.

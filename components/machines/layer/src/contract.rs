@@ -7,6 +7,7 @@ use types::{Instant, KeyRange, RegionDescriptor, RegionId, RequestError, Request
 
 use crate::batch::WriteBatch;
 use crate::local::{Local, Room};
+use crate::slow::Phase;
 use crate::turn::{ReadError, Turn};
 
 /// Code that serves requests at a region's leader.
@@ -110,6 +111,18 @@ pub trait Layer: Send + Sync + 'static {
         responder: Responder<Result<Self::Answer, RequestError>>,
     ) {
         responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id }));
+    }
+
+    /// A request's kind and first key; `None` keeps the request out of the slow log.
+    #[doc(hidden)]
+    fn slow_subject(_request: &Self::Request) -> Option<(&'static str, Option<&Bytes>)> {
+        None
+    }
+
+    /// What a request waits for after [`Step::Wait`].
+    #[doc(hidden)]
+    fn wait_phase(_request: &Self::Request) -> Phase {
+        Phase::Other
     }
 
     /// Whether the store hands a request to [`enqueue`](Self::enqueue), and does not evaluate it.

@@ -8,6 +8,8 @@ use futures::future::{Either, select};
 use futures::stream::{self, BoxStream, StreamExt};
 use types::Instant;
 
+use crate::slow::{Phase, suggest};
+
 /// Time, tasks and chance.
 pub trait Executor: Send + Sync + 'static {
     /// This moment by a monotonic clock.
@@ -56,5 +58,14 @@ pub fn in_parallel<'a, F>(limit: usize, jobs: impl Iterator<Item = F> + Send + '
 where
     F: Future + Send + 'a,
 {
-    stream::iter(jobs).buffer_unordered(limit).boxed()
+    let mut results = stream::iter(jobs).buffer_unordered(limit);
+    stream::poll_fn(move |context| {
+        let next = results.poll_next_unpin(context);
+        if next.is_pending() {
+            // Only a job that was woken is polled, and names its phase.
+            suggest(Phase::Store);
+        }
+        next
+    })
+    .boxed()
 }

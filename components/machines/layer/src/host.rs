@@ -12,6 +12,7 @@ use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, RequestHead
 use crate::contract::{Call, Layer};
 use crate::executor::{BoxFuture, Executor, timeout_at};
 use crate::shared_cache::{LOCATE_TIMEOUT, SharedRegionCache};
+use crate::slow::{Phase, during};
 
 /// The bounds of the first pause between two tries, and of all pauses.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
@@ -152,7 +153,8 @@ impl<L: Layer> Host<L> {
             let awaiting = self
                 .cache
                 .awaiting(&route, || if peer == route.peer { self.now().since(sent) } else { Duration::ZERO });
-            let outcome = self.before(to.deadline, self.links.send(peer.store_id, call)).await.unwrap_or(Err(LATE));
+            let reply = during(Phase::Store, self.links.send(peer.store_id, call));
+            let outcome = self.before(to.deadline, reply).await.unwrap_or(Err(LATE));
             awaiting.end();
             match outcome {
                 // A replica's answer says nothing about the route to the leader.
@@ -196,7 +198,7 @@ impl<L: Layer> Host<L> {
         call: Call<L::Request>,
         deadline: Instant,
     ) -> Result<L::Answer, RequestError> {
-        self.before(deadline, self.links.send(to, call)).await.unwrap_or(Err(LATE))
+        self.before(deadline, during(Phase::Store, self.links.send(to, call))).await.unwrap_or(Err(LATE))
     }
 
     /// The region for a target, as far as it is known. It may have split or merged since.
@@ -256,7 +258,7 @@ impl<L: Layer> Host<L> {
                 return Ok(route);
             }
             let deadline = to.deadline.min(self.now() + LOCATE_TIMEOUT);
-            let located = match self.before(deadline, self.links.locate(to.seek())).await {
+            let located = match self.before(deadline, during(Phase::Coordinator, self.links.locate(to.seek()))).await {
                 Some(Err(error @ RequestError::Invalid { .. })) => return Err(error),
                 located => located.and_then(Result::ok),
             };
@@ -277,7 +279,7 @@ impl<L: Layer> Host<L> {
             .after((&error).into(), left)
         {
             Next::Again => {}
-            Next::Pause(time) => self.sleep(time).await,
+            Next::Pause(time) => during(Phase::Leader, self.sleep(time)).await,
             Next::Stop => return Err(error),
         }
         Ok(())

@@ -16,7 +16,7 @@
 //! This crate must never know raft, the store or a socket, read a clock or start a thread.
 //!
 //! Reading order: `contract`, `turn`, `local`, `batch`, `latches`, `check`; then `executor`, `retry`, `shared_cache`,
-//! `host`, `sandbox`.
+//! `host`, `slow`, `sandbox`.
 
 mod batch;
 mod check;
@@ -29,6 +29,8 @@ mod retry;
 #[cfg(feature = "sandbox")]
 mod sandbox;
 mod shared_cache;
+#[doc(hidden)]
+pub mod slow;
 #[cfg(test)]
 mod tests;
 mod turn;

@@ -131,7 +131,72 @@ messages! {
     27 Renewal(txn::RenewalRequest) -> txn::RenewalResponse;
 }
 
+impl Request {
+    /// The request's kind and first key, for people. `None` for upkeep, and for a request that waits by design.
+    pub fn subject(&self) -> Option<(&'static str, Option<&Bytes>)> {
+        fn written(mutations: &[kvrpcpb::Mutation]) -> Option<&Bytes> {
+            mutations.first().map(|mutation| &mutation.key)
+        }
+        fn start(ranges: &[kvrpcpb::KeyRange]) -> Option<&Bytes> {
+            ranges.first().map(|range| &range.start_key)
+        }
+        /// The records of a lease come before their key.
+        fn of_command(command: &txn::CommandRequest) -> Option<&Bytes> {
+            written(&command.mutations).or(command.keys.last()).or(start(&command.ranges))
+        }
+        Some(match self {
+            Self::Get(it) => ("get", Some(&it.key)),
+            Self::BatchGet(it) => ("batch_get", it.keys.first()),
+            Self::Scan(it) => ("scan", Some(if it.reverse { &it.end_key } else { &it.start_key })),
+            Self::Prewrite(it) => ("prewrite", written(&it.mutations)),
+            Self::Commit(it) => ("commit", it.keys.first()),
+            Self::BatchRollback(it) => ("batch_rollback", it.keys.first()),
+            Self::Cleanup(it) => ("cleanup", Some(&it.key)),
+            Self::HeartBeat(it) => ("txn_heart_beat", Some(&it.primary_lock)),
+            Self::CheckTxnStatus(it) => ("check_txn_status", Some(&it.primary_key)),
+            Self::CheckSecondaryLocks(it) => ("check_secondary_locks", it.keys.first()),
+            Self::ResolveLock(it) => ("resolve_lock", it.keys.first()),
+            Self::ScanLock(it) => ("scan_lock", Some(&it.start_key)),
+            Self::PessimisticLock(it) => ("pessimistic_lock", written(&it.mutations)),
+            Self::PessimisticRollback(it) => ("pessimistic_rollback", it.keys.first()),
+            Self::DeleteRange(it) => ("delete_range", Some(&it.start_key)),
+            Self::Validate(it) => ("validate", start(&it.ranges)),
+            Self::Changes(it) => ("changes", Some(&it.start_key)),
+            Self::RangeLock(it) => ("range_lock", start(&it.ranges)),
+            Self::Command(it) => ("command", of_command(it)),
+            Self::Group(it) => ("group", it.commands.first().and_then(of_command)),
+            Self::Retire(it) => ("retire", start(&it.ranges)),
+            Self::Gc(_) | Self::Detect(_) | Self::Waits(_) | Self::News(_) | Self::Poll(_) | Self::Renewal(_) => {
+                return None;
+            }
+        })
+    }
+}
+
 impl Answer {
+    /// Whether another transaction has kept the request from succeeding.
+    pub fn is_conflict(&self) -> bool {
+        use txn::command_response::Outcome::{Again, Locked, RangeLocked};
+        match self {
+            Self::Command(response) => matches!(response.outcome, Some(Locked(_) | RangeLocked(_) | Again(_))),
+            _ => self
+                .first_key_error()
+                .is_some_and(|it| it.locked.is_some() || it.conflict.is_some() || it.deadlock.is_some()),
+        }
+    }
+
+    /// The bytes of the data that a read has found.
+    pub fn read_bytes(&self) -> usize {
+        match self {
+            Self::Get(response) => response.value.len(),
+            Self::BatchGet(kvrpcpb::BatchGetResponse { pairs, .. })
+            | Self::Scan(kvrpcpb::ScanResponse { pairs, .. }) => {
+                pairs.iter().map(|it| it.key.len() + it.value.len()).sum()
+            }
+            _ => 0,
+        }
+    }
+
     /// The first error about a key that another transaction may have caused.
     #[inline]
     pub(crate) fn first_key_error(&self) -> Option<&kvrpcpb::KeyError> {

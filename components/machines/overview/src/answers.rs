@@ -363,6 +363,9 @@ pub struct Region {
     pub read_bytes: u64,
     pub written_keys: u64,
     pub read_keys: u64,
+    /// The period of the four sums above, if the coordinator tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flow_seconds: Option<u64>,
     /// Other coordinators tell no rates, and neither does the first report of a region.
     pub reads_per_second: Option<u64>,
     pub writes_per_second: Option<u64>,

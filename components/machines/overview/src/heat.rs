@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::activity::{name_of, prefix_of};
 use crate::answers::HexBytes;
 
 /// Most bands of a column, and most rows of a map.
@@ -173,6 +174,12 @@ pub struct HeatMap {
 }
 
 impl HeatMap {
+    /// For each row, the name of its first key's prefix, if that key has one.
+    pub fn names(&self) -> Vec<Option<String>> {
+        let prefixes = self.keys.iter().map(|key| prefix_of(&key.0));
+        prefixes.map(|prefix| (!prefix.is_empty()).then(|| name_of(prefix))).collect()
+    }
+
     /// The rows are the same for all moments, although regions split and merge.
     pub fn new(columns: &[Option<&Column>], measure: Measure) -> Self {
         let mut sums: BTreeMap<&Bytes, Band> = BTreeMap::new();
@@ -203,6 +210,13 @@ mod tests {
 
     fn column(regions: u64, key_bytes: usize, hot: u64) -> Column {
         Column::new((0..regions).map(|nth| region(key(nth, key_bytes), if nth == hot { 9000 } else { 1 })).collect())
+    }
+
+    #[test]
+    fn a_row_is_named_by_the_prefix_of_its_first_key() {
+        let keys = ["", "\x02stock\0a", "`", "etcd/k//app/a"].map(|key| HexBytes(Bytes::from(key)));
+        let names = HeatMap { keys: keys.into(), columns: Vec::new() }.names();
+        assert_eq!(names, [None, Some("table stock".to_owned()), None, Some("etcd /app/".to_owned())]);
     }
 
     #[test]

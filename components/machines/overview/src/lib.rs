@@ -13,8 +13,9 @@
 //!
 //! Reading order: [`condition`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`],
 //! [`poll`], `owners`, [`findings`], `isolation`, `summary`, [`problem`], [`overview`].
-//! [`heat`] and [`selection`] are for the status page.
+//! [`heat`] and [`selection`] are for the status page. [`activity`] has slow requests and the load by client.
 
+pub mod activity;
 pub mod answers;
 pub mod balance;
 pub mod collection;
@@ -32,6 +33,7 @@ pub mod selection;
 mod summary;
 pub mod trial;
 pub mod upgrade;
+pub mod usage;
 pub mod watches;
 
 pub use condition::{Counts, RegionCondition};

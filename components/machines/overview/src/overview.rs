@@ -101,6 +101,8 @@ pub struct RegionRow {
     pub approximate_keys: u64,
     pub written_bytes: u64,
     pub read_bytes: u64,
+    /// The period of these bytes.
+    pub flow_seconds: Option<u64>,
     pub reads_per_second: Option<u64>,
     pub writes_per_second: Option<u64>,
 }
@@ -255,6 +257,7 @@ fn region_row(poll: &Poll, summary: &RegionSummary, region: &Region) -> RegionRo
         approximate_keys: region.approximate_keys,
         written_bytes: if is_current { region.written_bytes } else { 0 },
         read_bytes: if is_current { region.read_bytes } else { 0 },
+        flow_seconds: region.flow_seconds,
         reads_per_second: region.reads_per_second.filter(|_| is_current),
         writes_per_second: region.writes_per_second.filter(|_| is_current),
     }

@@ -157,8 +157,9 @@ impl Policy {
 
     /// The user of a token that is still valid.
     pub(crate) fn user_of(&self, token: &[u8]) -> Option<&str> {
-        let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
-        let (secret, name) = token.split_first_chunk()?;
+        let mut bytes = [0; size_of::<Secret>() + crate::MAX_NAME_BYTES];
+        let length = BASE64_URL_SAFE_NO_PAD.decode_slice(token, &mut bytes).ok()?;
+        let (secret, name) = bytes[..length].split_first_chunk()?;
         let (name, user) = self.users.get_key_value(str::from_utf8(name).ok()?)?;
         (user.token == Some(Secret(*secret))).then_some(name)
     }

@@ -27,14 +27,18 @@ pub enum Refusal {
 
 impl Refusal {
     pub(crate) fn lacks(user: &str, need: Need<'_>, policy: Option<&Policy>) -> Self {
-        let of_role = |role| format!("lacks the role {role}: ask for `raftyard ctl user grant`; {WAY_BACK}");
+        let of_role =
+            |role| format!("lacks the role {role}: ask for `raftyard ctl user grant USER {role}`; {WAY_BACK}");
         let of_keys = |right, keys @ (Keys::One(start) | Keys::Range(start, _))| {
             let Some((space, _)) = policy.and_then(|policy| policy.split_record(start)) else {
-                return format!("may not {right} {keys}: ask for `raftyard ctl role grant`");
+                if keys == Keys::ALL {
+                    return format!("may not {right} {keys}: ask for `raftyard ctl role grant ROLE RIGHT --all`");
+                }
+                return format!("may not {right} {keys}: ask for `raftyard ctl role grant ROLE RIGHT --prefix KEY`");
             };
             let name = space.strip_prefix(SPACES.as_bytes()).and_then(|name| name.strip_suffix(b"/"));
             format!(
-                "may not {right} {keys}, in the space of leases {}: that needs `raftyard ctl role grant --leases`, \
+                "may not {right} {keys}, in the space of leases {}: that needs `raftyard ctl role grant ROLE --leases SPACE`, \
                  and the right on each leased key; only root deletes a range there",
                 Shown(name.unwrap_or(DEFAULT_SPACE.as_bytes()))
             )
@@ -57,7 +61,7 @@ impl fmt::Display for Refusal {
             Self::Anonymous => f.write_str("the caller has no allowed certificate and no token: show one"),
             Self::BadToken => f.write_str("the token is not valid: log in again"),
             Self::NoUser(name) => {
-                write!(f, "the certificate {name:?} has no user: ask for `raftyard ctl user add`; {WAY_BACK}")
+                write!(f, "the certificate {name:?} has no user: ask for `raftyard ctl user add USER`; {WAY_BACK}")
             }
             Self::ReadOnly(name) if name.starts_with(READ_ONLY_PREFIX) => {
                 write!(f, "the certificate {name:?} may only read: use one that was made without --read-only")

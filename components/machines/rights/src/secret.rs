@@ -18,7 +18,9 @@ pub struct Secret(pub [u8; 32]);
 
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
-        self.0.iter().zip(&other.0).fold(0, |differing, (one, other)| black_box(differing | (one ^ other))) == 0
+        let halves = self.0.as_chunks().0.iter().zip(other.0.as_chunks().0);
+        let differences = halves.map(|(one, other)| u128::from_ne_bytes(*one) ^ u128::from_ne_bytes(*other));
+        differences.fold(0, |all, difference| black_box(all | difference)) == 0
     }
 }
 

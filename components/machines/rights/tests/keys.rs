@@ -121,6 +121,7 @@ fn a_refusal_names_the_user_the_right_and_the_keys_and_is_short() {
         (Need::Write(Keys::One(b"a")), "may not write the key 'a'"),
         (Need::Write(Keys::One(b"raftyard/spaces/s/o/b/")), "in the space of leases 's'"),
         (Need::Write(Keys::One(&[b'x'; 4096])), "…"),
+        (Need::Read(Keys::ALL), "--all"),
         (Need::Root, "with a server's certificate is always root"),
     ] {
         let text = rights.judge(need).unwrap_err().to_string();

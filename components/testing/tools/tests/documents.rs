@@ -201,7 +201,7 @@ fn each_fault_of_a_document_is_found() {
 #[test]
 fn the_guides_for_embedding_show_whole_programs() {
     let mut parts = Vec::new();
-    for file in repository().iter().filter(|file| file.starts_with("docs/embed")) {
+    for file in repository().iter().filter(|file| file.starts_with("docs/embed") || file.ends_with("/job-queue.md")) {
         assert!(read("src/lib.rs").contains(&format!("include_str!(\"../{file}\")")), "no test compiles {file}");
         for block in read(file).split("```").skip(1).step_by(2).filter(|block| block.starts_with("rust")) {
             assert!(

@@ -21,7 +21,7 @@ use types::seed::Rng;
 use super::draw::Draw;
 use super::model::Model;
 use super::peer::{Peer, Reply};
-use super::rules::Rule::{self, Anyone, Hold, Monitor, Read, Root, Store, Unmarked, User, Write};
+use super::rules::Rule::{self, Anyone, Hold, Inspect, Monitor, Read, Root, Store, Unmarked, User, Write};
 use super::{requests, rules, sources};
 use crate::etcd::calls::base64;
 use crate::rights::{ADMIN, Guarded, STORE, etcd_prefix, hashed, prefix, transactional};
@@ -57,11 +57,11 @@ const CALLERS: [(&str, &[Rule]); 11] = [
     ("idler", &[User, Unmarked]),
     ("reader", &[User, Unmarked, Read]),
     ("writer", &[User, Unmarked, Read, Write]),
-    (MARKED, &[User, Read, Monitor]),
+    (MARKED, &[User, Read, Monitor, Inspect]),
     ("watcher", &[User, Unmarked, Monitor]),
     ("holder", &[User, Unmarked, Hold]),
-    (ADMIN, &[User, Unmarked, Read, Write, Monitor, Hold, Root]),
-    (STORE, &[User, Unmarked, Read, Write, Monitor, Hold, Root, Store]),
+    (ADMIN, &[User, Unmarked, Read, Write, Monitor, Inspect, Hold, Root]),
+    (STORE, &[User, Unmarked, Read, Write, Monitor, Inspect, Hold, Root, Store]),
 ];
 
 fn meets(name: &str, rule: Rule) -> bool {
@@ -293,6 +293,9 @@ impl Scene {
         let reply = self.at(ADMIN, FOLLOWER).http("POST", "/raftyard/auth", &change).await;
         assert_eq!(reply.status, 200, "{reply}");
         self.guarded.audited(&["rights changed", ADMIN, "127.0.0.1:", "audited"]).await;
+
+        self.at(ADMIN, FOLLOWER).http("DELETE", "/pd/api/v1/store/999", "").await;
+        self.guarded.audited(&["audit: command", ADMIN, "127.0.0.1:", "DELETE", "/store/999"]).await;
 
         assert_eq!(self.log_in("idler", &format!("{PASSWORD}?")).await, None);
         self.guarded.audited(&["idler", "/Authenticate"]).await;

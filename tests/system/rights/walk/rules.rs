@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rights::Port;
 
-use self::Rule::{Anyone, Hold, Monitor, Read, Root, Store, Unmarked, User, Write};
+use self::Rule::{Anyone, Hold, Inspect, Monitor, Read, Root, Store, Unmarked, User, Write};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
@@ -16,6 +16,8 @@ pub enum Rule {
     Read,
     Write,
     Monitor,
+    /// The role for monitoring, and the right to read all keys.
+    Inspect,
     Hold,
     Root,
     Store,
@@ -88,6 +90,7 @@ const STATUS: Table = &[
     (Anyone, "GET ", "/ /livez /readyz /health /metrics /targets"),
     (Monitor, "GET /", "status config log-level regions regions/* region/* snapshots overview heat traffic
         traffic/stores"),
+    (Inspect, "GET /", "slow top du"),
     (Root, "POST /", "log-level compact regions/*/split regions/*/transfer regions/*/thaw regions/*/consistency-check"),
 ];
 

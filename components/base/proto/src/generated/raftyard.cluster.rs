@@ -284,7 +284,7 @@ pub mod cluster_server {
 pub mod policies_client {
     crate::rpc::client!(PoliciesClient);
     impl PoliciesClient {
-        /// The store has the copy of its answer on disk.
+        /// An answer confirms that the store has the caller's copy on disk, or a newer copy.
         pub async fn compare(
             &mut self,
             request: impl tonic::IntoRequest<super::PolicyCopy>,
@@ -299,7 +299,7 @@ pub mod policies_server {
     /// FAILED_PRECONDITION while rights are off.
     #[tonic::async_trait]
     pub trait Policies: Send + Sync + 'static {
-        /// The store has the copy of its answer on disk.
+        /// An answer confirms that the store has the caller's copy on disk, or a newer copy.
         async fn compare(
             &self,
             _: tonic::Request<super::PolicyCopy>,

@@ -49,8 +49,9 @@ pub(crate) fn answer(coordinator: Option<Coordinator>, request: remote::Request)
 fn in_words(error: &CoordinatorError) -> String {
     match error {
         CoordinatorError::TooFewStores { store, up, replicas } => format!(
-            "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; silent \
-             stores do not count; add a store first, also if this one is lost, or lower replication.max-replicas"
+            "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; \
+             unreachable stores are not counted; add a store first, also if this one is lost, or lower \
+             replication.max-replicas"
         ),
         other => other.to_string(),
     }

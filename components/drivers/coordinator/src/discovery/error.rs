@@ -11,7 +11,7 @@ use super::seeds::CALLER_MEMORY;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostedError {
     /// The store or one of its seeds belongs to a cluster, joins one, or has had gossip from a member of one.
-    #[error("there is cluster {cluster} already, which the server at {address} knows: no second one is founded")]
+    #[error("there is cluster {cluster} already, which the server at {address} knows: no second one is created")]
     InCluster {
         /// The cluster.
         cluster: ClusterId,
@@ -19,7 +19,7 @@ pub enum HostedError {
         address: String,
     },
     /// Another founding is under way.
-    #[error("the server at {address} is founding a cluster at this moment: wait for it, or try again")]
+    #[error("the server at {address} is creating a cluster at this moment: wait for it, or try again")]
     Founding {
         /// The server that founds.
         address: String,
@@ -45,7 +45,7 @@ pub enum HostedError {
     /// A member of a cluster has an empty server as a seed, and other seeds than that server.
     #[error(
         "the store at {caller}, of cluster {cluster}, has the empty server at {address} as a seed, but another --join. To join \
-         that cluster, add {caller} to the empty server's --join. To found a new cluster, give the empty server another \
+         that cluster, add {caller} to the empty server's --join. To create a new cluster, give the empty server another \
          address; or restart the old cluster's stores without that seed, and wait {} s",
         CALLER_MEMORY.as_secs()
     )]

@@ -64,11 +64,11 @@ pub(super) async fn found(discovery: &Discovery, founding: Founding) -> Result<S
     let written = discovery.job(move || store::bootstrap_system(&engines, ident, &regions, &records, stored)).await;
     let ended = || HostedError::Founding { address: own.clone() };
     if let Err(failure) = written.ok_or_else(ended)?.map_err(HostedError::from) {
-        error!(discovery.logger(), "the store has failed to found a cluster: restart it"; "error" => %failure);
+        error!(discovery.logger(), "the store has failed to create a cluster: restart it"; "error" => %failure);
         discovery.change(|state| state.known.join_state = JoinState::Broken(failure.clone()));
         return Err(failure);
     }
-    info!(discovery.logger(), "the store has founded a cluster"; "cluster_id" => ident.cluster.0, "replicas" => replicas);
+    info!(discovery.logger(), "the store has created a cluster"; "cluster_id" => ident.cluster.0, "replicas" => replicas);
     discovery.change(|state| {
         state.known.enter(JoinState::Member(ident));
         state.known.merge(&membership);

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::log::Command;
+use layer::slow::Phase;
+use proto::log::{Command, command, operation};
 use store::{Found, MemoryBudget, Query, ReadAnswer};
 use types::{CommandOutput, Instant, RegionDescriptor, RequestHeader, StoreId};
 
@@ -46,6 +47,38 @@ pub enum Request {
         /// Whether the call is upkeep (T6).
         is_background: bool,
     },
+}
+
+impl Request {
+    /// A raw request's first key, and the phase of the time that the store does not name.
+    #[inline]
+    pub fn subject(&self) -> Option<(&Bytes, Phase)> {
+        let key = match self {
+            Self::Write(command) => return Some((first_written(command)?, Phase::Replicate)),
+            Self::Read(Query::Get { key, .. } | Query::Ttl { key }) => key,
+            Self::Read(Query::MultiGet { keys, .. }) => keys.first()?,
+            Self::Read(Query::Scan(scan) | Query::EncodedScan(scan)) => &scan.ranges.first()?.start,
+            Self::Read(Query::Checksum { ranges }) => &ranges.first()?.start,
+            Self::Read(Query::Export(export)) => &export.start,
+            Self::Read(Query::Snapshot) | Self::Admin(_) | Self::Layer { .. } => return None,
+        };
+        Some((key, Phase::Read))
+    }
+}
+
+fn first_written(command: &Command) -> Option<&Bytes> {
+    let operations = match command.kind.as_ref()? {
+        command::Kind::Write(batch) => &batch.operations,
+        command::Kind::Guarded(batch) => &batch.operations,
+        command::Kind::CompareAndSwap(swap) => return Some(&swap.key),
+        command::Kind::Timed(timed) => return first_written(timed.write.as_ref()?),
+        command::Kind::Records(_) | command::Kind::Expire(_) => return None,
+    };
+    Some(match operations.first()?.kind.as_ref()? {
+        operation::Kind::Put(put) => &put.key,
+        operation::Kind::Delete(delete) => &delete.key,
+        operation::Kind::DeleteRange(range) => &range.start,
+    })
 }
 
 /// A request that touches no user data.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
+use layer::slow::{Phase, Phases, Slow};
 use proto::backup::{Export, Page};
 use proto::log::{Command, command};
 use store::{Found, Query, RegionView, Scan, StoreHandle};
@@ -146,7 +147,21 @@ pub fn execute(store: &StoreHandle, header: RequestHeader, request: RegionReques
 
 /// The same for a call that was made from a [`RegionRequest`].
 pub(crate) fn execute_call(store: &StoreHandle, call: Call, responder: RegionResponder) {
-    serve(store, call, |result| responder.respond(result.map(region_response)));
+    let region = call.header.region_id;
+    let subject = store.slow_log().zip(call.request.subject());
+    let timed = subject.map(|(log, (key, phase))| (log.clone(), log.now(), key.clone(), phase));
+    serve(store, call, move |result| {
+        if let Some((log, since, key, phase)) = timed {
+            let total = log.now().since(since);
+            if log.is_slow(total) {
+                let kind = if phase == Phase::Read { "raw_read" } else { "raw_write" };
+                let phases = Phases::take().filled(phase, total);
+                let error = result.as_ref().err().map(ToString::to_string);
+                log.tell(&Slow { kind, key: &key, region, total, phases, error, ..Slow::default() });
+            }
+        }
+        responder.respond(result.map(region_response));
+    });
 }
 
 impl From<RegionRequest> for Request {

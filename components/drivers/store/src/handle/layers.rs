@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use layer::slow::SlowLog;
 use layer::{Call, Layer, Led, Space, Tap, Wire};
 use types::{ClusterKind, RegionId, RequestError, Responder};
 
@@ -37,14 +38,25 @@ impl<L: Layer> LayerHandle<L> {
     /// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`], and `Invalid` in a cluster of another
     /// kind. Only `Undetermined` leaves the outcome open.
     pub fn call(&self, call: Call<L::Request>, responder: Responder<Result<L::Answer, RequestError>>) {
-        self.call_within(call, None, responder);
+        self.start(call, None, true, responder);
     }
 
-    /// The same with shared memory for a large answer.
+    /// The same for a port, with shared memory for a large answer. The port logs a slow request, so the responder
+    /// can [take its phases](layer::slow::Phases::take).
     pub fn call_within(
         &self,
         call: Call<L::Request>,
         budget: Option<Arc<dyn MemoryBudget>>,
+        responder: Responder<Result<L::Answer, RequestError>>,
+    ) {
+        self.start(call, budget, false, responder);
+    }
+
+    fn start(
+        &self,
+        call: Call<L::Request>,
+        budget: Option<Arc<dyn MemoryBudget>>,
+        is_inner: bool,
         responder: Responder<Result<L::Answer, RequestError>>,
     ) {
         let Some(store) = self.store.upgrade() else {
@@ -53,7 +65,8 @@ impl<L: Layer> LayerHandle<L> {
         if call.is_for_store() || L::is_queued(&call.request) {
             return self.call_store(&store, call, budget, responder);
         }
-        let work = |request| Box::new(Typed::new(Arc::clone(&self.layer), request, responder)) as Box<dyn Work>;
+        let work =
+            |request| Box::new(Typed::new(Arc::clone(&self.layer), request, is_inner, responder)) as Box<dyn Work>;
         store.call_layer(L::NAME, call.map(work), budget);
     }
 
@@ -115,6 +128,18 @@ impl StoreHandle {
             make_handover: Handover::maker(Arc::clone(&handle.layer)),
         });
         handle
+    }
+
+    /// Gives the store a log for its slow requests. Only the first call counts.
+    #[doc(hidden)]
+    pub fn attach_slow_log(&self, log: Arc<SlowLog>) {
+        self.parts.layers.slow_log.get_or_init(|| log);
+    }
+
+    /// That log.
+    #[doc(hidden)]
+    pub fn slow_log(&self) -> Option<&Arc<SlowLog>> {
+        self.parts.layers.slow_log.get()
     }
 
     /// See [`Local::tap`](layer::Local::tap). A store without a layer feeds taps too.

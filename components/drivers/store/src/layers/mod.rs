@@ -33,6 +33,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use layer::slow::SlowLog;
 use layer::{Call, Local, RowOf};
 use parking_lot::{Mutex, RwLock};
 use region::Tenure;
@@ -73,6 +74,7 @@ pub(crate) struct Layers {
     router: Arc<Router>,
     reads: Arc<Reads>,
     attached: OnceLock<Attached>,
+    pub(crate) slow_log: OnceLock<Arc<SlowLog>>,
     tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
@@ -91,6 +93,7 @@ impl Layers {
             router: Arc::clone(router),
             reads: Arc::clone(reads),
             attached: OnceLock::new(),
+            slow_log: OnceLock::new(),
             tenures: RwLock::default(),
             cursor: Mutex::default(),
             replicas: Replicas::default(),

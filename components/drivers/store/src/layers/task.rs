@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use apply::{Sweeps, build};
 use engine::StateRead;
 use layer::latches::{Claim, Granted, Ticket};
+use layer::slow::{Phase, RESOLUTION, Slow, Trace};
 use layer::{Call, Caller, Mutation, ReadError, Step, Turn, Waker, WriteBatch};
 use observe::metrics::store::ProposalKind;
 use region::{GrantResponder, Input, Proposal, Read, Request, Tenure};
@@ -34,6 +35,7 @@ struct Task {
     deadline: Option<Instant>,
     is_background: bool,
     since: Instant,
+    trace: Trace,
     work: Box<dyn Work>,
     answer: AnswerSize,
     restarts: u8,
@@ -96,6 +98,7 @@ impl Layers {
             deadline,
             is_background,
             since,
+            trace: Trace::new(Phase::Queue, since),
             work,
             answer,
             restarts: 0,
@@ -112,12 +115,14 @@ impl Layers {
     /// tenure needs no confirmation (T5).
     pub(super) fn run_in(&self, tenure: Arc<TenureState<Claiming>>, work: Box<dyn Work>) {
         let region = tenure.region();
+        let since = self.env.clock.now();
         let task = Task {
             layers: self.this.clone(),
             header: RequestHeader { region_id: region.id, peer_id: None, term: None, epoch: region.epoch },
             deadline: None,
             is_background: true,
-            since: self.env.clock.now(),
+            since,
+            trace: Trace::new(Phase::Queue, since),
             work,
             answer: AnswerSize { room: RefCell::new(AnswerRoom::new(None)), keys: Cell::new(0) },
             restarts: MOST_RESTARTS,
@@ -133,7 +138,7 @@ impl Layers {
 
 impl Task {
     /// Has a lease or a quorum confirm the region's tenure (T5).
-    fn confirm(self: Box<Self>, layers: &Layers) {
+    fn confirm(mut self: Box<Self>, layers: &Layers) {
         if let Some(error) = layers.env.status.refusal() {
             return self.finish(layers, Err(error));
         }
@@ -145,8 +150,10 @@ impl Task {
         if self.work.suits_replica() && !self.needs_leader {
             return self.confirm_replica(layers);
         }
+        self.mark(layers, Phase::Leader);
         let responder = GrantResponder::new(move |granted| {
             let Some(layers) = self.layers.upgrade() else { return };
+            self.mark(&layers, Phase::Queue);
             // A confirmed read outlasts the leadership, and then comes without a tenure.
             let not_leader = RequestError::NotLeader { region: header.region_id, leader: None };
             match granted.and_then(|grant| grant.tenure.ok_or(not_leader)) {
@@ -190,13 +197,32 @@ impl Task {
     fn finish(self, layers: &Layers, result: Result<(), RequestError>) {
         let metrics = &layers.env.metrics;
         let kind = if self.has_written { ProposalKind::Write } else { ProposalKind::Read };
+        // Upkeep is not timed.
+        let now = if self.is_background { self.since } else { layers.env.clock.now() };
+        let total = now.since(self.since);
         if !self.is_background {
             metrics.proposals[kind].inc();
-            metrics.request_duration[kind].observe(layers.env.clock.now().since(self.since).as_secs_f64());
+            metrics.request_duration[kind].observe(total.as_secs_f64());
         }
         // A region's error would promise that the request had no effect.
         let partly = RequestError::Undetermined { reason: "the request was interrupted after a part of its writes" };
-        self.work.finish(result.map_err(|error| if self.has_written { partly } else { error }));
+        let result = result.map_err(|error| if self.has_written { partly } else { error });
+        if total < RESOLUTION {
+            return self.work.finish(result);
+        }
+        let phases = self.trace.phases(now);
+        if let Some(log) = layers.slow_log.get().filter(|log| log.is_slow(total))
+            && let Some((kind, key)) = self.work.slow_subject()
+        {
+            let key = key.map(|key| &key[..]).unwrap_or_default();
+            let error = result.as_ref().err().map(ToString::to_string);
+            log.tell(&Slow { kind, key, region: self.header.region_id, total, phases, error, ..Slow::default() });
+        }
+        phases.hand_over(|| self.work.finish(result));
+    }
+
+    fn mark(&mut self, layers: &Layers, phase: Phase) {
+        self.trace.enter(phase, layers.env.clock.now());
     }
 
     fn is_late(&self, now: Instant) -> bool {
@@ -238,11 +264,15 @@ impl Running {
         }
     }
 
-    fn declare_soon(self, layers: &Layers) {
+    fn declare_soon(mut self, layers: &Layers) {
+        self.task.mark(layers, Phase::Queue);
         layers.run_soon(move |layers| self.declare(layers, true));
     }
 
-    fn sleep(self, layers: &Layers, until: Instant, now: Instant) {
+    fn sleep(mut self, layers: &Layers, until: Instant, now: Instant) {
+        // A request keeps its latches only while it waits for timestamps (N3).
+        let phase = if self.task.held.is_some() { Phase::Coordinator } else { self.task.work.wait_phase() };
+        self.task.mark(layers, phase);
         let sleeper = Arc::clone(self.sleeper.get_or_init(Arc::default));
         layers.sleepers.sleep(&sleeper, self, until, now);
     }
@@ -297,6 +327,7 @@ impl Holding {
             return self.release(layers).task.finish(layers, Err(late));
         }
         let Running { task, tenure, sleeper } = &mut self.running;
+        task.trace.enter(Phase::Read, now);
         let max_entry_bytes = layers.env.config.region.max_entry_bytes as usize;
         let slice = Slice {
             now,
@@ -351,6 +382,7 @@ impl Holding {
                 return self.release(layers).task.finish(layers, Err(error));
             }
         };
+        self.running.task.mark(layers, Phase::Replicate);
         let Running { task, tenure, .. } = &self.running;
         let header = task.header;
         let deadline = task.deadline;

@@ -3,6 +3,8 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use layer::slow::Phase;
 use layer::{Access, Layer, ReadError, Step, Turn};
 use types::{RegionDescriptor, RequestError, Responder, Term};
 
@@ -17,6 +19,13 @@ pub(crate) trait Work: Send {
     }
     fn begin_replica(&self, region: &RegionDescriptor) -> Arc<Memory> {
         self.begin(region, Term(0))
+    }
+    /// The request's kind and key, if the store must log it when it is slow.
+    fn slow_subject(&self) -> Option<(&'static str, Option<&Bytes>)> {
+        None
+    }
+    fn wait_phase(&self) -> Phase {
+        Phase::Other
     }
     fn declare(&mut self, memory: &Memory) -> Access;
     fn prepare(&mut self, memory: &Memory);
@@ -33,6 +42,8 @@ pub(crate) trait Work: Send {
 pub(crate) struct Typed<L: Layer> {
     layer: Arc<L>,
     request: L::Request,
+    /// Whether the request has passed no port of this server.
+    is_inner: bool,
     progress: L::Progress,
     answer: Option<L::Answer>,
     responder: Responder<Result<L::Answer, RequestError>>,
@@ -42,9 +53,10 @@ impl<L: Layer> Typed<L> {
     pub(crate) fn new(
         layer: Arc<L>,
         request: L::Request,
+        is_inner: bool,
         responder: Responder<Result<L::Answer, RequestError>>,
     ) -> Self {
-        Self { layer, request, progress: L::Progress::default(), answer: None, responder }
+        Self { layer, request, is_inner, progress: L::Progress::default(), answer: None, responder }
     }
 }
 
@@ -63,6 +75,14 @@ impl<L: Layer> Work for Typed<L> {
 
     fn begin_replica(&self, region: &RegionDescriptor) -> Arc<Memory> {
         Arc::new(self.layer.begin_replica(region))
+    }
+
+    fn slow_subject(&self) -> Option<(&'static str, Option<&Bytes>)> {
+        L::slow_subject(&self.request).filter(|_| self.is_inner)
+    }
+
+    fn wait_phase(&self) -> Phase {
+        L::wait_phase(&self.request)
     }
 
     fn declare(&mut self, memory: &Memory) -> Access {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::{RegionSnapshot, ends};
 use layer::ReadError;
+use layer::slow::{Phase, Phases};
 use observe::StoreMetrics;
 use observe::metrics::store::ProposalKind;
 use proto::backup::Page;
@@ -53,6 +54,8 @@ pub(super) struct PendingRead {
     /// The kind under which the read is counted, once the read has begun.
     kind: Option<RequestKind>,
     pub(super) since: Instant,
+    /// When the region's machine has granted or refused the read. Under a lease it is `since`.
+    confirmed: Instant,
     /// The read lease, with the region's counters, if the read began under a lease.
     pub(super) leased: Option<Arc<Leased>>,
     /// Whether a range guard has ended under the read.
@@ -82,6 +85,7 @@ impl PendingRead {
             replica_read,
             kind: None,
             since,
+            confirmed: since,
             leased: None,
             is_repeated: false,
             expiries: 0,
@@ -98,7 +102,11 @@ impl PendingRead {
     fn respond(self, meter: &Meter, answer: Result<ReadAnswer, RequestError>) {
         let took = meter.clock.now().since(self.since);
         meter.metrics.request_duration[ProposalKind::Read].observe(took.as_secs_f64());
-        self.responder.respond(answer);
+        if self.confirmed == self.since {
+            return self.responder.respond(answer);
+        }
+        let phases = Phases::default().with(Phase::Leader, self.confirmed.since(self.since));
+        phases.hand_over(|| self.responder.respond(answer));
     }
 
     /// The region does not serve it. The refusal was counted where it was made.
@@ -356,7 +364,7 @@ const STOPPED: &str = "the store is stopping";
 
 impl Reads {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
-    pub(super) fn ask_for_grant(&self, pending: PendingRead, query: Query) {
+    pub(super) fn ask_for_grant(&self, mut pending: PendingRead, query: Query) {
         let header = pending.header;
         let request = if pending.replica_read { Request::ReplicaRead } else { Request::Read };
         self.env.metrics.read_index_pending.inc();
@@ -364,6 +372,7 @@ impl Reads {
         let queues = Arc::clone(&self.queues);
         let responder = GrantResponder::new(move |granted| {
             queues.meter.metrics.read_index_pending.dec();
+            pending.confirmed = queues.meter.clock.now();
             match granted {
                 Ok(grant) => Granted { pending, query, grant }.queue(&queues),
                 Err(error) => pending.refuse(&queues.meter, error),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use layer::slow::logged;
 use types::Ttl;
 use types::range::copied;
 
@@ -19,7 +20,8 @@ impl Database {
     pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'static, Option<Bytes>> {
         let txn = self.reader();
         let key = copied(key);
-        Pending::new(async move { txn?.get(key).await }.boxed())
+        let log = self.slow_log();
+        Pending::new(async move { logged(log.as_deref(), "get", &key, txn?.get(&key)).await }.boxed())
     }
 
     /// The values of keys at one moment, in the order of the keys.

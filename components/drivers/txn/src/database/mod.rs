@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use layer::slow::SlowLog;
 use proto::kvrpcpb::BatchGetRequest;
 use types::ClusterId;
 
@@ -52,6 +53,8 @@ pub struct DatabaseParts {
     pub leases: Option<Leases>,
     /// Their reaper, in an embedded store.
     pub reaper: Option<Reaper>,
+    /// Takes the program's slow operations.
+    pub slow_log: Option<Arc<SlowLog>>,
     /// Names the members for which a new embedded cluster still waits.
     pub missing_members: Box<dyn Fn() -> Option<String> + Send + Sync>,
 }
@@ -105,6 +108,10 @@ impl Database {
     #[doc(hidden)]
     pub fn client(&self) -> Result<Client, Error> {
         Ok(self.parts()?.client.clone())
+    }
+
+    fn slow_log(&self) -> Option<Arc<SlowLog>> {
+        self.parts.as_ref()?.slow_log.clone()
     }
 
     fn parts(&self) -> Result<&DatabaseParts, Error> {

@@ -1,5 +1,9 @@
 //! How transactions begin.
 
+use std::pin::pin;
+
+use layer::slow::logged;
+
 use super::Database;
 use crate::error::Error;
 use crate::pending::{Pending, TxnOperation};
@@ -54,7 +58,11 @@ impl Database {
         E: From<Error>,
     {
         let client = self.client();
-        Pending::new(Box::pin(async move { client?.transact_with(options, body).await }))
+        let log = self.slow_log();
+        Pending::new(Box::pin(async move {
+            let client = client?;
+            logged(log.as_deref(), "transact", &[], pin!(client.transact_with(options, body))).await
+        }))
     }
 
     /// Begins a transaction, whose snapshot has all commits that have returned before. The caller commits it, and runs

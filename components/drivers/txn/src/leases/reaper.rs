@@ -273,7 +273,7 @@ impl Task {
         self.report.metrics.lag.set(overdue.max(silence.saturating_sub(TICK)).as_secs() as i64);
         self.report.trouble(if silence > MAX_LAG {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records does not answer");
-            Some(format!("the watch of the leases has stood still for {} s: {cause}", silence.as_secs()))
+            Some(format!("the watch of the leases has been stuck for {} s: {cause}", silence.as_secs()))
         } else if self.lacks_countdowns {
             Some("a restore or an import is unfinished: if it has stopped, repeat it, a restore with `replace`".into())
         } else if self.has_uncounted {
@@ -283,7 +283,7 @@ impl Task {
             ))
         } else if first.is_some() && self.counts.has_only_late_marks() {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records or the coordinator is slow");
-            Some(format!("the watch of the leases advances so seldom that their time stands still: {cause}"))
+            Some(format!("the watch of the leases advances so seldom that their expiry is stuck: {cause}"))
         } else {
             first.filter(|_| overdue > MAX_LAG).map(|id| {
                 let many = || "more leases expire than the cluster can revoke; let keys share a lease".to_owned();

@@ -238,7 +238,7 @@ fn an_outage_does_not_count_and_is_reported() {
 
     is_out.store(true, Ordering::Relaxed);
     world.pass(30 * SECOND);
-    assert!(reaper.trouble().unwrap().contains("the watch of the leases has stood still for"));
+    assert!(reaper.trouble().unwrap().contains("the watch of the leases has been stuck for"));
     is_out.store(false, Ordering::Relaxed);
     world.pass(2 * SECOND);
     assert_eq!((world.run(leases.list(None, 9)).unwrap(), reaper.trouble()), (vec![both[1].id()], None));

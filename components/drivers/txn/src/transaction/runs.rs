@@ -1,8 +1,12 @@
 //! The runs of one transaction, until it has won (T22, A4).
 
+use std::pin::pin;
+
 use layer::Retry;
+use layer::slow::{Phase, during, note_obstacle};
 use types::KeyRange;
 
+use super::state::Phase::Failed;
 use super::{Transaction, TxnOptions};
 use crate::cluster::ClusterSession;
 use crate::error::Error;
@@ -53,6 +57,9 @@ impl<'a> Runs<'a> {
     pub async fn lose<E>(&mut self, txn: &Transaction, conflict: E) -> Result<(), E> {
         self.lock = None;
         self.losses += 1;
+        if let Failed(Error::Conflict { key } | Error::Deadlock { key, .. }) = &txn.0.state.lock().phase {
+            note_obstacle(key, true);
+        }
         if self.options.range_locks {
             self.lock(std::mem::take(&mut txn.0.state.lock().footprint));
             if self.losses <= FAVOURED_LOSSES {
@@ -61,6 +68,6 @@ impl<'a> Runs<'a> {
                 self.retry = self.cluster.retry();
             }
         }
-        self.retry.pause_or(conflict).await
+        during(Phase::Conflict, pin!(self.retry.pause_or(conflict))).await
     }
 }

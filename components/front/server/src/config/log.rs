@@ -16,6 +16,8 @@ section! {
         format: String = "text".to_owned();
         /// The file to append to; empty for standard error.
         file: String = String::new();
+        /// A request that takes so long is logged, with its key and its phases. Zero logs none.
+        slow_threshold_ms: u64 = layer::slow::THRESHOLD.as_millis() as u64;
     }
 }
 
@@ -58,7 +60,7 @@ mod tests {
     #[test]
     fn words_without_meaning_are_named() {
         let with = |level: &str, format: &str| {
-            let config = LogConfig { level: level.to_owned(), format: format.to_owned(), file: String::new() };
+            let config = LogConfig { level: level.to_owned(), format: format.to_owned(), ..LogConfig::default() };
             config.validate().map_err(|error| error.to_string())
         };
         assert_eq!(with("warn", "json"), Ok(()));

@@ -110,6 +110,7 @@ async fn start(
     let own = AdminClient::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
     let page = page::routes(&own, Arc::clone(&cluster_watch));
+    let page = page.merge(crate::http::status::usage::routes(&own, None));
     ports.status.show(starting.clone(), page.clone());
     starting.wait_for("the coordinator opens its data");
     let engines = claim_engines(NodeRole::Coordinator, ClusterKind::Raw, config, &logger)?;

@@ -13,6 +13,7 @@ use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;
 use observe::{ConnectionMetrics, LeaseMetrics, Registry};
 use services::access::Judge;
+use services::activity::Activity;
 use services::etcd::{Member, routes};
 use services::kv::SharedBounds;
 use slog::{Logger, error, warn};
@@ -66,6 +67,7 @@ pub(super) struct EtcdParts<'a> {
     pub(super) client: &'a txn::Client,
     pub(super) pd: &'a PdClient,
     pub(super) bounds: SharedBounds,
+    pub(super) activity: Arc<Activity>,
     pub(super) security: Security,
     pub(super) judge: &'a Judge,
     pub(super) admin: &'a AdminClient,
@@ -93,6 +95,7 @@ impl EtcdPort {
             client,
             pd,
             bounds,
+            activity,
             security,
             judge,
             admin,
@@ -117,7 +120,7 @@ impl EtcdPort {
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
-        let routes = routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone());
+        let routes = routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone(), activity);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {

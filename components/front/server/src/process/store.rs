@@ -15,6 +15,7 @@ use proto::txn::HelloResponse;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use services::access;
+use services::activity::Activity;
 use services::kv::moves::Splits;
 use services::kv::{Forwarder, TikvService, Transactions};
 use services::pd::PdServices;
@@ -362,6 +363,10 @@ async fn start(
         config.kv_config(),
         Arc::clone(&metrics),
     );
+    let activity = Activity::new(config.log.slow_threshold_ms, Arc::clone(&clock), logger.clone());
+    handle.attach_slow_log(activity.slow_log());
+    kv.report_to(&activity);
+    services.bridge.report_to(&activity);
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
     let etcd = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {
         port.serve(EtcdParts {
@@ -372,6 +377,7 @@ async fn start(
             client: transactions.client(),
             pd: &pd,
             bounds: kv.bounds(),
+            activity: Arc::clone(&activity),
             judge: &judge,
             admin: &cluster,
             security: security.clone(),
@@ -425,6 +431,8 @@ async fn start(
     let source =
         StoreStatus::new(handle.clone(), registry.clone(), differing, shown, env!("CARGO_PKG_VERSION"), started);
     let source = source.with(Watchers { readiness: readiness.clone(), succession, collection, hosted: hosted_metrics });
+    let page = page.merge(status::usage::routes(&cluster, Some((handle.clone(), server.data_dir.clone()))));
+    let page = status::activity::attach(page, &activity);
     ports.status.show(Arc::new(source), operations.merge(page).merge(targets));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));

@@ -1,4 +1,4 @@
-//! The lines of the log about changes of the policy, refusals and failed logins. They pass at any level of the log.
+//! The lines of the log about commands, changes of the policy, refusals and failed logins. They pass at any level.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -45,6 +45,10 @@ impl Audit {
 
     pub(super) fn change(&self, by: &Admitted, change: &dyn Display) {
         info!(self.logger_of(by), #AUDIT, "audit: rights changed"; "change" => %change);
+    }
+
+    pub(super) fn command(&self, by: &Admitted, method: &str) {
+        info!(self.logger_of(by), #AUDIT, "audit: command"; "method" => method);
     }
 
     pub(super) fn refusal(self: &Arc<Self>, of: &Admitted, cause: &dyn Display) {

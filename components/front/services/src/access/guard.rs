@@ -38,15 +38,18 @@ pub(crate) fn caller_header(extensions: &Extensions) -> HeaderValue {
     HeaderValue::try_from(BASE64_STANDARD.encode(json)).expect("Base64 fits a header")
 }
 
+pub(super) fn decode_caller(header: &HeaderValue) -> Option<Caller> {
+    serde_json::from_slice(&BASE64_STANDARD.decode(header).ok()?).ok()
+}
+
 impl Judge {
     /// The access of a request at the main port, which may be forwarded. Judges nothing yet.
     pub fn access_at_main(&self, request: &Request) -> Access {
         let direct = net::Caller::at(Port::Main, request.extensions());
-        let decode = |header| serde_json::from_slice(&BASE64_STANDARD.decode(header).ok()?).ok();
         let anonymous = Caller { address: direct.address, ..Caller::default() };
         let caller = match request.headers().get(CALLER) {
             _ if !direct.identity.is_store() => direct,
-            Some(header) => decode(header).unwrap_or(anonymous),
+            Some(header) => decode_caller(header).unwrap_or(anonymous),
             // A server of release 0.3 forwards for any caller, and does not name it.
             None if request.headers().contains_key(FORWARDED) && self.rules().policy().enabled => anonymous,
             None => direct,
@@ -64,6 +67,7 @@ async fn check(State(judge): State<Judge>, mut request: Request, next: Next) -> 
     if let Err(refusal) = access.judge(need) {
         return failure(request.headers(), &denied(refusal));
     }
+    access.audit_command(request.method());
     if need != Need::Nothing && !access.is_store() {
         request = request.map(|body| Body::new(Judged { body, access: access.clone(), need }));
     }

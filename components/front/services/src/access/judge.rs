@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::http::{Method, Uri};
 use net::Security;
 use parking_lot::Mutex;
-use rights::{Caller, Need, Policy, Refusal, Rules};
+use rights::{Caller, Keys, Need, Policy, Refusal, Rules};
 use slog::Logger;
 use tokio::sync::watch;
 
@@ -82,15 +82,22 @@ impl Judge {
     /// Why the caller may not use the path.
     pub fn admit(&self, caller: Caller, method: &Method, call: &Uri) -> Result<Access, Refusal> {
         let need = table::need(caller.port, method, call.path());
+        let shows_keys = table::shows_keys(caller.port, call.path());
         let access = self.access(caller, call.clone());
-        access.judge(need).map(|()| access)
+        access.judge(need)?;
+        if shows_keys {
+            access.judge(Need::Read(Keys::ALL))?;
+        }
+        access.audit_command(method);
+        Ok(access)
     }
 
     /// Finds the caller's rights, and judges nothing yet.
     pub fn access(&self, caller: Caller, call: Uri) -> Access {
         let rules = self.0.rules.borrow();
         let rights = rules.rights_of(&caller);
-        Access(Some(Arc::new(Admitted { judge: self.clone(), caller, call, rights, generation: self.generation() })))
+        let admitted = Admitted { judge: self.clone(), caller, call, rights, generation: self.generation() };
+        Access(Some(Arc::new(admitted)), None)
     }
 
     /// Ends a connection of raft as soon as its certificate is not root (J7).

@@ -8,11 +8,12 @@
 //! - Each refusal leaves a line in the audit.
 //! - Judging never waits, and never asks another process (J6).
 //!
-//! Reading order: this file, `judge`, `table`, `guard`, `audit`.
+//! Reading order: this file, `judge`, `table`, `guard`, `audit`, `origin`.
 
 mod audit;
 mod guard;
 mod judge;
+mod origin;
 mod table;
 
 use std::fmt::Display;
@@ -26,10 +27,11 @@ use tonic::Status;
 pub use self::guard::guard;
 pub(crate) use self::guard::{CALLER, FORWARDED, caller_header};
 pub use self::judge::Judge;
+pub(crate) use self::origin::{Client, note_origin};
 
 /// A call's caller, with its rights under one policy. Cheap to clone.
 #[derive(Clone)]
-pub struct Access(Option<Arc<Admitted>>);
+pub struct Access(Option<Arc<Admitted>>, Option<Arc<Client>>);
 
 struct Admitted {
     judge: Judge,
@@ -42,11 +44,12 @@ struct Admitted {
 
 impl Access {
     /// For the server's own work.
-    pub const STORE: Self = Self(None);
+    pub const STORE: Self = Self(None, None);
 
     /// The access that the port has given to a request. A main port without TLS has no guard, and trusts all callers.
     pub fn of(extensions: &Extensions) -> Self {
-        extensions.get().cloned().unwrap_or(Self::STORE)
+        let unguarded = || Self(None, extensions.get::<net::Caller>().map(|caller| Client::at(caller.ip())));
+        extensions.get().cloned().unwrap_or_else(unguarded)
     }
 
     /// The rights, for questions that leave no line in the audit.
@@ -82,7 +85,7 @@ impl Access {
     #[inline]
     pub fn refresh(&mut self) -> bool {
         let Some(old) = self.0.as_ref().filter(|old| old.generation != old.judge.generation()) else { return false };
-        *self = old.judge.access(old.caller.clone(), old.call.clone());
+        self.0 = old.judge.access(old.caller.clone(), old.call.clone()).0;
         true
     }
 
@@ -117,6 +120,17 @@ impl Access {
     /// Notes a refusal or a failed login. Repeats are summed.
     pub fn audit_refusal(&self, cause: &dyn Display) {
         self.0.iter().for_each(|admitted| admitted.judge.audit().refusal(admitted, cause));
+    }
+
+    /// Notes an admitted request if it is an operator's command: a POST or DELETE by a certificate, outside of gRPC.
+    fn audit_command(&self, method: &Method) {
+        let Some(own) = self.0.as_ref().filter(|own| own.caller.port != rights::Port::Etcd) else { return };
+        // The path tells gRPC by the dot in its service's name. A header would be the caller's choice.
+        let is_grpc = own.call.path().bytes().skip(1).find(|byte| matches!(byte, b'.' | b'/')) == Some(b'.');
+        let is_command = !is_grpc && matches!(*method, Method::POST | Method::DELETE);
+        if is_command && own.caller.identity.certificate().is_some() {
+            own.judge.audit().command(own, method.as_str());
+        }
     }
 
     /// Notes a change of the policy.

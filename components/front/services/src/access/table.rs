@@ -30,6 +30,11 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     }
 }
 
+/// Whether a path also needs the right to read all keys.
+pub(super) fn shows_keys(port: Port, path: &str) -> bool {
+    port == Port::Status && matches!(path, "/slow" | "/top" | "/du")
+}
+
 #[rustfmt::skip]
 fn main_call(service: &str, call: &str) -> Need<'static> {
     match (service, call) {
@@ -110,6 +115,7 @@ fn status_page(parts: &[&str]) -> Need<'static> {
         ["" | "livez" | "readyz" | "health" | "metrics" | "targets"] => Nothing,
         ["status" | "config" | "log-level" | "regions" | "snapshots" | "overview" | "heat" | "traffic"]
         | ["regions" | "region", _]
+        | ["slow" | "top" | "du"]
         | ["traffic", "stores"] => Monitor,
         _ => Root,
     }

@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Uri;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, HeaderName};
 use axum::response::Response;
 use bytes::Bytes;
 use etcd::{Candidate, Error};
 use futures::future::{BoxFuture, FutureExt, ready, select};
 use futures::stream::{self, BoxStream, StreamExt};
+use layer::slow::{Phase, during};
+use observe::Label;
 use observe::metrics::etcd::EtcdFailure;
 use parking_lot::Mutex;
 use prost::Message;
@@ -31,6 +33,7 @@ use super::owners::Owners;
 use super::unary::{Call, judge};
 use super::wire::{Messages, Wire, status};
 use crate::access::Access;
+use crate::activity::{Activity, Report, Source};
 use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
 
 /// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
@@ -49,6 +52,7 @@ pub(super) const MAX_SERVER_RENEWALS: usize = 8192;
 /// The parts of a server that the calls use.
 pub(crate) struct Service {
     pub(crate) bounds: SharedBounds,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) member: Arc<Member>,
     pub(crate) renewals: Semaphore,
@@ -139,12 +143,13 @@ pub(super) fn enter(
 impl Service {
     /// Finds a request's caller (J1), and judges it by a path.
     pub(super) fn admit(&self, request: &Request, path: &Uri) -> Result<Access, Status> {
+        static TOKEN: HeaderName = HeaderName::from_static("token");
         let headers = request.headers();
-        let header = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        let header = headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION));
         let shown = header.map(|value| value.as_bytes()).filter(|shown| !shown.is_empty());
         let token = shown.map(|shown| Bytes::copy_from_slice(shown.strip_prefix(b"Bearer ").unwrap_or(shown)));
         let caller = rights::Caller { token, ..net::Caller::at(Port::Etcd, request.extensions()) };
-        let admitted = self.auth.judge.admit(caller, request.method(), path);
+        let admitted = self.auth.judge.admit(caller, request.method(), path).map(|access| access.named(headers));
         admitted.map_err(|refusal| self.member.failure(&of_refusal(refusal)))
     }
 
@@ -168,7 +173,7 @@ impl Service {
         request: Request,
     ) -> Result<pb::CampaignResponse, Status> {
         let message = self.message(caller.wire, request).await?;
-        let (candidate, _) = self.serve::<C>(caller.clone(), message).await?;
+        let (candidate, _) = self.serve::<C>(caller.clone(), message, |_| 0).await?;
         let name = candidate.name();
         let revoked = revocation(caller.access, move |check| check.compete(&name));
         let result = tokio::select! {
@@ -199,6 +204,7 @@ impl Service {
         &self,
         Caller { wire, mut access, requires_leader }: Caller,
         message: Bytes,
+        size: fn(&C::Answer) -> usize,
     ) -> Result<(C::Answer, Arc<Reservation>), Status> {
         let metrics = self.member.front.metrics();
         let began = Instant::now();
@@ -206,6 +212,8 @@ impl Service {
         let mut request = decode()?;
         let mut claim = if request.is_list() { self.lists.claim() } else { self.singles.claim() };
         let verdict = judge(&mut access, &request);
+        let report = Report::new(C::LABEL.value(), access.clone(), Source::Etcd, request.first_key(), message.len());
+        let mut running = self.activity.begin(report);
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
@@ -213,14 +221,20 @@ impl Service {
                 if let Err(refusal) = self.owners.judge(&access, &leases).await {
                     break Err(refusal);
                 }
-                let answer = request.serve(self, &access, &|bytes| claim.take(bytes)).await;
-                if !matches!(answer, Err(Error::TooManyRequests)) || !Box::pin(claim.wait()).await {
+                let answer = running.follow(request.serve(self, &access, &|bytes| claim.take(bytes))).await;
+                if !matches!(answer, Err(Error::TooManyRequests))
+                    || !running.follow(during(Phase::Queue, Box::pin(claim.wait()))).await
+                {
                     break answer;
                 }
                 request = decode()?;
             },
             Ok((_, Err(busy))) => Err(Error::of_bound(busy)),
         };
+        match &answer {
+            Ok(answer) => running.report.bytes += size(answer),
+            Err(error) => running.error = Some(error.to_string()),
+        }
         metrics.request_duration[C::LABEL].observe(began.elapsed().as_secs_f64());
         Ok((answer.map_err(|error| self.member.failure(&error))?, claim.reservation))
     }
@@ -234,7 +248,7 @@ fn unary<C: Call<Answer: Message + ToJson>>(
     let wire = caller.wire;
     answer(wire, async move {
         let message = service.message(wire, request).await?;
-        let (answer, reservation) = service.serve::<C>(caller, message).await?;
+        let (answer, reservation) = service.serve::<C>(caller, message, Message::encoded_len).await?;
         let mut response = wire.answer(wire.encode(&answer, false));
         if !reservation.is_taken() {
             return Ok(response);
@@ -306,7 +320,8 @@ fn keep_alive(service: Arc<Service>, mut caller: Caller, request: Request) -> Bo
         // A task, because a renewal must end and give its ticket back also when its client reads no answers.
         let renewal = tokio::spawn(async move {
             let _place = service.renewals.acquire().await;
-            let (answer, _) = service.serve::<pb::LeaseKeepAliveRequest>(caller, message?).await?;
+            let (answer, _) =
+                service.serve::<pb::LeaseKeepAliveRequest>(caller, message?, Message::encoded_len).await?;
             Ok::<_, Status>(wire.encode(&answer, true))
         });
         renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))

@@ -26,6 +26,7 @@ use super::outbox::Outbox;
 use super::owners::Owners;
 use super::wire::{Wire, status};
 use crate::access::Judge;
+use crate::activity::Activity;
 use crate::health::HealthService;
 use crate::http::guard::{Guard, keep_out};
 use crate::kv::SharedBounds;
@@ -39,7 +40,14 @@ const UNSERVED: [&str; 2] = ["cluster", "maintenance"];
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// All routes of the port. `admin` changes the policy, as a store.
-pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard, judge: Judge, admin: AdminClient) -> Routes {
+pub fn routes(
+    member: Arc<Member>,
+    bounds: SharedBounds,
+    guard: Guard,
+    judge: Judge,
+    admin: AdminClient,
+    activity: Arc<Activity>,
+) -> Routes {
     let front = &member.front;
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
     let service = Arc::new(Service {
@@ -49,6 +57,7 @@ pub fn routes(member: Arc<Member>, bounds: SharedBounds, guard: Guard, judge: Ju
         owners: Owners::new(front.clone()),
         auth: Auth::new(front.clone(), judge, admin),
         bounds,
+        activity,
         outbox,
         member,
     });
@@ -135,7 +144,7 @@ async fn unserved(request: Request) -> Response {
     let wire = wire_of(&request);
     let reason = format!(
         "the etcd port does not serve {path}: it has KV, Watch, Lease, Lock, Election, Auth, Status and MemberList of etcd's API 3; \
-         `raftyard ctl` manages members and backups"
+         `raftyard ctl` manages members and backups, with the server's --addr as --pd"
     );
     let is_of_etcd =
         path.split('/').nth(2).is_some_and(|part| UNSERVED.contains(&part)) && request.method() == Method::POST;

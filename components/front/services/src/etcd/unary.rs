@@ -7,6 +7,7 @@ use observe::metrics::etcd::EtcdCall;
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::request_op::Request;
 use rights::{Change, Key, Need, Scope};
 
 use super::calls::Service;
@@ -22,6 +23,9 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
     /// Judges what the message needs beyond its path.
     fn judge(&self, check: &mut Check<'_>) -> Result<(), Error>;
 
+    /// Its first key, or no bytes.
+    fn first_key(&self) -> Bytes;
+
     /// Whether the answer may have any number of keys.
     fn is_list(&self) -> bool;
 
@@ -36,7 +40,7 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
 macro_rules! calls {
     (
         |$request:ident, $check:ident, $access:ident, $budget:ident, $member:ident, $front:ident, $owners:ident, $auth:ident|
-        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, needs $judge:expr)? $(, list if $is_list:expr)?;)*
+        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, at $key:expr)? $(, needs $judge:expr)? $(, list if $is_list:expr)?;)*
     ) => {$(
         #[allow(unused_variables, reason = "each call takes the parts that it needs")]
         impl Call for pb::$call {
@@ -47,6 +51,12 @@ macro_rules! calls {
                 let $request = self;
                 $($judge?;)?
                 Ok(())
+            }
+
+            fn first_key(&self) -> Bytes {
+                let $request = self;
+                let keys: &[Option<&Bytes>] = &[$($key)?];
+                keys.first().copied().flatten().cloned().unwrap_or_default()
             }
 
             fn is_list(&self) -> bool {
@@ -70,12 +80,13 @@ macro_rules! calls {
 
 // A call without `needs` is judged by its path, and by `owners` or `auth` if these serve it.
 calls! { |request, check, access, budget, member, front, owners, auth|
-    RangeRequest -> pb::RangeResponse, Range, front.range(request, budget),
+    RangeRequest -> pb::RangeResponse, Range, front.range(request, budget), at Some(&request.key),
         needs check.read(&request.key, &request.range_end), list if !request.range_end.is_empty();
-    TxnRequest -> pb::TxnResponse, Txn, front.txn(request, budget),
+    TxnRequest -> pb::TxnResponse, Txn, front.txn(request, budget), at first_key(request),
         needs check.txn(request), list if Front::has_range(request);
-    PutRequest -> pb::PutResponse, Put, front.put(request, budget), needs check.put(request);
+    PutRequest -> pb::PutResponse, Put, front.put(request, budget), at Some(&request.key), needs check.put(request);
     DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, front.delete_range(request, budget),
+        at Some(&request.key),
         needs check.delete(request), list if !request.range_end.is_empty();
     CompactionRequest -> pb::CompactionResponse, Compact, front.compact(request);
     LeaseGrantRequest -> pb::LeaseGrantResponse, Lease, owners.grant(access, request);
@@ -94,14 +105,17 @@ calls! { |request, check, access, budget, member, front, owners, auth|
     DefragmentRequest -> pb::HeaderResponse, Other, ok(pb::HeaderResponse { header: front.header() });
     LockRequest -> Candidate, Txn,
         owners.enlist(access, pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() }),
+        at Some(&request.name), needs check.lease(request.lease).compete(&request.name);
+    UnlockRequest -> pb::HeaderResponse, DeleteRange, front.unlock(request.key), at Some(&request.key),
+        needs check.write(&request.key, &[]);
+    CampaignRequest -> Candidate, Txn, owners.enlist(access, request), at Some(&request.name),
         needs check.lease(request.lease).compete(&request.name);
-    UnlockRequest -> pb::HeaderResponse, DeleteRange, front.unlock(request.key), needs check.write(&request.key, &[]);
-    CampaignRequest -> Candidate, Txn, owners.enlist(access, request),
-        needs check.lease(request.lease).compete(&request.name);
-    ProclaimRequest -> pb::HeaderResponse, Txn, front.proclaim(request),
+    ProclaimRequest -> pb::HeaderResponse, Txn, front.proclaim(request), at request.leader.as_ref().map(|own| &own.key),
         needs request.leader.iter().try_for_each(|own| check.lease(own.lease).swap(&own.key, &[]));
-    LeaderRequest -> pb::LeaderResponse, Range, front.leader(request.name, budget), needs check.observe(&request.name);
+    LeaderRequest -> pb::LeaderResponse, Range, front.leader(request.name, budget), at Some(&request.name),
+        needs check.observe(&request.name);
     ResignRequest -> pb::HeaderResponse, Txn, front.resign(request.leader),
+        at request.leader.as_ref().map(|own| &own.key),
         needs request.leader.iter().try_for_each(|own| check.swap(&own.key, &[]));
 
     AuthStatusRequest -> pb::AuthStatusResponse, Other, ok(auth.status());
@@ -125,6 +139,16 @@ calls! { |request, check, access, budget, member, front, owners, auth|
         access,
         Change::Revoke { role: request.role, scope: Scope::Etcd(Key(request.key), Key(request.range_end)) },
     );
+}
+
+fn first_key(txn: &pb::TxnRequest) -> Option<&Bytes> {
+    let key = txn.success.iter().chain(&txn.failure).find_map(|operation| match operation.request.as_ref()? {
+        Request::RequestRange(range) => Some(&range.key),
+        Request::RequestPut(put) => Some(&put.key),
+        Request::RequestDeleteRange(delete) => Some(&delete.key),
+        Request::RequestTxn(_) => None,
+    });
+    key.or(txn.compare.first().map(|compare| &compare.key))
 }
 
 /// Judges a message by the present policy. Gives the leases that it uses, which `owners` must still judge.

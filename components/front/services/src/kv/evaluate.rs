@@ -1,12 +1,13 @@
 //! Admits requests, and hands the raw ones to the store, for single calls and for streams alike.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use layer::slow::{Phase, Phases, Slow};
 use node::agent::Purpose;
 use node::serve::{Call, Request, Response, serve};
-use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
+use observe::{Label, ServerMetrics};
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
 use rights::Need;
@@ -22,6 +23,7 @@ use super::raw::needs;
 use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
 use super::txn::Transactions;
 use crate::access::Access;
+use crate::activity::{Activity, Report, Source};
 use crate::config::KvConfig;
 
 /// A raw request that may start.
@@ -37,6 +39,7 @@ pub(super) struct Evaluator {
     pub(super) admission: Arc<Admission>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
+    pub(super) activity: OnceLock<Arc<Activity>>,
     /// `None` in a store that was raw at its start.
     pub(super) transactions: Option<Transactions>,
 }
@@ -59,6 +62,7 @@ impl Evaluator {
             admission: Arc::new(Admission::new(&config)),
             answers: Answers::new(config.max_answer_bytes, config.max_single_answer_bytes),
             kind,
+            activity: OnceLock::new(),
             transactions,
         }
     }
@@ -85,7 +89,7 @@ impl Evaluator {
         }
         // Before the check of the kind, which may decide the kind, or answer for the region.
         if !access.rights().is_root()
-            && let Err(error) = self.prepare(request.clone(), access)
+            && let Err(error) = self.prepare(request.clone(), request.write_bytes(), access)
         {
             deliver(wrap(InFlight::new(self, C::KIND).refuse(&error)), None);
             return Ok(());
@@ -127,13 +131,18 @@ impl Evaluator {
     ) {
         let replica_read = request.context().is_some_and(|context| context.replica_read);
         let mut in_flight = InFlight::new(self, C::KIND);
-        let (header, Plan { request, answer }, entry) = match self.prepare(request, access) {
+        let bytes = request.write_bytes();
+        let (header, Plan { request, answer }, entry) = match self.prepare(request, bytes, access) {
             Ok((header, plan, entry, ticket)) => {
                 in_flight.ticket = Some(ticket);
                 (header, plan, entry)
             }
             Err(error) => return deliver(wrap(in_flight.refuse(&error)), None),
         };
+        if let Some((key, rest)) = request.subject() {
+            let report = Report::new(C::KIND.value(), access.clone(), Source::Main, key.clone(), bytes);
+            in_flight.report = Some((report, header.region_id, rest));
+        }
         let is_read = matches!(request, Request::Read(_));
         let reservation = is_read.then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
@@ -189,7 +198,12 @@ impl Evaluator {
     }
 
     #[inline]
-    fn prepare<C: RawRequest>(&self, request: C, access: &Access) -> Result<Prepared<C::Response>, RequestError> {
+    fn prepare<C: RawRequest>(
+        &self,
+        request: C,
+        write_bytes: usize,
+        access: &Access,
+    ) -> Result<Prepared<C::Response>, RequestError> {
         let is_root = access.rights().is_root();
         if !is_root {
             // Also for a request without keys, or without a plan.
@@ -197,7 +211,7 @@ impl Evaluator {
             access.judge(need).map_err(refused)?;
         }
         let header = request_header(request.context(), self.store_id)?;
-        let ticket = self.admit_for(header.region_id, request.write_bytes())?;
+        let ticket = self.admit_for(header.region_id, write_bytes)?;
         let mut plan = request.plan(&Target { header: &header, store: &self.store })?;
         // Before a scan is confined: the client has chosen the region by its own key.
         let entry = if let Request::Read(query) = &plan.request { EntryKey::of(query) } else { None };
@@ -259,16 +273,22 @@ pub(super) struct InFlight {
     kind: RequestType,
     since: Instant,
     pub(super) ticket: Option<Ticket>,
+    /// With the request's region, and the phase of the time that the store does not name.
+    pub(super) report: Option<(Report, RegionId, Phase)>,
 }
 
 impl InFlight {
     pub(super) fn new(evaluator: &Arc<Evaluator>, kind: RequestType) -> Self {
         evaluator.metrics.in_flight[kind].inc();
-        Self { evaluator: Arc::clone(evaluator), kind, since: Instant::now(), ticket: None }
+        Self { evaluator: Arc::clone(evaluator), kind, since: Instant::now(), ticket: None, report: None }
     }
 
     /// The answer of a request that was served.
-    fn served<R>(self, response: R) -> R {
+    #[inline]
+    fn served<R: RawResponse>(mut self, response: R) -> R {
+        if let Some((report, ..)) = &mut self.report {
+            report.bytes += response.encoded_len();
+        }
         response
     }
 
@@ -278,8 +298,23 @@ impl InFlight {
         R::refused(Refusal::from(error))
     }
 
+    /// Runs inside the responder, where the store hands the phases over.
+    fn tell(&self, total: Duration, error: Option<&RequestError>) {
+        let (Some((report, region, rest)), Some(activity)) = (&self.report, self.evaluator.activity.get()) else {
+            return;
+        };
+        activity.report(report, total, || Slow {
+            region: *region,
+            phases: Phases::take().filled(*rest, total),
+            error: error.map(ToString::to_string),
+            ..Slow::default()
+        });
+    }
+
     /// Ends a request that was not served.
-    pub(super) fn fail(self, error: &RequestError) {
+    pub(super) fn fail(mut self, error: &RequestError) {
+        self.tell(self.since.elapsed(), Some(error));
+        self.report = None;
         let metrics = &self.evaluator.metrics;
         match error {
             RequestError::Invalid { .. } | RequestError::Undetermined { .. } => metrics.failures[self.kind].inc(),
@@ -292,6 +327,8 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let metrics = &self.evaluator.metrics;
         metrics.in_flight[self.kind].dec();
-        metrics.request_duration[self.kind].observe(self.since.elapsed().as_secs_f64());
+        let total = self.since.elapsed();
+        metrics.request_duration[self.kind].observe(total.as_secs_f64());
+        self.tell(total, None);
     }
 }

@@ -63,6 +63,7 @@ where
             return answer.boxed();
         }
         deadline::note(&mut request);
+        crate::access::note_origin(&mut request);
         let answers = Arc::clone(&self.answers);
         let answer = self.service.call(self.intake.wrap(request));
         async move { Ok(Outgoing::wrap(answer.await?, &answers)) }.boxed()

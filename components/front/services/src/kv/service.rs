@@ -37,6 +37,7 @@ use super::raw::plan::RawRequest;
 use super::txn::{LayersService, Transactions, destroy_range, safe_ts};
 use super::{split, unserved};
 use crate::access::Access;
+use crate::activity::Activity;
 use crate::config::KvConfig;
 
 /// Serves `tikvpb.Tikv` for one store.
@@ -59,6 +60,11 @@ impl TikvService {
         let evaluator = Arc::new(Evaluator::new(store, splits.kind_check().clone(), transactions, config, metrics));
         let health = HealthFeedbacks { evaluator: Arc::clone(&evaluator), last: Arc::default() };
         Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
+    }
+
+    /// Has the service report its requests. Only the first call counts.
+    pub fn report_to(&self, activity: &Arc<Activity>) {
+        self.evaluator.activity.get_or_init(|| Arc::clone(activity));
     }
 
     /// The service's bounds, for another port of the store.

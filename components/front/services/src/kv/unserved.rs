@@ -20,7 +20,7 @@ pub(super) fn gc() -> GcResponse {
 }
 
 pub(super) fn import() -> TextRefusal {
-    text("KvImport is not served: write in transactions, or use `raftyard ctl import`")
+    text("KvImport is not served: write in transactions, or use `raftyard ctl import FILE`")
 }
 
 pub(super) fn flashback() -> TextRefusal {

@@ -18,6 +18,7 @@ use types::{ClusterId, ClusterKind, Instant, SafePoints};
 use super::commands::CommandStreams;
 use super::member::{Member, Members};
 use super::relay::Relay;
+use crate::activity::Activity;
 
 /// For a second after it has found a leader, TiKV's client for Rust looks for no other one, and spends all its tries at
 /// once.
@@ -38,6 +39,7 @@ struct BridgeState {
     /// A store gets its coordinator with its membership list.
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
+    activity: OnceLock<Arc<Activity>>,
     env: CoordinatorEnv,
     /// When a client may last have chosen this process as the leader.
     named_at: Mutex<Option<Instant>>,
@@ -45,11 +47,20 @@ struct BridgeState {
 
 impl Bridge {
     pub(crate) fn new(home: Home, env: CoordinatorEnv) -> Self {
-        let (coordinator, commands, named_at) = Default::default();
-        let bridge = Self(Arc::new(BridgeState { home, coordinator, commands, env, named_at }));
+        let (coordinator, commands, activity, named_at) = Default::default();
+        let bridge = Self(Arc::new(BridgeState { home, coordinator, commands, activity, env, named_at }));
         // The single coordinator gives commands before the first call.
         drop(bridge.coordinator());
         bridge
+    }
+
+    /// Has a store's services report slow requests for timestamps. Only the first call counts.
+    pub fn report_to(&self, activity: &Arc<Activity>) {
+        self.0.activity.get_or_init(|| Arc::clone(activity));
+    }
+
+    pub(super) fn activity(&self) -> Option<&Arc<Activity>> {
+        self.0.activity.get()
     }
 
     /// The way to the leader, at a store.

@@ -1,8 +1,11 @@
 //! Timestamps: the `Tso` stream and `GetMinTS`.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use coordinator::api::convert;
+use layer::slow::{Phase, during};
 use metadata::{CoordinatorError, Request};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb;
@@ -18,6 +21,7 @@ use super::forward::Conversation;
 use super::refusal::{Refusal, status};
 use super::wrong_kind::Watched;
 use crate::access::Access;
+use crate::activity::{Report, Source};
 
 /// A caller other than root gets so many timestamps at once, and waits so long for each one of a larger batch. A pause
 /// lasts at least a millisecond, so the batches of a busy client must be free.
@@ -73,8 +77,14 @@ impl Exchange for TimestampExchange {
         let conversation = &self.conversation;
         let measure = conversation.bridge.measure(CoordinatorRequest::Timestamp);
         let here = || answer(conversation, &request);
-        let answer = conversation.answer(&request, here, |mut pd, one| Box::pin(async move { pd.tso(one).await }));
-        answer.await.inspect_err(|_| measure.failed()).map(Some)
+        let answer =
+            pin!(conversation.answer(&request, here, |mut pd, one| Box::pin(async move { pd.tso(one).await })));
+        let report = Report::new("timestamps", self.access.clone(), Source::Inner, Bytes::new(), 0);
+        let answer = match conversation.bridge.activity() {
+            Some(activity) => activity.begin(report).follow(during(Phase::Coordinator, answer)).await,
+            None => answer.await,
+        };
+        answer.inspect_err(|_| measure.failed()).map(Some)
     }
 }
 

@@ -50,6 +50,11 @@ impl Gathered {
         gathered
     }
 
+    /// Whether no store was asked.
+    pub fn is_empty(&self) -> bool {
+        self.answers.is_empty() && self.failed.is_empty()
+    }
+
     /// Everything that lists of the stores hold, each with its store.
     pub fn joined(&self, list: impl Fn(&Value) -> &Value) -> Value {
         let of_store = |(store, answer): &(StoreId, Value)| {

@@ -9,6 +9,7 @@
 //! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's
 //! runtime.
 
+mod activity;
 mod auth;
 mod balance;
 mod borders;
@@ -20,6 +21,7 @@ mod kind;
 mod probe;
 mod reach;
 mod trial;
+mod usage;
 mod watch;
 
 pub use auth::{AUTH_PATH, AuthState};

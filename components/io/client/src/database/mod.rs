@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
+use layer::slow::{SlowLog, THRESHOLD};
 use layer::{Executor, Host};
 use net::Security;
 use proto::txn::HelloResponse;
@@ -16,6 +17,7 @@ use types::{ClusterKind, RequestError};
 
 pub use self::connection::OwnServer;
 use self::connection::{Background, Connection, links_to};
+use crate::forwarding::MAX_NAME_BYTES;
 use crate::layer::GrpcLinks;
 use crate::pd::{PdClient, PdConfig, PdError};
 
@@ -40,7 +42,11 @@ pub struct ConnectOptions {
     /// The space of the program's leases, locks and elections, as `raftyard ctl role grant --leases` has named it;
     /// `default` without a name. All programs that share a lock or a leased key must use the same space.
     pub lease_space: Option<String>,
-    /// Gets the client's search for the coordinator, at the level `debug`.
+    /// The program's name in `raftyard ctl top` and in the slow log: 1 to 64 ASCII characters, without spaces. It gives
+    /// no rights.
+    pub name: Option<String>,
+    /// Gets a warning about each `transact` or `get` of 500 ms or more, and at the level `debug` the search for
+    /// the coordinator.
     pub logger: Logger,
 }
 
@@ -51,6 +57,7 @@ impl Default for ConnectOptions {
             timeout: Duration::from_secs(10),
             one_address: false,
             lease_space: None,
+            name: None,
             logger: observe::discard_logger(),
         }
     }
@@ -68,7 +75,7 @@ pub fn connect(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> TxnOpera
 /// [`connect`] with options.
 ///
 /// # Errors
-/// The same, and `Request` for an unknown space of leases.
+/// The same, and `Request` for an unknown space of leases or an invalid name.
 pub fn connect_with(
     addresses: impl IntoIterator<Item = impl AsRef<str>>,
     options: ConnectOptions,
@@ -78,14 +85,24 @@ pub fn connect_with(
 
 /// Not generic, so that programs do not compile it again.
 fn dial(addresses: Vec<String>, options: ConnectOptions) -> TxnOperation<'static, Database> {
-    let ConnectOptions { security, timeout, one_address, lease_space, logger } = options;
-    let config = PdConfig { security, one_address, ..PdConfig::new(addresses) };
+    let ConnectOptions { security, timeout, one_address, lease_space, name, logger } = options;
+    let config = PdConfig { security, one_address, name, ..PdConfig::new(addresses) };
     Pending::new(Box::pin(async move {
+        config.name.as_deref().map_or(Ok(()), check_name)?;
         let background = Background::start()?;
         let servers = await_servers(config, lease_space.clone(), timeout, logger);
         let (links, hello) = background.entered(Box::pin(servers)).await?;
         Ok(open(Connection::new(background, links, None), &hello, lease_space, timeout, Arc::new(())))
     }))
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(());
+    }
+    Err(invalid(&format!(
+        "ConnectOptions::name is {name:?}: give 1 to {MAX_NAME_BYTES} ASCII characters, without spaces"
+    )))
 }
 
 async fn await_servers(
@@ -170,7 +187,17 @@ fn parts(client: Client, pd: &PdClient, hello: Option<&HelloResponse>) -> Arc<Da
     let leases = hello.map(|hello| Leases::new(&client, cluster, hello.lease_prefix.clone()));
     let client = leases.as_ref().map_or(client, |leases| leases.client().clone());
     let life_time = Duration::from_millis(hello.map_or(0, |hello| hello.life_time_ms));
-    let parts = DatabaseParts { client, cluster, life_time, leases, reaper: None, missing_members: Box::new(|| None) };
+    let host = client.host().clone();
+    let slow_log = Some(Arc::new(SlowLog::new(THRESHOLD, move || host.now(), txn::slow_lines(pd.logger().clone()))));
+    let parts = DatabaseParts {
+        client,
+        cluster,
+        life_time,
+        leases,
+        reaper: None,
+        slow_log,
+        missing_members: Box::new(|| None),
+    };
     note_leases(&parts, hello);
     Arc::new(parts)
 }

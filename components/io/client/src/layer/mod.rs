@@ -28,7 +28,7 @@ use crate::pd::PdClient;
 pub fn host<L: Layer>(pd: PdClient) -> Host<L> {
     let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
     let executor = TokioExecutor::new(Handle::current(), Arc::clone(&clock));
-    Host::new(Arc::new(executor), Arc::new(GrpcLinks::new(pd, clock)))
+    Host::new(Arc::new(executor), Arc::new(GrpcLinks::new(pd, clock).of_client()))
 }
 
 /// A client of transactions. Its first call to a store decides an open cluster for `txn` (T21).

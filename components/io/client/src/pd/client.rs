@@ -90,6 +90,10 @@ impl PdClient {
         self.caller.cluster_id().into()
     }
 
+    pub(crate) fn logger(&self) -> &Logger {
+        self.caller.logger()
+    }
+
     /// Takes the leader at this address, at once and without a question. Calls under way begin again there, and the
     /// stream of region heartbeats is opened anew. Call it inside a runtime, for each new term of a hosted coordinator
     /// (C7).
@@ -101,6 +105,10 @@ impl PdClient {
     /// How its connections are protected.
     pub fn security(&self) -> &Security {
         &self.caller.config().security
+    }
+
+    pub(crate) fn client_name(&self) -> Option<&str> {
+        self.caller.config().name.as_deref()
     }
 
     /// The connection to the server that forwards all calls, with [`PdConfig::one_address`]. The number rises

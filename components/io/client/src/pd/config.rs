@@ -28,6 +28,8 @@ pub struct PdConfig {
     pub one_address: bool,
     /// Whether a refusal for a lack of rights counts as no answer. A store must outlast another server's wrong setting.
     pub retries_denials: bool,
+    /// The client's name in its calls to stores, in printable ASCII.
+    pub name: Option<String>,
 }
 
 impl PdConfig {
@@ -44,6 +46,7 @@ impl PdConfig {
             security: Security::plain(),
             one_address: false,
             retries_denials: false,
+            name: None,
         }
     }
 }

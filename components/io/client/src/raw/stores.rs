@@ -167,7 +167,10 @@ impl Store {
     /// `None` when the address is none.
     fn connect(id: StoreId, address: &str, config: &ClientConfig, pd: &PdClient) -> Option<Self> {
         let (entrance, generation) = pd.entrance().unzip();
-        let host = ForwardedHost(entrance.as_ref().map(|_| address.parse()).transpose().ok()?);
+        let host = ForwardedHost {
+            address: entrance.as_ref().map(|_| address.parse()).transpose().ok()?,
+            client: pd.client_name().and_then(|name| name.parse().ok()),
+        };
         let connect = || {
             let channel =
                 entrance.clone().or_else(|| grpc::connect_lazily(address, config.connect_timeout, pd.security()))?;

@@ -155,8 +155,9 @@ pub enum CoordinatorError {
     },
     /// Too few stores would be left for the replicas.
     #[error(
-        "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; silent and \
-         exclusive stores do not count; add a store first, or, if its disk is lost, use `raftyard ctl store remove {store} --lost`"
+        "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; stores that are \
+         unreachable or reserved for placement rules are not counted; add a store first, or, if its disk is lost, \
+         use `raftyard ctl store remove {store} --lost`"
     )]
     TooFewStores {
         /// The store.

@@ -21,6 +21,7 @@ mod walk;
 use std::sync::Arc;
 
 use engine::EngineError;
+use layer::slow::Phase;
 use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use observe::metrics::txn::Conflict;
 use proto::kvrpcpb::{self, KeyError};
@@ -139,6 +140,18 @@ impl Layer for Mvcc {
                 }))
             }
             _ => responder.respond(Err(RequestError::RegionNotFound { region: call.header.region_id })),
+        }
+    }
+
+    fn slow_subject(request: &Request) -> Option<(&'static str, Option<&bytes::Bytes>)> {
+        request.subject()
+    }
+
+    fn wait_phase(request: &Request) -> Phase {
+        match request {
+            Request::PessimisticLock(_) | Request::RangeLock(_) => Phase::Lock,
+            _ if Self::suits_replica(request) => Phase::Leader,
+            _ => Phase::Coordinator,
         }
     }
 

@@ -47,7 +47,7 @@ fn standstill(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Option<Prob
         summary.lost.keys().chain(&summary.frozen).chain(&summary.stalled).copied().collect();
     let causes = causes(poll, points, &unavailable, unix_ms).join(" ");
     let behind = time(points.age_seconds.unwrap_or(serving));
-    let text = format!("The GC safe point stands still: old versions of the last {behind} are kept. {causes}");
+    let text = format!("The GC safe point is stuck: old versions of the last {behind} are kept. {causes}");
     Some(Problem::new(Kind::SafePointStill, text).of_regions(&unavailable))
 }
 

@@ -16,7 +16,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         let id = store.id();
         let because = obstacle(store).unwrap_or_default();
         let what = if store.draining.is_some() { "drain" } else { "replacement" };
-        let text = format!("The {what} of store {id} stands still: {because}.");
+        let text = format!("The {what} of store {id} is stuck: {because}.");
         problems.push(Problem::of_store(Kind::RepairsStalled, id, text));
     }
     let still = poll.operators.iter().map(|operator| operator.region_id);
@@ -24,9 +24,9 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         still.filter(|region| poll.lasting.contains(&PendingFinding::Operator(*region))).collect();
     if let Some(first) = still.first() {
         let operators = agree(&still, "operator", "operators");
-        let stand = agree(&still, "stands", "stand");
+        let are = agree(&still, "is", "are");
         let text = format!(
-            "The {operators} of {} {stand} still: `raftyard ctl operator show {first}` shows the step.",
+            "The {operators} of {} {are} stuck: `raftyard ctl operator show {first}` shows the step.",
             name("region", &still)
         );
         problems.push(Problem::new(Kind::RepairsStalled, text).of_regions(&still));

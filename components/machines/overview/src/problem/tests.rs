@@ -425,7 +425,7 @@ fn repairs_that_cannot_proceed_are_named() {
         texts(&poll)
     };
     for flag in [Some(true), None] {
-        assert_eq!(drain("no room", flag), ["The drain of store 1 stands still: no room."]);
+        assert_eq!(drain("no room", flag), ["The drain of store 1 is stuck: no room."]);
     }
     assert!(drain("busy", Some(false)).is_empty() && drain("see schedule.store-limit", None).is_empty());
     let mut poll = proven();
@@ -975,7 +975,7 @@ fn a_watch_that_stands_still_for_long_is_a_problem() {
         Vec::from_iter(find(&poll).into_iter().map(|problem| problem.text))
     };
     assert!(stalled_for(9).is_empty());
-    assert_eq!(stalled_for(40), ["A watch at store 2 has stood still for 40 seconds: key 61 is locked."]);
+    assert_eq!(stalled_for(40), ["A watch at store 2 has been stuck for 40 seconds: key 61 is locked."]);
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
     if *left_seconds == 0 {
         let text = format!(
             "A log backup has stopped: it has saved nothing for {age}, and its hold {name:?} has ended. Start the backup \
-             again, or give it up with `raftyard ctl hold remove`."
+             again, or give it up with `raftyard ctl hold remove NAME`."
         );
         return Some(Problem::new(kind, text));
     } else if *age_seconds <= limit {
@@ -66,7 +66,7 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
     };
     let text = format!(
         "{state}. Old versions fill the disks until the hold expires in {left}. Start {program} again, or end the hold with \
-         `raftyard ctl hold remove`."
+         `raftyard ctl hold remove NAME`."
     );
     Some(Problem::new(kind, text))
 }
@@ -74,7 +74,7 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
 fn stalled(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.probes.answers.iter().filter_map(|(&StoreId(store), now)| {
         let watch = now.watches.as_ref()?.stalled.first().filter(|watch| watch.seconds >= STALLED_SECONDS)?;
-        let text = format!("A watch at store {store} has stood still for {}: {}.", time(watch.seconds), watch.reason);
+        let text = format!("A watch at store {store} has been stuck for {}: {}.", time(watch.seconds), watch.reason);
         Some(Problem::of_store(Kind::WatchStalled, StoreId(store), text))
     })
 }

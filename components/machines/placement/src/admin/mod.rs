@@ -91,7 +91,7 @@ pub(crate) fn check_system(region: &RegionReport, admin_request: &AdminRequest) 
             "it does not split, merge or scatter; its peers and its leader can move"
         }
         AdminRequest::RemovePeer { from } | AdminRequest::MovePeer { from, .. } if *from == region.leader.store_id => {
-            "the coordinator runs beside this peer; move it first, with `raftyard ctl coordinator transfer`"
+            "the coordinator runs beside this peer; move it first, with `raftyard ctl coordinator transfer STORE`"
         }
         _ => return Ok(()),
     };

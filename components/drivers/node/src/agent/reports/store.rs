@@ -237,7 +237,7 @@ impl StoreReports {
                 match &answer.recovery_plan {
                     Some(plan) => {
                         error!(logger, "the coordinator wants to recover regions by force, which this build refuses: regions \
-                            that lost most of their voters need those stores, or `raftyard ctl recover`"; "step" => plan.step);
+                            that lost most of their voters need those stores, or `raftyard ctl recover --failed STORE`"; "step" => plan.step);
                         out.push(refuse_recovery(&stats, plan.step));
                         self.stage = ReportCall::Refusing { stats, round: 1, told };
                     }

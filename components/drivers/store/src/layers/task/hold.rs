@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use layer::latches::{Claim, Ticket};
+use layer::slow::Phase;
 use region::{GrantResponder, Input, Read, Request};
 use types::planted;
 
@@ -24,11 +25,12 @@ impl Running {
 impl Holding {
     /// Has a lease or a quorum confirm the leadership (T5). The check after the snapshot shows that the tenure is still
     /// the same.
-    pub(super) fn confirm_again(self, layers: &Layers) {
+    pub(super) fn confirm_again(mut self, layers: &Layers) {
         let header = self.running.task.header;
         if layers.reads.leased_for(&header).is_some() || planted!("group-unconfirmed") {
             return self.begin(layers);
         }
+        self.running.task.mark(layers, Phase::Leader);
         let responder = GrantResponder::new(move |granted| {
             let Some(layers) = self.running.task.layers.upgrade() else { return };
             match granted {

@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use layer::slow::Phase;
 use parking_lot::RwLock;
 use region::{GrantResponder, Input, RangeGuard, Read, ReadGrant, Request, Tenure};
 use types::{RegionId, RequestHeader, StoreId, planted};
@@ -87,11 +88,12 @@ impl Task {
 
     /// Goes on at a worker, when this store has applied all that the region has committed by now (V6).
     fn after_catch_up(
-        self: Box<Self>,
+        mut self: Box<Self>,
         layers: &Layers,
         go_on: impl FnOnce(Box<Self>, &Layers, ReadGrant) + Send + 'static,
     ) {
         let header = self.header;
+        self.mark(layers, Phase::Leader);
         let responder = GrantResponder::new(move |granted| {
             let Some(layers) = self.layers.upgrade() else { return };
             match granted {

@@ -242,7 +242,7 @@ fn check_enabling(kind: ClusterKind, stores: &[PolicyCopy], force: bool) -> Resu
         if !force && !strangers.is_empty() {
             return Err(format!(
                 "the certificates {strangers:?} are connected to store {store_id}, and have no users: add these with \
-                 `raftyard ctl user add`, {OR_FORCE}"
+                 `raftyard ctl user add USER`, {OR_FORCE}"
             ));
         }
         if !force && *is_exposed {

@@ -159,6 +159,7 @@ fn shown(info: &RegionInfo) -> Region {
         read_bytes: info.report.flow.bytes_read,
         written_keys: info.report.flow.keys_written,
         read_keys: info.report.flow.keys_read,
+        flow_seconds: info.report.sample.map(|sample| sample.seconds.into()),
         reads_per_second: info.report.sample.map(|sample| sample.rates.reads.into()),
         writes_per_second: info.report.sample.map(|sample| sample.rates.writes.into()),
         approximate_size: info.report.approximate_bytes.div_ceil(1 << 20),

@@ -61,7 +61,9 @@ pub(super) async fn show(State(heat): State<Arc<Heat>>, wanted: Result<Query<Wan
     let measure = wanted?.0.by;
     let answer = tokio::task::spawn_blocking(move || {
         let columns = heat.columns.values();
-        let mut answer = json!(HeatMap::new(&columns.iter().map(Option::as_deref).collect::<Vec<_>>(), measure));
+        let map = HeatMap::new(&columns.iter().map(Option::as_deref).collect::<Vec<_>>(), measure);
+        let mut answer = json!(map);
+        answer["names"] = json!(map.names());
         answer["step_seconds"] = STEP.as_secs().into();
         answer["trouble"] = heat.last_error.lock().clone().into();
         Json(answer)

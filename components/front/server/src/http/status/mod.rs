@@ -11,6 +11,7 @@
 //! | `/targets` | the status addresses of all stores, for Prometheus |
 //! | `/regions` | a store's regions as of their last change, as a JSON array |
 //! | `/regions/{id}`, `/region/{id}` | one of them, asked at this moment |
+//! | `/du` | the space by prefix, and the parts of the data directory |
 //! | `/snapshots` | a store's snapshots in flight, as a JSON array |
 //!
 //! These are for GET, and so are `/`, a page for people, and the paths of its data (see `page`). A store takes commands
@@ -29,6 +30,7 @@
 //! not here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it
 //! was thought to be, 503 for what may be tried again later.
 
+pub(crate) mod activity;
 mod collection;
 mod config;
 pub(crate) mod coordinator;
@@ -50,6 +52,7 @@ mod store;
 mod succession;
 pub(crate) mod targets;
 mod traffic;
+pub(crate) mod usage;
 
 use std::io;
 use std::net::SocketAddr;

@@ -48,6 +48,8 @@ pub(crate) fn routes(cluster: &AdminClient, watch: Arc<Watch>) -> Router {
         .route("/", get(page))
         .route("/overview", get(overview))
         .route("/heat", get(heat::show).with_state(heat))
+        .route("/slow", get(super::activity::slow))
+        .route("/top", get(super::activity::top))
         .route("/traffic/stores", get(traffic::of_stores))
         .with_state(watch)
 }

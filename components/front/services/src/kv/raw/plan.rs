@@ -40,7 +40,7 @@ pub(crate) trait RawRequest: RawMessage {
 }
 
 /// The answer to a raw request.
-pub(crate) trait RawResponse: Default + Send + 'static {
+pub(crate) trait RawResponse: prost::Message + Default + Send + 'static {
     /// The answer of a request that was not served.
     fn refused(refusal: Refusal) -> Self;
 }

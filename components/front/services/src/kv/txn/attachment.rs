@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use layer::slow::{Phase, Phases};
 use layer::{Call, Executor, Links};
 use mvcc::{Answer, LockBounds, Mvcc, Request, TaskQueue};
 use observe::metrics::txn::TxnMetrics;
@@ -166,8 +167,15 @@ impl Transactions {
 }
 
 impl Parts {
-    async fn submit_later(self: Arc<Self>, submission: Submission) {
-        match self.gate.admit(&submission.call.request, submission.deadline()).await {
+    async fn submit_later(self: Arc<Self>, mut submission: Submission) {
+        let since = self.client.host().now();
+        let admitted = self.gate.admit(&submission.call.request, submission.deadline()).await;
+        let waited = self.client.host().now().since(since);
+        let responder = submission.responder;
+        submission.responder = Responder::new(move |outcome| {
+            Phases::take().with(Phase::Coordinator, waited).hand_over(|| responder.respond(outcome));
+        });
+        match admitted {
             Ok(()) => self.serve(submission),
             Err(Refusal::Oracle(error)) => submission.responder.respond(Err(error)),
             Err(future) => submission.responder.respond(Err(RequestError::Invalid { reason: future.to_string() })),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use layer::Call;
+use layer::slow::Phase;
 use mvcc::{Answer, Request};
 use node::agent::Purpose;
 use proto::kvrpcpb::Context;
@@ -15,6 +16,7 @@ use super::messages;
 use super::outcome::for_client;
 use super::range_deletes::delete_range;
 use crate::access::Access;
+use crate::activity::{Report, Source};
 use crate::config::RangeDeletes;
 use crate::kv::entry::EntryKey;
 use crate::kv::evaluate::{Evaluator, InFlight};
@@ -33,6 +35,8 @@ pub(super) struct Conditions {
     pub(super) is_background: bool,
     /// Whether the request has come by TiKV's protocol.
     pub(super) is_from_tikv: bool,
+    client: Option<Access>,
+    pub(super) source: Source,
     /// A key that must not lie before the region.
     entry: Option<EntryKey>,
 }
@@ -70,7 +74,15 @@ impl Evaluator {
         self.check_cluster(context)?;
         let deadline = self.deadline(context, left).unwrap_or_else(|| self.store().now() + DEFAULT_TIMEOUT);
         let header = request_header(context, self.store_id());
-        Ok(Conditions { header, deadline, is_background: false, is_from_tikv: false, entry: None })
+        Ok(Conditions {
+            header,
+            deadline,
+            is_background: false,
+            is_from_tikv: false,
+            client: None,
+            source: Source::Main,
+            entry: None,
+        })
     }
 
     /// [`call_layer`](Self::call_layer) with the rights of the caller.
@@ -78,9 +90,10 @@ impl Evaluator {
         self: &Arc<Self>,
         access: &Access,
         request: Request,
-        conditions: Conditions,
+        mut conditions: Conditions,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
+        conditions.client = Some(access.clone());
         if access.rights().is_root() {
             self.call_layer(request, conditions, deliver);
         } else {
@@ -93,12 +106,13 @@ impl Evaluator {
     pub(super) fn call_layer(
         self: &Arc<Self>,
         request: Request,
-        Conditions { header, deadline, is_background, entry, .. }: Conditions,
+        Conditions { header, deadline, is_background, entry, client, source, .. }: Conditions,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
         let mut in_flight = InFlight::new(self, messages::describe(&request).0);
+        let bytes = messages::write_bytes(&request);
         let admitted = header.and_then(|header| {
-            in_flight.ticket = Some(self.admit_for(header.region_id, messages::write_bytes(&request))?);
+            in_flight.ticket = Some(self.admit_for(header.region_id, bytes)?);
             Ok(header)
         });
         let header = match admitted {
@@ -108,6 +122,11 @@ impl Evaluator {
                 return deliver(Err(error), None);
             }
         };
+        if let (Some(client), Some((kind, key)), false) = (client, request.subject(), is_background) {
+            let report = Report::new(kind, client, source, key.cloned().unwrap_or_default(), bytes);
+            let has_inner = matches!(request, Request::Command(_) | Request::DeleteRange(_));
+            in_flight.report = Some((report, header.region_id, if has_inner { Phase::Store } else { Phase::Other }));
+        }
         let reservation = messages::may_answer_much(&request).then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
         let responder = Responder::new(move |outcome| deliver(finish(in_flight, &header, entry, outcome), reservation));
@@ -155,7 +174,7 @@ impl Evaluator {
 
 /// Ends a request in the metrics, and gives its final outcome.
 fn finish(
-    in_flight: InFlight,
+    mut in_flight: InFlight,
     header: &RequestHeader,
     entry: Option<EntryKey>,
     outcome: Result<Answer, RequestError>,
@@ -165,6 +184,10 @@ fn finish(
         (Ok(answer), Some(key)) => evaluator.check_entry(header, key).map(|()| answer),
         (outcome, _) => outcome.map_err(|error| evaluator.send_away(header.region_id, error)),
     };
+    if let (Ok(answer), Some((report, ..))) = (&outcome, &mut in_flight.report) {
+        report.bytes += answer.read_bytes();
+        report.is_conflict = answer.is_conflict();
+    }
     if let Err(error) = &outcome {
         in_flight.fail(error);
     }

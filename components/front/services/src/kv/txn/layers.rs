@@ -16,6 +16,7 @@ use types::{ClusterKind, RequestError, Responder};
 
 use super::messages::describe;
 use crate::access::Access;
+use crate::activity::Source;
 use crate::kv::evaluate::{Evaluator, refused};
 use crate::kv::header::WrongCluster;
 use crate::kv::limits::answers::Reservation;
@@ -73,6 +74,9 @@ impl Evaluator {
     ) -> Result<(), WrongCluster> {
         let mut conditions = self.conditions(request.context.as_ref(), left)?;
         conditions.is_background = request.is_background;
+        if !request.is_from_client && access.is_store() {
+            conditions.source = Source::Inner;
+        }
         if request.layer == ClusterKind::Raw.name() {
             let responder = Responder::new(move |outcome| deliver(wire::response(outcome), None));
             match judge_poll(access, &request) {

@@ -24,6 +24,7 @@ use super::call::Conditions;
 use super::messages;
 use super::needs::{self, Way};
 use crate::access::Access;
+use crate::activity::Source;
 use crate::kv::evaluate::{Evaluator, InFlight, refused};
 use crate::kv::limits::answers::Reservation;
 use crate::kv::moves::ask;
@@ -236,7 +237,9 @@ impl Evaluator {
     }
 
     async fn ask_layer(self: &Arc<Self>, request: Request, conditions: &Conditions) -> Outcome {
-        outcome_of(|deliver| self.call_layer(request, conditions.clone(), deliver)).await
+        let mut conditions = conditions.clone();
+        conditions.source = Source::Inner;
+        outcome_of(|deliver| self.call_layer(request, conditions, deliver)).await
     }
 
     /// Runs work with the store's client. It counts against the store's bounds also while it waits.

@@ -1,0 +1,231 @@
+//! Samples of the requests of the last ten seconds.
+//!
+//! An ordinary request is taken with a chance of one in `stride`. A large, slow or conflicting one has a higher chance,
+//! up to certainty. Each sample counts by the inverse of its chance (Horvitz and Thompson). Each request has a draw of
+//! its own, so no pattern of the load can match the stride.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use layer::slow::cut;
+use overview::activity::{Load, MAX_KEY_BYTES, MAX_ROWS, Top, TopRow, name_of, prefix_of};
+use overview::answers::HexBytes;
+use parking_lot::Mutex;
+use rights::ETCD_KEYS;
+
+use crate::access::{Access, Client};
+
+const SECONDS: usize = 10;
+/// The most samples of one second. A steady load gives half as many.
+const MAX_SAMPLES: usize = 512;
+/// So many bytes, or so much time, add the chance of an ordinary request.
+const UNIT_BYTES: u64 = 4096;
+const UNIT_MS: u64 = 64;
+const CONFLICT_UNITS: u64 = 3;
+const MAX_UNITS: u64 = 1 << 20;
+
+/// What a request has cost.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cost {
+    /// Its size with that of its answer.
+    pub(super) bytes: u64,
+    /// Its time in the server.
+    pub(super) time: Duration,
+    /// Whether it has met a lock or a newer write.
+    pub(super) is_conflict: bool,
+}
+
+impl Cost {
+    #[inline]
+    fn units(self) -> u64 {
+        let conflict = if self.is_conflict { CONFLICT_UNITS } else { 0 };
+        (1 + self.bytes / UNIT_BYTES + self.time.as_millis() as u64 / UNIT_MS + conflict).min(MAX_UNITS)
+    }
+
+    #[inline]
+    fn is_taken(self, draw: u32, stride: u64) -> bool {
+        (u64::from(draw).saturating_mul(stride) >> u32::BITS) < self.units()
+    }
+}
+
+struct Sample {
+    client: Client,
+    key: Vec<u8>,
+    cost: Cost,
+    draw: u32,
+}
+
+struct Second {
+    start: Instant,
+    stride: u64,
+    samples: Vec<Sample>,
+}
+
+impl Second {
+    fn new(stride: u64) -> Self {
+        Self { start: Instant::now(), stride, samples: Vec::new() }
+    }
+}
+
+/// Estimates the load of one server by client, prefix and key.
+pub struct Sampler {
+    draws: AtomicU64,
+    /// That of `current`, for a look without the lock.
+    stride: AtomicU64,
+    current: Mutex<Second>,
+    /// The oldest first. Answers have only whole seconds, so that all stores tell of equal periods.
+    past: Mutex<VecDeque<(Duration, Arc<Second>)>>,
+}
+
+impl Default for Sampler {
+    fn default() -> Self {
+        Self { draws: 0.into(), stride: 1.into(), current: Mutex::new(Second::new(1)), past: Mutex::default() }
+    }
+}
+
+impl Sampler {
+    /// Notes a request that has ended. `key` is its first key, as the client has sent it.
+    #[inline]
+    pub(super) fn note(&self, access: &Access, key: &[u8], is_etcd: bool, cost: Cost) {
+        let draw = self.draw();
+        if cost.is_taken(draw, self.stride.load(Ordering::Relaxed)) {
+            self.take(access, key, is_etcd, cost, draw);
+        }
+    }
+
+    /// The upper half of `SplitMix64`. Never 0, which no stride could drop.
+    #[inline]
+    fn draw(&self) -> u32 {
+        let bits = self.draws.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
+        let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (bits >> u32::BITS) as u32 | 1
+    }
+
+    #[cold]
+    fn take(&self, access: &Access, key: &[u8], is_etcd: bool, cost: Cost, draw: u32) {
+        let key = if is_etcd {
+            [ETCD_KEYS, cut(key, MAX_KEY_BYTES - ETCD_KEYS.len())].concat()
+        } else {
+            cut(key, MAX_KEY_BYTES).to_vec()
+        };
+        let sample = Sample { client: access.client(), key, cost, draw };
+        let mut current = self.current.lock();
+        current.samples.push(sample);
+        while current.samples.len() >= MAX_SAMPLES {
+            let stride = current.stride * 2;
+            current.samples.retain(|sample| sample.cost.is_taken(sample.draw, stride));
+            current.stride = stride;
+            self.stride.store(stride, Ordering::Relaxed);
+        }
+    }
+
+    /// Ends a second. The status port calls it.
+    pub fn tick(&self) {
+        let mut current = self.current.lock();
+        let stride = (current.stride * current.samples.len() as u64).div_ceil(MAX_SAMPLES as u64 / 2).max(1);
+        let ended = std::mem::replace(&mut *current, Second::new(stride));
+        self.stride.store(stride, Ordering::Relaxed);
+        drop(current);
+        let mut past = self.past.lock();
+        past.push_back((ended.start.elapsed(), Arc::new(ended)));
+        if past.len() > SECONDS {
+            past.pop_front();
+        }
+    }
+
+    /// The load of the last seconds.
+    pub fn top(&self) -> Top {
+        let past = self.past.lock().clone();
+        let mut top = Top::default();
+        for (length, second) in past {
+            top.period_ms += length.as_millis() as u64;
+            for Sample { client, key, cost, .. } in &second.samples {
+                let requests = (second.stride as f64 / cost.units() as f64).max(1.0);
+                let load = Load {
+                    requests,
+                    bytes: requests * cost.bytes as f64,
+                    time_ms: requests * cost.time.as_secs_f64() * 1e3,
+                    conflicts: if cost.is_conflict { requests } else { 0.0 },
+                };
+                let row = |name, key: &[u8]| TopRow { name, key_hex: HexBytes(Bytes::copy_from_slice(key)), load };
+                top.total.add(load);
+                top.clients.push(row(client.to_string(), &[]));
+                top.prefixes.push(row(name_of(prefix_of(key)), prefix_of(key)));
+                top.keys.push(row(key_name(key), key));
+            }
+        }
+        top.group(MAX_ROWS);
+        top
+    }
+}
+
+/// The start of a plain key as printable text. A table's key is shown by its parts.
+pub(super) fn key_name(key: &[u8]) -> String {
+    if key.is_empty() || key == ETCD_KEYS {
+        return "(no key)".to_owned();
+    }
+    let key = cut(key, MAX_KEY_BYTES);
+    txn::TableKey::of(key).map_or_else(|| name_of(key), |key| key.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn load(top: &Top, prefix: &str) -> Load {
+        top.prefixes.iter().find(|row| row.name == prefix).unwrap().load
+    }
+
+    #[test]
+    fn a_periodic_pattern_cannot_fool_the_stride() {
+        let client = Access::STORE;
+        for period in [2, 3, 4, 5, 8, 16, 64] {
+            let sampler = Sampler::default();
+            for _ in 0..SECONDS {
+                for number in 0..16_384 {
+                    let key = if number % period == 0 { b"a/1" } else { b"b/1" };
+                    sampler.note(&client, key, false, Cost::default());
+                }
+                sampler.tick();
+            }
+            let top = sampler.top();
+            let share = load(&top, "a/").requests / top.total.requests;
+            assert!((share - 1.0 / f64::from(period)).abs() < 0.04, "{share} with a period of {period}");
+            assert!((top.total.requests / 163_840.0 - 1.0).abs() < 0.08, "{:?}", top.total);
+        }
+    }
+
+    #[test]
+    fn a_large_request_counts_once_among_many_and_is_forgotten() {
+        let client = Access::STORE;
+        let sampler = Sampler::default();
+        for number in 0..20_000 {
+            sampler.note(&client, b"a/1", false, Cost::default());
+            if number == 10_000 {
+                let cost = Cost { bytes: 4_000_000, time: Duration::from_secs(1), is_conflict: true };
+                sampler.note(&client, b"/b/1", true, cost);
+            }
+        }
+        sampler.tick();
+        assert_eq!(load(&sampler.top(), "etcd /b/"), Load { requests: 1.0, bytes: 4e6, time_ms: 1e3, conflicts: 1.0 });
+        (0..SECONDS).for_each(|_| sampler.tick());
+        assert_eq!(sampler.top().total, Load::default());
+        assert_eq!(sampler.stride.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn a_flood_of_large_requests_takes_bounded_memory() {
+        let sampler = Sampler::default();
+        for _ in 0..10_000 {
+            sampler.note(&Access::STORE, &[7; 4096], false, Cost { bytes: u64::MAX, ..Cost::default() });
+        }
+        let current = sampler.current.lock();
+        assert!(current.samples.len() < MAX_SAMPLES);
+        assert!(current.samples.iter().all(|sample| sample.key.len() == MAX_KEY_BYTES));
+    }
+}

@@ -1,0 +1,326 @@
+//! The loops over keys: an estimate that seeks from prefix to prefix, and exact counts.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::admin::Borders;
+use engine::{EngineError, IterRange, StateEngine, StateIterator, StateRead, ends};
+use mvcc::record::{Kind, Record};
+use overview::activity::{name_of, prefix_of};
+use overview::answers::HexBytes;
+use overview::usage::{Amount, PrefixUsage, Usage};
+use types::range::copied;
+use types::{ClusterKind, ColumnFamily, KeyRange, successor};
+
+use super::walker::{Pace, WalkError};
+
+/// Most prefixes in the answer of a store.
+const MAX_PREFIXES: usize = 1000;
+/// Most seeks of an estimate in one column family.
+const MAX_SEEKS: usize = 100_000;
+/// After so many keys without a prefix, an estimate skips the keys that begin like them.
+const MAX_RUN: usize = 256;
+/// Skipped keys share at least so many bytes of their level with a seen key. So hex keys fit into [`MAX_SEEKS`].
+const MIN_SHARED: usize = 4;
+/// Most deleted entries that one seek of an estimate passes.
+const MAX_DEAD: u64 = 10_000_000;
+
+/// The prefix of a key one level below its first `parent` bytes. All keys that begin with the result have that result.
+fn prefix_below(parent: usize, key: &[u8]) -> Option<&[u8]> {
+    // Only the prefix of a table ends with a zero. A table has no levels.
+    if let table @ [.., 0] = prefix_of(key) {
+        return (table.len() > parent).then_some(table);
+    }
+    // The first byte ends no prefix, so the parent's last byte takes its place.
+    let from = root_bytes(key).max(parent.saturating_sub(1));
+    let end = from + prefix_of(key.get(from..)?).len();
+    (end > from).then_some(&key[..end])
+}
+
+/// The bytes in front of a key's first level: the prefixes of etcd's clients count as that level.
+fn root_bytes(key: &[u8]) -> usize {
+    [mvcc::history::PREFIX, etcd::PREFIX].into_iter().find(|root| key.starts_with(root)).map_or(0, <[u8]>::len)
+}
+
+/// A range for a long scan.
+fn scan(range: &KeyRange, family: ColumnFamily) -> IterRange {
+    IterRange { skip_cache: true, ..IterRange::new(range.for_users(family)) }
+}
+
+/// The lowest key of all families that is not below `from`. Each iterator stands on a key, or is removed.
+fn lowest(families: &mut Vec<Box<dyn StateIterator + '_>>, from: &[u8]) -> engine::Result<Option<Bytes>> {
+    for at in (0..families.len()).rev() {
+        if families[at].key() < from && !families[at].seek(from)? {
+            families.swap_remove(at);
+        }
+    }
+    Ok(families.iter().map(|keys| keys.key()).min().map(copied))
+}
+
+/// Sums the keys below one prefix up.
+pub(super) struct Walk<'a> {
+    pub(super) borders: Borders,
+    has_versions: bool,
+    parent: &'a [u8],
+    pace: &'a mut Pace,
+    prefixes: BTreeMap<Bytes, Amount>,
+    usage: Usage,
+}
+
+impl<'a> Walk<'a> {
+    pub(super) fn new(kind: ClusterKind, parent: &'a [u8], pace: &'a mut Pace) -> Self {
+        let has_versions = kind == ClusterKind::TXN;
+        Self {
+            borders: Borders::of(kind),
+            has_versions,
+            parent,
+            pace,
+            prefixes: BTreeMap::new(),
+            usage: Usage::default(),
+        }
+    }
+
+    pub(super) fn stored(&self, plain: KeyRange) -> KeyRange {
+        KeyRange::new(self.borders.stored(plain.start), self.borders.stored(plain.end))
+    }
+
+    /// Adds to the prefix of a plain key.
+    fn add(&mut self, key: &[u8], amount: Amount) {
+        let Some(prefix) = prefix_below(self.parent.len(), key) else {
+            self.usage.other += amount;
+            return;
+        };
+        if let Some(known) = self.prefixes.get_mut(prefix) {
+            *known += amount;
+        } else if self.prefixes.len() < MAX_PREFIXES {
+            self.prefixes.insert(copied(prefix), amount);
+        } else {
+            self.usage.other += amount;
+            self.usage.truncated = true;
+        }
+    }
+
+    /// Asks the engine for the size of each prefix, and of each range between two.
+    pub(super) fn estimate(&mut self, state: &dyn StateEngine) -> Result<(), WalkError> {
+        let mut rest = self.stored(KeyRange::prefix(self.parent));
+        match self.seek_prefixes(state, &mut rest) {
+            Ok(true) => {}
+            Ok(false) | Err(WalkError::Engine(EngineError::Unfinished)) => {
+                self.usage.truncated = true;
+                self.usage.other.bytes += state.approximate_bytes(&rest)?;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns false at a bound. `rest` is then the range without an estimate.
+    fn seek_prefixes(&mut self, state: &dyn StateEngine, rest: &mut KeyRange) -> Result<bool, WalkError> {
+        let mut families = Vec::new();
+        for family in ColumnFamily::ALL {
+            let range = IterRange { key_only: true, skip_blobs: true, max_dead: MAX_DEAD, ..scan(rest, family) };
+            let mut keys = state.iter(family.into(), range)?;
+            if keys.seek_to_first()? {
+                families.push(keys);
+            }
+        }
+        let mut from = rest.start.clone();
+        // The keys without a prefix since the start of `rest`: their number, and the first one.
+        let mut run: usize = 0;
+        let mut first = Bytes::new();
+        for _ in 0..MAX_SEEKS {
+            self.pace.step()?;
+            let Some(stored) = lowest(&mut families, &from)? else {
+                self.add_between(state, rest, run)?;
+                return Ok(true);
+            };
+            let key =
+                if self.has_versions { mvcc::key::row(&stored).and_then(mvcc::key::decode) } else { Some(stored) };
+            let Some(key) = key.filter(|_| self.prefixes.len() < MAX_PREFIXES) else { break };
+            if let Some(prefix) = prefix_below(self.parent.len(), &key) {
+                let range = self.stored(KeyRange::prefix(prefix)).intersect(rest);
+                self.add_between(state, &KeyRange::new(rest.start.clone(), range.start.clone()), run)?;
+                self.add(&key, Amount { bytes: state.approximate_bytes(&range)?, ..Amount::default() });
+                run = 0;
+                from = range.end;
+                rest.start = from.clone();
+                if rest.start == rest.end {
+                    return Ok(true);
+                }
+                continue;
+            }
+            if run == 0 {
+                first = key.clone();
+            }
+            run += 1;
+            let mut next = successor(&key);
+            let least = root_bytes(&key).max(self.parent.len()) + MIN_SHARED;
+            if run >= MAX_RUN && key.len() >= least {
+                let shared = first.iter().zip(key.iter()).take_while(|(one, other)| one == other).count();
+                next = KeyRange::prefix(&key[..shared.max(least)]).end;
+                self.usage.truncated = true;
+            }
+            if next.is_empty() {
+                break;
+            }
+            from = self.borders.stored(next);
+        }
+        Ok(false)
+    }
+
+    /// Adds a range between two prefixes, in which so many keys were seen.
+    fn add_between(&mut self, state: &dyn StateEngine, range: &KeyRange, keys: usize) -> engine::Result<()> {
+        let sum = if keys == 0 { &mut self.usage.deleted_bytes } else { &mut self.usage.other.bytes };
+        *sum += state.approximate_bytes(range)?;
+        Ok(())
+    }
+
+    /// Reads all keys and values of a stored range. `now_ms` is given where raw keys can expire.
+    pub(super) fn count(
+        &mut self,
+        data: &dyn StateRead,
+        range: &KeyRange,
+        now_ms: Option<u64>,
+    ) -> Result<(), WalkError> {
+        if self.has_versions {
+            return self.count_versions(data, range);
+        }
+        for family in ColumnFamily::ALL {
+            let mut pairs = data.iter(family.into(), scan(range, family))?;
+            let mut is_on_key = pairs.seek_to_first()?;
+            while is_on_key {
+                self.pace.step()?;
+                let is_expired = match now_ms {
+                    Some(now_ms) if family == ColumnFamily::Default => ends::is_due(data, pairs.key(), now_ms)?,
+                    _ => false,
+                };
+                self.add_pair(pairs.key(), pairs.value().len(), !is_expired);
+                is_on_key = pairs.next()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn count_versions(&mut self, data: &dyn StateRead, range: &KeyRange) -> Result<(), WalkError> {
+        let mut locks = data.iter(ColumnFamily::Lock.into(), scan(range, ColumnFamily::Lock))?;
+        let mut is_on_lock = locks.seek_to_first()?;
+        while is_on_lock {
+            self.pace.step()?;
+            self.usage.locks += 1;
+            is_on_lock = locks.next()?;
+        }
+        let mut values = data.iter(ColumnFamily::Default.into(), scan(range, ColumnFamily::Default))?;
+        let mut versions = data.iter(ColumnFamily::Write.into(), scan(range, ColumnFamily::Write))?;
+        let mut last_row: Vec<u8> = Vec::new();
+        let mut is_on_key = versions.seek_to_first()?;
+        while is_on_key {
+            self.pace.step()?;
+            if let Some((row, _, is_rollback)) = mvcc::key::version(versions.key())
+                && !is_rollback
+                && let record = Record::decode(versions.value())?
+                && record.kind.is_data()
+            {
+                let mut value_bytes = record.value.as_ref().map_or(0, Bytes::len);
+                if record.has_long_value() {
+                    let wanted = mvcc::key::value(row, record.start_ts);
+                    if values.seek(&wanted)? && values.key() == &wanted[..] {
+                        value_bytes = values.value().len();
+                    }
+                }
+                let key = mvcc::key::decode(row).unwrap_or_default();
+                self.add_pair(&key, value_bytes, last_row != row && record.kind == Kind::Put);
+                row.clone_into(&mut last_row);
+            }
+            is_on_key = versions.next()?;
+        }
+        Ok(())
+    }
+
+    fn add_pair(&mut self, key: &[u8], value_bytes: usize, is_live: bool) {
+        let bytes = (key.len() + value_bytes) as u64;
+        let none = Amount::default();
+        let amount =
+            if is_live { Amount { keys: 1, live_bytes: bytes, ..none } } else { Amount { old_bytes: bytes, ..none } };
+        self.add(key, amount);
+    }
+
+    pub(super) fn finish(self) -> Usage {
+        let row = |(prefix, amount): (Bytes, Amount)| PrefixUsage {
+            name: name_of(&prefix),
+            prefix: HexBytes(prefix),
+            amount,
+        };
+        Usage { prefixes: self.prefixes.into_iter().map(row).collect(), ..self.usage }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use engine::StateBatch;
+    use engine::memory::MemDisk;
+
+    use super::*;
+
+    /// Each byte must be in exactly one part.
+    fn estimate(keys: impl Iterator<Item = String>) -> Usage {
+        let disk = MemDisk::default();
+        let state = disk.open_state().unwrap();
+        let mut batch = StateBatch::default();
+        keys.for_each(|key| batch.put(ColumnFamily::Default, key, "value"));
+        state.write(&batch).unwrap();
+        let (_waits, caller) = std::sync::mpsc::sync_channel(0);
+        let mut pace = Pace::new(caller);
+        let mut walk = Walk::new(ClusterKind::Raw, b"", &mut pace);
+        walk.estimate(&state).unwrap();
+        let usage = walk.finish();
+        let listed: u64 = usage.prefixes.iter().map(|row| row.amount.bytes).sum();
+        assert_eq!(listed + usage.other.bytes, state.approximate_bytes(&KeyRange::all()).unwrap());
+        usage
+    }
+
+    #[test]
+    fn an_estimate_is_bounded_and_loses_no_bytes() {
+        let many = estimate((0..MAX_PREFIXES + 9).map(|number| format!("{number}/key")));
+        assert_eq!((many.prefixes.len(), many.truncated), (MAX_PREFIXES, true));
+        let flat = estimate((0..9 * MAX_RUN).map(|number| format!("user{number:06}")).chain(["users/1".to_owned()]));
+        assert_eq!((flat.prefixes.len(), flat.truncated), (1, true));
+        let hex = (0..u16::MAX).step_by(8).map(|number| format!("{number:04x}00"));
+        assert_eq!(estimate(hex.chain(["catalog/1".to_owned()])).prefixes.len(), 1);
+        let few = estimate(["a", "a/1", "b", "c/1", "d"].into_iter().map(String::from));
+        assert_eq!((few.prefixes.len(), few.truncated), (2, false));
+    }
+
+    #[test]
+    fn an_exact_count_tells_of_locks() {
+        let disk = MemDisk::default();
+        let state = disk.open_state().unwrap();
+        let mut batch = StateBatch::default();
+        batch.put(ColumnFamily::Lock, mvcc::key::encode(b"a/1"), "lock");
+        state.write(&batch).unwrap();
+        let (_waits, caller) = std::sync::mpsc::sync_channel(0);
+        let mut pace = Pace::new(caller);
+        let mut walk = Walk::new(ClusterKind::TXN, b"", &mut pace);
+        walk.count(&*state.snapshot(), &KeyRange::all(), None).unwrap();
+        assert_eq!(Usage::sum(vec![walk.finish()]).locks, 1);
+    }
+
+    #[test]
+    fn a_prefix_is_one_level_below_its_parent() {
+        for (parent, key, prefix) in [
+            ("", "a/b/c", Some("a/")),
+            ("a", "a/b/c", Some("a/")),
+            ("a/", "a/b/c", Some("a/b/")),
+            ("a/b/", "a/b/c", None),
+            ("", "", None),
+            ("", "/a/b", Some("/a/")),
+            ("", "etcd/id", None),
+            ("", "etcd/k/a", None),
+            ("", "etcd/k//a/b", Some("etcd/k//a/")),
+            ("", "\x02t\0\x02a/b\0", Some("\x02t\0")),
+            ("\x02t\0", "\x02t\0\x02a/b\0", None),
+        ] {
+            assert_eq!(prefix_below(parent.len(), key.as_bytes()), prefix.map(str::as_bytes), "{key:?}");
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! `raftyard bench`: connects, shows the progress, and prints the figures. [`client::bench`] sends the requests.
+
+mod args;
+
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+use client::bench::{Bench, EtcdClient, Load, Phase, Tally, Target};
+use client::database::{ConnectOptions, connect_with};
+use client::{ClientConfig, RawClient};
+use net::Security;
+use serde_json::json;
+use types::{ClusterKind, ErrorCode};
+
+pub use self::args::BenchArgs;
+use crate::commands::failure::Failure;
+use crate::commands::greeting::quoted;
+use crate::commands::process_args::environment;
+use crate::commands::signals::Signals;
+use crate::commands::tls::{Holder, TlsArgs};
+use crate::ctl::args::CtlCommand;
+use crate::ctl::output::{Output, left, printable, right, table};
+use crate::ctl::{self, AdminClient, CtlArgs, CtlError};
+use crate::progress;
+
+const FAILED: ErrorCode = ErrorCode("RY-CLI-030");
+const INTERRUPTED: ErrorCode = ErrorCode("RY-CLI-031");
+const STATUS_INTERRUPTED: u8 = 130;
+const SHOW_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs the loads, and deletes their keys.
+///
+/// # Errors
+/// When a request fails, or a signal ends the run.
+pub fn run(args: &BenchArgs) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CtlError::from)?;
+    runtime.block_on(run_async(args))
+}
+
+async fn run_async(args: &BenchArgs) -> Result<(), Failure> {
+    let target = if args.etcd.is_empty() { cluster(args).await? } else { etcd(args).await? };
+    let id = args.clean.unwrap_or_else(runtime::entropy_seed);
+    let prefix = format!("{}run-{id:016x}/", args.prefix);
+    let bench = Bench::new(target, prefix, args.keys, args.value_size as usize);
+    let has_keys = bench.has_keys().await.map_err(|cause| {
+        let suspects = if args.etcd.is_empty() { "the address" } else { "the address, the TLS flags and --user" };
+        let hint = format!("check {suspects}, and give a --prefix that you may read and write");
+        Failure::failed(format!("cannot read below {}: {cause}; {hint}", bench.prefix), FAILED)
+    })?;
+    if args.clean.is_some() {
+        if !has_keys {
+            say(&format!("there are no keys below {}", bench.prefix));
+            return Ok(());
+        }
+        if bench.has_further_keys().await.map_err(|cause| Failure::failed(cause, FAILED))? {
+            let text = format!("the run had more than {} keys: give its --keys, or a larger number", args.keys);
+            return Err(Failure::failed(text, FAILED));
+        }
+        return clean(&bench, args.keys, "repeat this command").await;
+    }
+
+    let signals = Signals::listen(&observe::discard_logger(), None).map_err(CtlError::from)?;
+    let words = std::env::args_os().filter(|word| word != "--").map(|word| quoted(&word.to_string_lossy()));
+    let remedy = format!("delete its keys with: {} --clean {id:016x}", Vec::from_iter(words).join(" "));
+    let BenchArgs { clients, keys, value_size, .. } = args;
+    let api = bench.target.name();
+    say(&format!("{api}: {clients} clients, {keys} keys below {}, values of {value_size} bytes", bench.prefix));
+    say(&format!("If this run is killed, {remedy}"));
+
+    // No return between here and `clean`.
+    let filled = follow("writing the keys", bench.fill(), Some(&signals)).await;
+    let measured = match filled.first_error {
+        Some(cause) => Err(Failure::failed(format!("cannot write the keys: {cause}"), FAILED)),
+        None => measure(args, &bench, &signals).await,
+    };
+    let cleaned = clean(&bench, bench.written(), &remedy).await;
+    match (measured, cleaned) {
+        (Err(first), Err(second)) => Err(first.and(second)),
+        (Err(failure), Ok(())) => {
+            say(&format!("A write without an answer can still take effect. If this run had one, {remedy}"));
+            Err(failure)
+        }
+        (Ok(()), Ok(())) if signals.received().is_some() => {
+            Err(Failure::with_status("the benchmark was interrupted", INTERRUPTED, STATUS_INTERRUPTED))
+        }
+        (Ok(()), cleaned) => cleaned,
+    }
+}
+
+async fn cluster(args: &BenchArgs) -> Result<Target, CtlError> {
+    let security = args.security.open()?;
+    let plain = CtlArgs::new(String::new(), CtlCommand::Health);
+    let mut tool = CtlArgs { pd: args.pd.clone(), security: args.security.clone(), timeout: args.timeout, ..plain };
+    ctl::choose_default(&mut tool, &security).await;
+    let timeout = tool.timeout();
+    let pd = ctl::data::connect(&tool, timeout).await?;
+    match AdminClient::new(tool.pd.clone(), timeout).secured(security.clone()).kind().await? {
+        ClusterKind::Open => Err(CtlError::Usage(ctl::kind::STILL_OPEN.to_owned())),
+        ClusterKind::Raw => {
+            // A repeated write would hide an attempt that can take effect after the keys are deleted.
+            let config = ClientConfig {
+                request_timeout: timeout,
+                attempt_timeout: timeout,
+                repeat_unknown_writes: false,
+                batch_commands: true,
+                ..ClientConfig::default()
+            };
+            Ok(Target::Raw(RawClient::new(pd, config)))
+        }
+        ClusterKind::Layer(_) => {
+            let name = Some("raftyard-bench".to_owned());
+            let options = ConnectOptions { security, timeout, name, ..ConnectOptions::default() };
+            Ok(Target::Txn(connect_with(&tool.pd, options).await?))
+        }
+    }
+}
+
+async fn etcd(args: &BenchArgs) -> Result<Target, Failure> {
+    let variables = TlsArgs::of_variables(&Vec::from_iter(environment()));
+    let security = match args.security.flags.paths(&variables, Holder::Client) {
+        [Some(ca), None, None] => Security::anonymous(ca).map_err(|error| CtlError::Usage(error.to_string()))?,
+        _ => args.security.open()?,
+    };
+    let password = args.user.as_ref().map(|_| ctl::ask_password(&["Password: "])).transpose()?;
+    let connected = EtcdClient::connect(&args.etcd, Duration::from_secs(args.timeout), &security).await;
+    let mut client = connected.map_err(|error| Failure::with_status(error, FAILED, ctl::error::STATUS_UNREACHABLE))?;
+    if let Some((user, password)) = args.user.as_ref().zip(password) {
+        let login = client.log_in(user, &password).await;
+        login.map_err(|status| Failure::failed(login_failure(user, status.message()), FAILED))?;
+    }
+    Ok(Target::Etcd(client))
+}
+
+/// A port that demands a certificate closes the connection only after the handshake, so the login meets that.
+fn login_failure(user: &str, cause: &str) -> String {
+    let is_answer = cause.starts_with("etcdserver:");
+    let hint = if is_answer { "" } else { "; check whether the port needs --ca-path, or also a client's certificate" };
+    format!("cannot log in as {user}: {cause}{hint}")
+}
+
+async fn measure(args: &BenchArgs, bench: &Bench, signals: &Signals) -> Result<(), Failure> {
+    let loads = if args.loads.is_empty() { Load::ALL.to_vec() } else { args.loads.clone() };
+    let mut rows = Vec::new();
+    for load in loads.into_iter().take_while(|_| signals.received().is_none()) {
+        let phase = bench.load(load, args.clients, Duration::from_secs(args.seconds));
+        rows.push((load.name, follow(load.name, phase, Some(signals)).await));
+    }
+    show(args, bench, &rows)?;
+    let errors: u64 = rows.iter().map(|(_, tally)| tally.errors).sum();
+    match rows.iter().find_map(|(_, tally)| tally.first_error.as_ref()) {
+        Some(cause) => Err(Failure::failed(format!("{errors} of the requests failed; the first: {cause}"), FAILED)),
+        None => Ok(()),
+    }
+}
+
+async fn clean(bench: &Bench, keys: u64, remedy: &str) -> Result<(), Failure> {
+    let deleted = follow("deleting the keys", bench.clean(keys), None).await;
+    let Some(cause) = deleted.first_error else {
+        say("deleted the keys of the run");
+        return Ok(());
+    };
+    // A user who may not write cannot delete either, and has left nothing.
+    if bench.has_keys().await == Ok(false) {
+        return Ok(());
+    }
+    say(&format!("Keys of the run may remain. When the cluster is available, {remedy}"));
+    Err(Failure::failed(format!("cannot delete the keys below {}: {cause}", bench.prefix), FAILED))
+}
+
+/// Shows the progress of a phase until it ends. A signal stops it.
+async fn follow(name: &str, mut phase: Phase, signals: Option<&Signals>) -> Tally {
+    let began = Instant::now();
+    let bar = progress::bar();
+    if bar.is_none() {
+        say(&format!("{name} …"));
+    }
+    loop {
+        if let Ok(tally) = tokio::time::timeout(SHOW_INTERVAL, phase.end()).await {
+            return tally;
+        }
+        let is_stopped = signals.and_then(Signals::received).is_some();
+        if is_stopped {
+            phase.stop();
+        }
+        if let Some(bar) = &bar {
+            let now = phase.progress();
+            let rate = now.requests as f64 / began.elapsed().as_secs_f64();
+            let name = if is_stopped { "waiting for the last answers" } else { name };
+            progress::show(bar, now.percent, 100, format!("{name}: {rate:.0} requests/s, {} errors", now.errors));
+        }
+    }
+}
+
+fn show(args: &BenchArgs, bench: &Bench, rows: &[(&str, Tally)]) -> Result<(), CtlError> {
+    let loads = Vec::from_iter(rows.iter().map(|(name, tally)| {
+        json!({
+            "load": name, "seconds": tally.elapsed.as_secs_f64(), "requests": tally.requests,
+            "requests_per_second": tally.rate(), "p50_ms": tally.latency_ms(50), "p99_ms": tally.latency_ms(99),
+            "max_ms": tally.latency_ms(100), "errors": tally.errors, "first_error": tally.first_error,
+        })
+    }));
+    let answer = json!({
+        "api": bench.target.name(), "prefix": &*bench.prefix, "clients": args.clients, "keys": args.keys,
+        "value_bytes": args.value_size, "loads": loads,
+    });
+    let cells = rows.iter().map(|(name, tally)| {
+        let latency = |percent| tally.latency_ms(percent).map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms"));
+        [
+            left("load", name),
+            right("requests", tally.requests),
+            right("per second", format!("{:.0}", tally.rate())),
+            right("p50", latency(50)),
+            right("p99", latency(99)),
+            right("max", latency(100)),
+            right("errors", tally.errors),
+        ]
+    });
+    Output { json: args.json, ..Output::default() }.show(&answer, || table(cells, "no load has run"))
+}
+
+/// `eprintln!` would panic when the terminal is gone, and the keys would stay.
+fn say(line: &str) {
+    let _ = writeln!(io::stderr(), "{}", printable(line));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_login_without_an_answer_points_to_tls() {
+        assert!(login_failure("bo", "operation was canceled").contains("certificate"));
+        assert!(!login_failure("bo", "etcdserver: authentication failed").contains("certificate"));
+    }
+}
