@@ -52,7 +52,7 @@ impl User<'_> {
         self.kv(&["put", &format!("{own}00000007-foreign"), "stays"]);
         interrupted.signal(libc::SIGINT);
         let (status, said) = interrupted.end();
-        assert!(status.code() == Some(130) && said.contains("P99"), "{said}");
+        assert!(status.code() == Some(130) && said.contains("PER SECOND"), "{said}");
         self.assert_keys("1");
 
         let mut killed = endless("scan");

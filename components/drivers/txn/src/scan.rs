@@ -109,7 +109,7 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
 
     /// Leaves the values out.
     pub fn key_only(self) -> Scan<K, ()> {
-        let codec = Codec { table: self.codec.table, pass_on: None, key: self.codec.key, value: |_, _, _| Ok(()) };
+        let codec = Codec { table: self.codec.table, is_plain: false, key: self.codec.key, value: |_, _, _| Ok(()) };
         Scan { txn: self.txn, can_lock: self.can_lock, plan: Plan { keys_only: true, ..self.plan }, codec }
     }
 

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use types::KeyRange;
 
 use crate::error::Error;
-use crate::watch::Batch;
 
 /// A range of keys. Plain bytes take `"a".."b"`, `"a"..="b"`, `"a"..`, `.."b"`, `..` or a [`KeyRange`], such as
 /// [`KeyRange::prefix`]. A [table](crate::table::Table) stands for all of its keys; its `prefix` and `range` give parts
@@ -28,14 +27,11 @@ pub struct TypedRange<K, V> {
 /// Decodes stored pairs. Both functions get the table's name and the stored key.
 pub(crate) struct Codec<K, V> {
     pub table: &'static str,
-    /// Only if both functions give the stored bytes back.
-    pub pass_on: Option<PassOn<K, V>>,
+    /// Whether both functions give the stored bytes back.
+    pub is_plain: bool,
     pub key: fn(&'static str, &Bytes) -> Result<K, Error>,
     pub value: fn(&'static str, &Bytes, Bytes) -> Result<V, Error>,
 }
-
-/// Gives a batch out as it is, without a copy.
-type PassOn<K, V> = fn(Batch) -> Batch<K, V>;
 
 impl<K, V> TypedRange<K, V> {
     /// The stored keys of the range, for calls that take bytes.
@@ -63,12 +59,7 @@ impl<R: Into<KeyRange>> IntoRange for R {
     type Value = Bytes;
 
     fn into_range(self) -> TypedRange<Bytes, Bytes> {
-        let codec = Codec {
-            table: "",
-            pass_on: Some(|batch| batch),
-            key: |_, key| Ok(key.clone()),
-            value: |_, _, value| Ok(value),
-        };
+        let codec = Codec { table: "", is_plain: true, key: |_, key| Ok(key.clone()), value: |_, _, value| Ok(value) };
         TypedRange { range: self.into(), codec }
     }
 }

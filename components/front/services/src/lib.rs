@@ -19,6 +19,7 @@
 //! |---|---|
 //! | [`config`] | the settings of the services |
 //! | [`port`] | serves routes at a port |
+//! | [`failure`] | an error as gRPC or as HTTP |
 //! | [`health`], [`access`] | gRPC's health check; who may make which request |
 //! | [`activity`] | the slow log, and the samples of the load |
 //! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
@@ -34,6 +35,7 @@ pub mod activity;
 mod allocator;
 pub mod config;
 pub mod etcd;
+pub mod failure;
 pub mod health;
 pub mod http;
 pub mod kv;

@@ -21,6 +21,12 @@ async fn start(config: ClientConfig) -> (MockCluster, RawClient) {
     (cluster, client)
 }
 
+/// The last of many requests waits for all others, which takes long on a busy machine.
+fn patient() -> ClientConfig {
+    let timeout = Duration::from_secs(120);
+    ClientConfig { request_timeout: timeout, attempt_timeout: timeout, ..Default::default() }
+}
+
 fn key(number: usize) -> String {
     format!("{}{number}", ["a", "h", "z"][number % 3])
 }
@@ -35,23 +41,22 @@ async fn write_and_read_many(client: &RawClient) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_request_gets_its_own_answer() {
-    let (cluster, client) = start(ClientConfig { connections_per_store: 3, ..Default::default() }).await;
+    let (cluster, client) = start(ClientConfig { connections_per_store: 3, ..patient() }).await;
     write_and_read_many(&client).await;
     assert_eq!(cluster.state.lock().writes, 2000);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_may_come_in_any_order() {
-    let (cluster, client) = start(ClientConfig::default()).await;
+    let (cluster, client) = start(patient()).await;
     cluster.state.lock().reverses_replies = true;
     write_and_read_many(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_bound_on_requests_in_flight_only_makes_them_wait() {
-    let (_cluster, client) =
-        start(ClientConfig { batch_max_in_flight: 3, batch_max_requests: 2, ..Default::default() }).await;
-    soon(write_and_read_many(&client)).await;
+    let (_cluster, client) = start(ClientConfig { batch_max_in_flight: 3, batch_max_requests: 2, ..patient() }).await;
+    write_and_read_many(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

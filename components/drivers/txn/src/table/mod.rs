@@ -178,7 +178,7 @@ impl<K: Key, V: Value> Table<K, V> {
     fn codec(&self) -> Codec<K, V> {
         Codec {
             table: self.name,
-            pass_on: None,
+            is_plain: false,
             key: key::decode::<K>,
             value: match self.format {
                 Format::Json => |table, key, value| value::decode::<K, V>(table, Format::Json, key, &value),

@@ -1,5 +1,6 @@
 //! A watch whose changes have the types of a table.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
@@ -28,13 +29,24 @@ pub struct Watch<K = Bytes, V = Bytes> {
     /// The errors of a batch that are not given out yet, and that batch.
     delayed: Option<(VecDeque<Error>, Batch)>,
     codec: Codec<K, V>,
+    /// Only in a watch of bytes.
+    pass_on: Option<PassOn<K, V>>,
 }
+
+/// Gives a batch out as it is, without a copy.
+type PassOn<K, V> = fn(Batch) -> Batch<K, V>;
 
 impl<K, V> Watch<K, V> {
     /// `watch` must have this range.
     #[doc(hidden)]
-    pub fn new(watch: ByteWatch, range: &TypedRange<K, V>) -> Self {
-        Self { watch, delayed: None, codec: range.codec }
+    pub fn new(watch: ByteWatch, range: &TypedRange<K, V>) -> Self
+    where
+        K: 'static,
+        V: 'static,
+    {
+        let identity: PassOn<Bytes, Bytes> = |batch| batch;
+        let pass_on = (&identity as &dyn Any).downcast_ref::<PassOn<K, V>>().copied();
+        Self { watch, delayed: None, codec: range.codec, pass_on: pass_on.filter(|_| range.codec.is_plain) }
     }
 
     /// The next batch; `None` after an error that ends the watch. A future that is dropped loses no batch.
@@ -94,7 +106,7 @@ impl<K, V> Stream for Watch<K, V> {
             Some(delayed) => delayed,
             None => {
                 let Some(batch) = ready!(self.watch.poll_next_unpin(context)?) else { return Poll::Ready(None) };
-                if let Some(pass_on) = self.codec.pass_on {
+                if let Some(pass_on) = self.pass_on {
                     return Poll::Ready(Some(Ok(pass_on(batch))));
                 }
                 let mut errors = VecDeque::new();

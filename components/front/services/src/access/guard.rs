@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use super::{Access, Judge, denied, table};
-use crate::pd::refusal::failure;
+use crate::failure::failure;
 
 /// Marks a request that a server has forwarded to the coordinator's leader. It has the id of the cluster.
 pub(crate) const FORWARDED: &str = "raftyard-forwarded";

@@ -27,10 +27,10 @@ use super::owners::Owners;
 use super::wire::{Wire, status};
 use crate::access::Judge;
 use crate::activity::Activity;
+use crate::failure::is_grpc;
 use crate::health::HealthService;
 use crate::http::guard::{Guard, keep_out};
 use crate::kv::SharedBounds;
-use crate::pd::refusal::is_grpc;
 
 /// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
 const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];

@@ -13,7 +13,8 @@ use overview::answers::Peer;
 use serde_json::{Map, Value, json};
 use types::{RequestError, hex};
 
-use crate::pd::refusal::{http_status, status};
+use crate::failure::http_status;
+use crate::pd::refusal::status;
 
 /// The answer of a path.
 pub type Answer = Result<Json<Value>, HttpError>;

@@ -22,11 +22,12 @@ use tonic::{Code, Status, Streaming};
 use types::ClusterId;
 
 use super::bridge::Bridge;
-use super::refusal::{failure, status};
+use super::refusal::status;
 use super::relay::{Miss, Relay, not_leader};
 use super::services::MAX_REQUEST_BYTES;
 use super::wrong_kind::TRANSACTIONAL;
 use crate::access::{CALLER, FORWARDED, caller_header};
+use crate::failure::failure;
 
 /// Marks the answer of a server that has not begun a forwarded request.
 const DECLINED: &str = "raftyard-declined";

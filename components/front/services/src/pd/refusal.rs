@@ -3,10 +3,6 @@
 //! An error in the header is final for the request: clients hand it to their callers. A failed call makes them look for
 //! another member and try again. So what may succeed elsewhere or later fails the call, and the rest is in the header.
 
-use axum::Json;
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
 use coordinator::api::errors::{ErrorClass, classify, header_type};
 use metadata::CoordinatorError;
 use proto::convert::ConvertError;
@@ -52,30 +48,6 @@ impl From<ConvertError> for Refusal {
 /// The message, and the code under which the manual has the remedy.
 fn with_code(error: &CoordinatorError) -> String {
     format!("{error} ({})", error.code())
-}
-
-pub(crate) fn is_grpc(request: &HeaderMap) -> bool {
-    request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
-/// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
-pub fn failure(request: &HeaderMap, status: &Status) -> Response {
-    if is_grpc(request) {
-        return status.clone().into_http();
-    }
-    (http_status(status), Json(status.message())).into_response()
-}
-
-pub(crate) fn http_status(status: &Status) -> StatusCode {
-    match status.code() {
-        Code::NotFound | Code::Unimplemented => StatusCode::NOT_FOUND,
-        Code::InvalidArgument => StatusCode::BAD_REQUEST,
-        Code::PermissionDenied => StatusCode::FORBIDDEN,
-        Code::OutOfRange => StatusCode::PAYLOAD_TOO_LARGE,
-        Code::FailedPrecondition => StatusCode::CONFLICT,
-        Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
-    }
 }
 
 /// An error as the end of a call, for services whose answers have no header and for streams that cannot go on.

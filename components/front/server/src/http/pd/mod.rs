@@ -64,9 +64,9 @@ use axum::response::Response;
 use axum::routing::{any, delete, get, post};
 use axum::{Extension, Json, Router};
 use serde_json::{Value, json};
+use services::failure::failure;
 use services::pd::bridge::Bridge;
 use services::pd::compat::NO_ETCD;
-use services::pd::refusal::failure;
 use services::pd::{PdServices, forward};
 use tonic::service::Routes;
 
