@@ -20,7 +20,7 @@ pub enum WalkError {
     /// Another walk runs.
     #[error("another `du` runs in this store: wait for its end, or stop it")]
     Busy,
-    /// Nobody waits for the result.
+    /// No caller waits for the result.
     #[error("the caller has left")]
     Abandoned,
     /// The engine has failed.
