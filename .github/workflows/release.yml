@@ -1,4 +1,4 @@
-# For a tag such as v0.3.0: builds the static program once, packs it in three ways, tries each, and drafts a release.
+# For a tag such as v0.4.0: builds the static program once, packs it in three ways, tries each, and drafts a release.
 name: release
 
 on:

@@ -62,7 +62,7 @@ spec:
       containers:
         - name: raftyard
           # The image of etc/Containerfile, under the name that it has in your registry.
-          image: raftyard:0.3.0
+          image: raftyard:0.4.0
           args:
             - server
             - --addr=0.0.0.0:20160
