@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use mvcc::{Answer, Request};
+use proto::kvrpcpb::{Mutation, PrewriteRequest};
 use types::KeyRange;
 
 use super::world::{Fate, SECOND, World};
@@ -172,6 +173,35 @@ fn a_serializable_commit_checks_exactly_what_it_has_read() {
         assert_eq!(outcome(Isolation::Snapshot, read), Ok(()));
     }
     ["a", "d0", "f", "i"].into_iter().for_each(|unread| assert_eq!(outcome(Isolation::Serializable, unread), Ok(())));
+}
+
+#[test]
+fn of_two_commits_that_lock_each_others_reads_one_wins() {
+    let mut world = World::new(&["m"]);
+    let [older, younger] = [("a", "z"), ("z", "a")].map(|(read, written)| {
+        let txn = world.begin(Protocol::TwoPhase);
+        world.run(txn.get(read)).unwrap();
+        txn.put(written, "1");
+        txn
+    });
+    let (older, younger) = world.run(futures::future::join(older.commit(), younger.commit()));
+    assert_eq!((older, younger.map(drop)), (Err(Error::Conflict { key: "a".into() }), Ok(())));
+    assert_eq!(world.data(), "a=1");
+}
+
+#[test]
+fn a_moving_snapshot_waits_for_no_lock() {
+    let mut world = World::new(&[]);
+    let client = world.client.clone();
+    let start_version = world.run(client.timestamp()).unwrap().get();
+    let txn = world.begin(Protocol::OnePhase);
+    world.run(txn.get("a")).unwrap();
+    let mutations = vec![Mutation { key: "a".into(), ..Default::default() }];
+    let older =
+        PrewriteRequest { mutations, primary_lock: "a".into(), start_version, lock_ttl: 3000, ..Default::default() };
+    world.serve("a", older);
+    world.put(&["b"], "1");
+    assert_eq!(world.run(txn.get_for_update("b")), Err(Error::Conflict { key: "a".into() }));
 }
 
 #[test]

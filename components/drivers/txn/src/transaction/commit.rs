@@ -176,7 +176,7 @@ impl Commit {
         let retry = cluster.retry();
         loop {
             let commit_ts = cluster.timestamp().await?;
-            validate(cluster, &self.reads, self.owner.start_ts, commit_ts).await?;
+            validate(cluster, &self.reads, self.owner.start_ts, commit_ts, true).await?;
             let request = self.owner.resolver().commit(vec![primary.clone()], commit_ts);
             match cluster.call_stored(key::encode(primary), undetermined, request).await?.1.error {
                 None => return Ok(commit_ts),

@@ -108,7 +108,8 @@ impl TxnCore {
                 }
                 validated = seen;
             }
-            validate(&self.cluster, &validated, from, to).await?;
+            // A prewrite of client-go may wait for this transaction's locks, so a wait here could close a cycle.
+            validate(&self.cluster, &validated, from, to, false).await?;
         }
     }
 }

@@ -122,7 +122,7 @@ impl Prewrite<'_> {
     }
 
     /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no
-    /// cycle. It is only for an older transaction that is in its own prewrite, and that transaction waits only for
+    /// cycle. It is only for an older transaction that is in its own commit, and that transaction waits only for
     /// still older ones.
     async fn wait_for_locks(&self, errors: Vec<KeyError>, resolver: &mut LockResolver<'_>) -> Result<(), Error> {
         let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>()?;

@@ -4,25 +4,27 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use layer::in_parallel;
-use proto::txn::{ValidateRequest, ValidateResponse};
+use proto::txn::ValidateRequest;
 use types::{KeyRange, Timestamp};
 
-use crate::cluster::{ClusterSession, MAX_PARALLEL};
+use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::error::Error;
 use crate::ranges::{message, span, within};
+use crate::resolver::LockResolver;
 
 /// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change
 /// it by `to`. A transaction that has prewritten must give its start timestamp as `from`, which then names its own
-/// locks.
+/// locks. Only such a transaction `may_wait` for the locks of older ones.
 pub async fn validate(
     cluster: &ClusterSession,
     ranges: &[KeyRange],
     from: Timestamp,
     to: Timestamp,
+    may_wait: bool,
 ) -> Result<(), Error> {
     let starts: Vec<Bytes> = ranges.iter().map(|range| range.start.clone()).collect();
     let batches = cluster.batches(&starts, &|at| ranges[at].start.len() + ranges[at].end.len()).await?;
-    let checks = batches.into_iter().map(|batch| validate_batch(cluster, &ranges[batch], from, to));
+    let checks = batches.into_iter().map(|batch| validate_batch(cluster, &ranges[batch], from, to, may_wait));
     in_parallel(MAX_PARALLEL, checks).collect::<Vec<_>>().await.into_iter().collect()
 }
 
@@ -32,12 +34,22 @@ async fn validate_batch(
     ranges: &[KeyRange],
     from: Timestamp,
     to: Timestamp,
+    may_wait: bool,
 ) -> Result<(), Error> {
     let request = |part: KeyRange| {
         let ranges = within(ranges, &part).map(message).collect();
         ValidateRequest { ranges, start_ts: from.get(), commit_ts: to.get() }
     };
-
-    let check = |response: ValidateResponse| Error::check(response.error.map(Box::new));
-    cluster.call_each_region::<ValidateRequest>(span(ranges), &request, check).await
+    let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);
+    let mut rest = Some(span(ranges)).filter(|range| !range.is_empty());
+    while let Some(range) = &rest {
+        let (response, beyond) = cluster.call_range::<ValidateRequest>(range, Direction::Forward, &request).await?;
+        match response.error.map(Error::lock_in).transpose()? {
+            None => rest = beyond,
+            // Two transactions may each have locked what the other one has read. Only the older one gives up then.
+            Some(lock) if may_wait && lock.lock_version < from.get() => Box::pin(resolver.resolve(vec![lock])).await?,
+            Some(lock) => return Err(Error::Conflict { key: lock.key }),
+        }
+    }
+    Ok(())
 }
