@@ -16,11 +16,17 @@ use types::Instant;
 /// The time for which the oldest waiter of a key has a start on the others.
 const HEAD_START: Duration = Duration::from_millis(20);
 
+/// So many waiters follow the oldest one together. Each further waiter comes one head start later: only one request
+/// gets the lock, and the repeats of all others would stand before its commit at the row's latch.
+const WOKEN_TOGETHER: u32 = 16;
+
 /// Row, start timestamp, and a number for requests of one transaction.
 type Place = (Bytes, u64, u64);
 
 struct Waiter {
     edge: WaitForEntry,
+    /// Such a waiter may be part of a deadlock, so its edge must soon name the next holder.
+    holds_locks: bool,
     since: Instant,
     waker: Waker,
 }
@@ -41,6 +47,7 @@ impl Waiters {
         &self,
         row: Bytes,
         edge: WaitForEntry,
+        holds_locks: bool,
         since: Instant,
         waker: Waker,
         gauge: &IntGauge,
@@ -48,26 +55,28 @@ impl Waiters {
         let (waiters, count) = &mut *self.0.lock();
         *count += 1;
         let place = (row, edge.txn, *count);
-        waiters.insert(place.clone(), Waiter { edge, since, waker });
+        waiters.insert(place.clone(), Waiter { edge, holds_locks, since, waker });
         gauge.inc();
         Joined { waiters: self.clone(), place, gauge: gauge.clone() }
     }
 
     /// The lock of a row is about to go. A woken request evaluates after that write, because it needs the latch.
     pub(crate) fn wake(&self, row: &Bytes, now: Instant) {
-        let wakers: Vec<Waker> = {
+        let wakers: Vec<(Waker, bool)> = {
             let waiters = &self.0.lock().0;
             if waiters.is_empty() {
                 return;
             }
             waiters
                 .range((row.clone(), 0, 0)..=(row.clone(), u64::MAX, u64::MAX))
-                .map(|(_, waiter)| waiter.waker.clone())
+                .map(|(_, waiter)| (waiter.waker.clone(), waiter.holds_locks))
                 .collect()
         };
-        if let Some((oldest, others)) = wakers.split_first() {
-            oldest.wake();
-            others.iter().for_each(|waker| waker.wake_at(now + HEAD_START));
+        let Some(((oldest, _), others)) = wakers.split_first() else { return };
+        oldest.wake();
+        for (ahead, (waker, holds_locks)) in (1_u32..).zip(others) {
+            let further = if *holds_locks { 0 } else { ahead.saturating_sub(WOKEN_TOGETHER) };
+            waker.wake_at(now + HEAD_START * (1 + further));
         }
     }
 

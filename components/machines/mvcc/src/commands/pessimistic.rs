@@ -279,6 +279,7 @@ impl Wait {
         let _joined = context.memory.waiters.join(
             row.clone(),
             edge.clone(),
+            !request.is_first_lock,
             since,
             context.turn.waker(),
             &context.mvcc.metrics().waiters,

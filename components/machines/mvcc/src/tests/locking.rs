@@ -77,6 +77,28 @@ fn the_oldest_waiter_is_woken_first_and_a_wait_ends_in_time() {
 }
 
 #[test]
+fn a_release_wakes_a_long_queue_by_degrees() {
+    let mut region = Region::new();
+    let waiting = |region: &Region| region.sandbox.layer().metrics().waiters.get();
+    let first_lock = |start_ts| PessimisticLockRequest { is_first_lock: true, ..lock(&["a"], start_ts, start_ts) };
+    region.call(first_lock(10));
+    let mut queue: Vec<_> = (100..300).map(|start_ts| region.send(first_lock(start_ts))).collect();
+    let mut with_locks = region.send(lock(&["a"], 300, 300));
+    region.call(holding("a", 10, 10));
+    region.pass(20);
+    assert!(with_locks.poll().is_some(), "an old edge would hide a deadlock");
+    assert_eq!(waiting(&region), 183);
+    region.pass(20);
+    assert_eq!(waiting(&region), 182, "the queue moves although no woken client asks again");
+
+    assert_eq!(region.call(lock(&["a"], 100, 400)).errors, []);
+    region.call(holding("a", 100, 400));
+    assert!(queue[18].poll().unwrap().errors[0].conflict.is_some(), "a later holder wakes the oldest waiter too");
+    region.pass(960);
+    assert_eq!(waiting(&region), 0);
+}
+
+#[test]
 fn the_wait_that_closes_a_cycle_hears_the_whole_chain() {
     let mut region = Region::new();
     for (key, start_ts) in [("a", 10), ("b", 11), ("c", 12)] {
