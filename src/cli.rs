@@ -161,7 +161,7 @@ mod tests {
     fn each_command_in_a_message_is_understood() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let code = ["src", "components"].map(|folder| code(&root.join(folder))).concat();
-        let starts = ["`raftyard ", "\nraftyard ", "\"  raftyard "].into_iter();
+        let starts = ["`raftyard ", "\nraftyard "].into_iter();
         let hints = starts.flat_map(|start| code.split(start).skip(1));
         let hints = Vec::from_iter(hints.filter_map(|rest| rest.split(['`', '\n', '"', '\\', '|', '<']).next()));
         assert!(hints.len() > 80, "{hints:?}");

@@ -2,7 +2,7 @@
 //! `PATH` lacks it, and with the flags by which `ctl` has reached its cluster. Scripts and logs get the plain text.
 
 use std::env;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -10,6 +10,8 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 
 use crate::commands::greeting::quoted;
+
+const PLAIN: &str = "raftyard ctl ";
 
 /// The flags of this run of `ctl` that name a cluster, each with a space behind it.
 static FLAGS: OnceLock<String> = OnceLock::new();
@@ -38,15 +40,52 @@ pub fn program(stream: &impl IsTerminal) -> String {
     path.map_or_else(|| "raftyard".to_owned(), |path| quoted(&path.to_string_lossy()))
 }
 
-/// A message of `ctl` for the reader of a stream. Not for the users' values.
-pub fn completed(text: &str, stream: &impl IsTerminal) -> String {
-    let Some(flags) = FLAGS.get().filter(|_| stream.is_terminal()) else { return text.to_owned() };
-    let ctl = format!("{} ctl {flags}", program(stream));
-    // A command stands in backticks, or in an indented line.
-    text.replace("`raftyard ctl ", &format!("`{ctl}")).replace("\n  raftyard ctl ", &format!("\n  {ctl}"))
+/// The start of a command of `ctl` for the reader of a stream, with a space behind it.
+pub fn ctl(stream: &impl IsTerminal) -> String {
+    let flags = FLAGS.get().filter(|_| stream.is_terminal());
+    flags.map_or_else(|| PLAIN.to_owned(), |flags| format!("{} ctl {flags}", program(stream)))
 }
 
-/// Prints a message on standard error.
+/// A sentence with a command, for standard output. Not for tables, which have the users' text without quotes.
+pub fn hint(sentence: &str) -> String {
+    completed(sentence, &ctl(&io::stdout()))
+}
+
+/// Prints a message on standard error. A closed output must not end a command.
 pub fn tell(text: &str) {
-    eprintln!("{}", completed(text, &io::stderr()));
+    drop(writeln!(io::stderr(), "{}", completed(text, &ctl(&io::stderr()))));
+}
+
+/// Servers send their hints as text. A command stands in backticks. Keys and names stand in quotes, and must stay.
+fn completed(text: &str, ctl: &str) -> String {
+    let mut done = String::new();
+    let mut quote = None;
+    let mut letters = text.chars();
+    while let Some(letter) = letters.next() {
+        let is_in_word = done.ends_with(char::is_alphanumeric);
+        done.push(letter);
+        match (quote, letter) {
+            (None, '\'' | '"') if !is_in_word => quote = Some(letter),
+            (None, '`') if letters.as_str().starts_with(PLAIN) => {
+                done += ctl;
+                letters = letters.as_str()[PLAIN.len()..].chars();
+            }
+            (Some(_), '\\') => done.extend(letters.next()),
+            _ if quote == Some(letter) => quote = None,
+            _ => {}
+        }
+    }
+    done
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn quoted_text_stays() {
+        for name in ["'`raftyard ctl du`'", r#""\" `raftyard ctl du`""#, r"$'\' `raftyard ctl du`'", "the stores' key"]
+        {
+            let told = super::completed(&format!("{name}: see `raftyard ctl du`"), "ctl ");
+            assert_eq!(told, format!("{name}: see `ctl du`"));
+        }
+    }
 }

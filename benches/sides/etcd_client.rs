@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use client::bench::EtcdClient;
+use client::bench::put_operation;
 use futures::stream::{self, BoxStream, StreamExt};
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, Event, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+    Compare, Event, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use tokio::runtime::Runtime;
 use tonic::Status;
@@ -51,8 +52,7 @@ pub async fn compare_and_put(client: &EtcdClient, key: Bytes, revision: i64, val
     };
     let get = Request::RequestRange(RangeRequest { key: key.clone(), ..RangeRequest::default() });
     let failure = vec![RequestOp { request: Some(get) }];
-    let put = Request::RequestPut(PutRequest { key, value, ..PutRequest::default() });
-    let request = TxnRequest { compare: vec![compare], success: vec![RequestOp { request: Some(put) }], failure };
+    let request = TxnRequest { compare: vec![compare], success: vec![put_operation(key, value)], failure };
     Some(client.txn(request).await.ok().filter(|answer| answer.succeeded)?.header?.revision)
 }
 

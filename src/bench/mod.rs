@@ -126,16 +126,9 @@ async fn etcd(args: &BenchArgs) -> Result<Target, Failure> {
     let mut client = connected.map_err(|error| Failure::with_status(error, FAILED, ctl::error::STATUS_UNREACHABLE))?;
     if let Some((user, password)) = args.user.as_ref().zip(password) {
         let login = client.log_in(user, &password).await;
-        login.map_err(|status| Failure::failed(login_failure(user, status.message()), FAILED))?;
+        login.map_err(|status| Failure::failed(format!("cannot log in as {user}: {}", status.message()), FAILED))?;
     }
     Ok(Target::Etcd(client))
-}
-
-/// A port that demands a certificate closes the connection only after the handshake, so the login meets that.
-fn login_failure(user: &str, cause: &str) -> String {
-    let is_answer = cause.starts_with("etcdserver:");
-    let hint = if is_answer { "" } else { "; check whether the port needs --ca-path, or also a client's certificate" };
-    format!("cannot log in as {user}: {cause}{hint}")
 }
 
 async fn measure(args: &BenchArgs, bench: &Bench, signals: &Signals) -> Result<(), Failure> {
@@ -156,6 +149,9 @@ async fn measure(args: &BenchArgs, bench: &Bench, signals: &Signals) -> Result<(
 async fn clean(bench: &Bench, keys: u64, remedy: &str) -> Result<(), Failure> {
     let deleted = follow("deleting the keys", bench.clean(keys), None).await;
     let Some(cause) = deleted.first_error else {
+        if let Target::Txn(db) = &*bench.target {
+            db.client().map_err(CtlError::from)?.finish().await;
+        }
         say("deleted the keys of the run");
         return Ok(());
     };
@@ -221,15 +217,4 @@ fn show(args: &BenchArgs, bench: &Bench, rows: &[(&str, Tally)]) -> Result<(), C
 /// `eprintln!` would panic when the terminal is gone, and the keys would stay.
 fn say(line: &str) {
     let _ = writeln!(io::stderr(), "{}", printable(line));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_login_without_an_answer_points_to_tls() {
-        assert!(login_failure("bo", "operation was canceled").contains("certificate"));
-        assert!(!login_failure("bo", "etcdserver: authentication failed").contains("certificate"));
-    }
 }

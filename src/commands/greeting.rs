@@ -10,7 +10,7 @@ use super::tls::Holder;
 
 /// Prints a line on standard output, so that it also shows beside a log file.
 pub fn print(line: &str) {
-    let line = line.replace(": raftyard ctl ", &format!(": {} ctl ", crate::hints::program(&std::io::stdout())));
+    let line = line.replacen(": raftyard ctl ", &format!(": {} ctl ", crate::hints::program(&std::io::stdout())), 1);
     // A process serves also when its output is closed.
     let _ = crate::stdout::write(format!("raftyard: {line}\n").as_bytes());
 }

@@ -60,7 +60,7 @@ async fn gather(cluster: &AdminClient, path: &str) -> Result<Gathered, CtlError>
     }
     if gathered.is_empty() {
         cluster.stores().await?;
-        eprintln!("no store is known: see `raftyard ctl health`");
+        crate::hints::tell("no store is known: see `raftyard ctl health`");
     }
     Ok(gathered)
 }

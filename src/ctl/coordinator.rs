@@ -15,6 +15,7 @@ use super::confirm::{confirm, is_asked};
 use super::error::CtlError;
 use super::kind;
 use super::output::{Output, left, list, printable, right, table};
+use crate::hints::hint;
 use crate::waiting::{Waiting, poll};
 
 /// Founds a cluster, and waits until it serves. The seeds may still be starting. Each of the two waits ends after the
@@ -161,8 +162,9 @@ async fn until<T>(what: &str, timeout: Duration, ask: impl AsyncFn() -> T, is_fi
 /// The voters, and a line about a leader that is missing.
 fn told(hosting: &Hosting) -> String {
     if hosting.mode != Mode::Hosted {
-        return "the coordinator is a process of its own; `raftyard ctl coordinator move-in` moves it into the stores"
-            .to_owned();
+        return hint(
+            "the coordinator is a process of its own; `raftyard ctl coordinator move-in` moves it into the stores",
+        );
     }
     let leader = hosting.serving.as_ref().and(hosting.leader);
     let row = |store: &u64| {
@@ -176,5 +178,5 @@ fn told(hosting: &Hosting) -> String {
     let mut voters = hosting.voters.clone();
     voters.sort_unstable();
     let voters = table(voters.iter().map(row), "no voter is known yet");
-    if leader.is_some() { voters } else { format!("{voters}\nno leader serves: `raftyard ctl health` says why") }
+    if leader.is_some() { voters } else { hint(&format!("{voters}\nno leader serves: `raftyard ctl health` says why")) }
 }

@@ -11,6 +11,7 @@ use types::{ClusterKind, Timestamp};
 use super::keys::Notation;
 use super::output::{Output, bytes, duration, left, right, table};
 use super::{AdminClient, CtlArgs, CtlError};
+use crate::hints::hint;
 
 /// How long an exact count is waited for, without `--timeout`.
 const EXACT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -34,11 +35,15 @@ pub async fn run(
         notes.push("KEYS, LIVE and OLD count one replica, without compression.".to_owned());
     }
     if usage.locks > 0 {
-        let remedy = "`raftyard ctl kv count` finishes those that are committed";
+        let remedy = hint("`raftyard ctl kv count` finishes those that are committed");
         notes.push(format!("Writes that still have a lock are not counted: {}. {remedy}.", usage.locks));
     }
     if usage.truncated {
-        notes.push("The search has met its limit, so (other keys) may hide prefixes. A PREFIX narrows it.".to_owned());
+        let last = usage.prefixes.iter().max_by_key(|row| &row.prefix.0);
+        let place = last.map(|row| format!(", above all behind {}", name(row, output))).unwrap_or_default();
+        notes.push(format!(
+            "The search has met its limit, so (other keys) may hide prefixes{place}. A PREFIX narrows it."
+        ));
     }
     notes.extend(cluster.gc_state().await.ok().and_then(retention));
     let mut answer = json!(usage);
@@ -74,13 +79,15 @@ pub fn retention(state: GcState) -> Option<String> {
     Some(text)
 }
 
-/// A prefix as the next `du` takes it. A table has its name beside it.
+/// A prefix as the next `du` takes it, with `etcd` for the flag `--etcd`. A table has its name beside it.
 fn name(row: &PrefixUsage, output: Output) -> String {
     let stored = &row.prefix.0[..];
     let root = output.stored_key(::bytes::Bytes::new());
     let shown = output.keys.show(stored.strip_prefix(&root[..]).unwrap_or(stored));
     if output.keys != Notation::Hex && txn::TableKey::of(stored).is_some() {
         format!("{shown} ({})", row.name)
+    } else if output.keys != Notation::Hex && !output.is_etcd && stored.starts_with(&etcd::stored_key(b"")) {
+        row.name.clone()
     } else {
         shown
     }

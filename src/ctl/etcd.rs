@@ -9,6 +9,7 @@ use super::backup::etcd_port;
 use super::confirm::confirm;
 use super::data::connect;
 use super::error::CtlError;
+use super::key_client::finish;
 use super::output::Output;
 
 /// Runs the command in a cluster of this kind.
@@ -28,11 +29,14 @@ pub async fn run(
             )?;
             let client = client::layer::transactions(connect(args, args.timeout()).await?);
             let client = client.with_timeout(args.timeout());
-            let is_used = etcd::reset(&client).await?;
-            if is_used && !is_on {
-                etcd::delete_leased_keys(&client).await?;
-            }
-            is_used
+            let reset = async {
+                let is_used = etcd::reset(&client).await?;
+                if is_used && !is_on {
+                    etcd::delete_leased_keys(&client).await?;
+                }
+                Ok::<_, CtlError>(is_used)
+            };
+            finish(Some(&client), reset.await).await?
         }
         // A question to the stores would decide the kind (T21).
         ClusterKind::Open => false,

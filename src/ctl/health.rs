@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::error::CtlError;
 use super::output::Output;
+use crate::hints::hint;
 
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> {
@@ -35,5 +36,5 @@ pub fn told(overview: &Overview) -> String {
         lines.push("the cluster is healthy".to_owned());
     }
     lines.extend(overview.notices.iter().map(|notice| format!("note: {notice}")));
-    lines.join("\n")
+    Vec::from_iter(lines.iter().map(|line| hint(line))).join("\n")
 }

@@ -12,6 +12,9 @@ use super::error::CtlError;
 /// The keys in one page of a raw count.
 const COUNTED_AT_ONCE: usize = 1024;
 
+/// The longest wait for the locks of a failed command, whose cluster may be down.
+const FINISH_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
 /// A client of the cluster's kind; cheap to clone.
 #[derive(Clone)]
 pub enum KeyClient {
@@ -51,6 +54,11 @@ impl KeyClient {
     /// The database of a transactional cluster.
     pub fn database(&self) -> Option<&Database> {
         if let Self::Txn(db) = self { Some(db) } else { None }
+    }
+
+    /// The client of transactions, unless the cluster is raw.
+    pub fn transactions(&self) -> Option<txn::Client> {
+        if let Self::Etcd(client, _) = self { Some(client.clone()) } else { self.database()?.client().ok() }
     }
 
     /// Sets a key for so many seconds.
@@ -181,6 +189,16 @@ impl KeyClient {
             Self::Etcd(client, _) => Scanner::Etcd(client.snapshot(client.timestamp().await?)),
         })
     }
+}
+
+/// Ends a command that may have written: waits until its transactions hold no lock, and passes its outcome on.
+pub async fn finish<T>(client: Option<&txn::Client>, outcome: Result<T, CtlError>) -> Result<T, CtlError> {
+    match client {
+        Some(client) if outcome.is_ok() => client.finish().await,
+        Some(client) => client.with_timeout(FINISH_AFTER_FAILURE).finish().await,
+        None => {}
+    }
+    outcome
 }
 
 pub fn use_etcdctl() -> CtlError {

@@ -53,6 +53,7 @@ use types::{ClusterKind, RegionId, StoreId};
 
 pub use self::auth::password::ask_password;
 pub use self::backup::{exports_to_standard_output, mark_failed_export};
+use crate::hints::hint;
 use answers::Region;
 pub use args::CtlArgs;
 use args::{CtlCommand, DEFAULT_PD};
@@ -108,16 +109,23 @@ pub async fn choose_default(args: &mut CtlArgs, security: &net::Security) {
         let first = AdminClient::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone());
         match first.hosting().await {
             Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. }) => {}
-            Ok(hosting) if hosting.mode == Mode::Single && is_etcd_port(&first).await => args.pd = args.pd.split_off(1),
+            Ok(hosting) if hosting.mode == Mode::Single && is_etcd_port(&first, security).await => {
+                args.pd = args.pd.split_off(1)
+            }
             _ => args.pd.truncate(1),
         }
     }
 }
 
-/// Whether a server has its etcd port at this address. The usual port of etcd is also that of a coordinator.
-async fn is_etcd_port(address: &AdminClient) -> bool {
-    let answer = address.pd(Method::Get, "/cluster", None).await;
-    matches!(answer, Err(AskError::Refused { status: 404, message, .. }) if message.contains("the etcd port does not"))
+/// Whether the first default address is an etcd port. The usual port of etcd is also that of a coordinator.
+async fn is_etcd_port(first: &AdminClient, security: &net::Security) -> bool {
+    // pd-server tells a version of etcd too.
+    if !matches!(first.pd(Method::Get, "/cluster", None).await, Err(AskError::Refused { status: 404, .. })) {
+        return false;
+    }
+    let answer = client::http::request(DEFAULT_PD[0], Method::Get, "/version", None, STATUS_TIMEOUT, security).await;
+    let version = answer.ok().and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
+    version.is_some_and(|version| version["etcdserver"].is_string())
 }
 
 /// Where no process answers as a coordinator, the state of the servers says more than the failure of the protocol.
@@ -288,8 +296,7 @@ async fn check(cluster: &AdminClient, output: Output, regions: &[u64]) -> Result
     for region in regions {
         answers.push(cluster.command(RegionId(*region), "consistency-check", None).await?);
     }
-    let told =
-        || "being compared; `raftyard ctl consistency-check` shows replicas that were found to differ".to_owned();
+    let told = || hint("being compared; `raftyard ctl consistency-check` shows replicas that were found to differ");
     output.show(&json!(answers), told)
 }
 

@@ -13,6 +13,7 @@ use super::args::{CtlArgs, NewOperator, OperatorCommand, SplitBy};
 use super::confirm::confirm;
 use super::error::CtlError;
 use super::output::{Output, card, duration, left, right, table};
+use crate::hints::hint;
 
 /// Shows operators, adds one or cancels one.
 pub async fn run(
@@ -49,7 +50,7 @@ pub async fn run(
             }
             let answer = cluster.add_operator(request).await?;
             output.show(&answer, || {
-                format!("the operator was added; `raftyard ctl operator show {region}` shows its progress")
+                hint(&format!("the operator was added; `raftyard ctl operator show {region}` shows its progress"))
             })
         }
         Some(OperatorCommand::Cancel { region }) => {

@@ -14,7 +14,7 @@ use types::{ClusterKind, KeyRange};
 
 use super::error::CtlError;
 use super::keys::Notation;
-use crate::{hints, stdout};
+use crate::stdout;
 
 /// How it is shown.
 #[derive(Clone, Copy, Debug, Default)]
@@ -97,11 +97,7 @@ impl Output {
                 if let Some(cluster) = cluster.filter(|_| !self.is_kv) {
                     eprintln!("in cluster {cluster}");
                 }
-                if self.json {
-                    printable_json(answer)
-                } else {
-                    printable(&hints::completed(&table(), &std::io::stdout()))
-                }
+                if self.json { printable_json(answer) } else { printable(&table()) }
             }
         };
         Ok(stdout::write(format!("{text}\n").as_bytes())?)

@@ -15,6 +15,7 @@ use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::Output;
 use super::rule_file;
+use crate::hints::hint;
 use crate::stdout;
 
 /// Shows, sets or removes rules.
@@ -55,7 +56,7 @@ async fn set(cluster: &AdminClient, output: Output, file: &Path, yes: bool) -> R
     confirm_change(cluster, output, yes, replace).await?;
     if new.is_empty() {
         let text = "the list is empty, so nothing was changed; `raftyard ctl rule remove ID` removes a rule";
-        return output.show(&json!({ "message": text }), || text.to_owned());
+        return output.show(&json!({ "message": text }), || hint(text));
     }
     let border = |key: &HexBytes| HexBytes(output.borders.stored(key.0.clone()));
     let stored =

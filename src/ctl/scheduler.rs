@@ -13,6 +13,7 @@ use types::StoreId;
 use super::args::SchedulerCommand;
 use super::error::{CtlError, Whom};
 use super::output::{Output, duration, left, list, right, table};
+use crate::hints::hint;
 use crate::waiting::Waiting;
 
 /// The pause between two looks at an evicted store.
@@ -35,7 +36,7 @@ pub async fn run(
             let end = match time {
                 Some(time) => format!("for {}", duration(*time)),
                 None if output.at_prompt => format!("until `scheduler resume {name}`"),
-                None => format!("until `raftyard ctl scheduler resume {name}`"),
+                None => hint(&format!("until `raftyard ctl scheduler resume {name}`")),
             };
             output.show(&answer, || format!("{} paused {end}", subject(name)))
         }
@@ -48,9 +49,7 @@ pub async fn run(
             cluster.evict(StoreId(store)).await?;
             until_it_may_stop(cluster, StoreId(store), timeout).await?;
             output.show(&json!({ "store_id": store, "leaders": 0 }), || {
-                format!(
-                    "store {store} leads no region: maintenance can begin; afterwards run `raftyard ctl scheduler unevict {store}`"
-                )
+                hint(&format!("store {store} leads no region: maintenance can begin; afterwards run `raftyard ctl scheduler unevict {store}`"))
             })
         }
         Some(SchedulerCommand::Unevict { store }) => {

@@ -14,6 +14,7 @@ use super::error::{CtlError, Whom};
 use super::output::{Output, bytes, card, duration, left, list, right, table};
 use super::scheduler;
 use super::store_name::StoreName;
+use crate::hints::hint;
 
 /// Shows stores, or lets one leave or stay.
 pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: &StoreArgs) -> Result<(), CtlError> {
@@ -31,7 +32,9 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: 
             let store = store.id(cluster).await?;
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}"), None).await?;
             output.show(&answer, || {
-                format!("store {store} is being drained; `raftyard ctl store {store}` shows how many regions are left")
+                hint(&format!(
+                    "store {store} is being drained; `raftyard ctl store {store}` shows how many regions are left"
+                ))
             })
         }
         (Some(StoreCommand::Keep { store }), _) => {

@@ -132,8 +132,7 @@ fn regions(regions: &[&RegionRow], keys: Notation) -> String {
 /// Puts a picture over the one before, as far as it fits the terminal.
 fn draw(picture: &str) -> io::Result<()> {
     let size = tcgetwinsize(io::stdout())?;
-    let picture = crate::hints::completed(picture, &io::stdout());
-    let fitted = fit(&printable(&picture), usize::from(size.ws_row), usize::from(size.ws_col));
+    let fitted = fit(&printable(picture), usize::from(size.ws_row), usize::from(size.ws_col));
     let mut out = io::stdout().lock();
     write!(out, "{HOME}{fitted}{END}")?;
     out.flush()

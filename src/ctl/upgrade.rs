@@ -13,6 +13,7 @@ use super::args::{CtlArgs, UpgradeCommand};
 use super::confirm::confirm;
 use super::error::CtlError;
 use super::output::{Output, left, right, table};
+use crate::hints::hint;
 use crate::waiting::Waiting;
 
 const PAUSE: Duration = Duration::from_millis(250);
@@ -66,7 +67,9 @@ fn text(upgrade: &Upgrade) -> String {
         ]
     };
     let too_old = upgrade.too_old().next().map(|store| format!("Upgrade store {store} now."));
-    let verdict = too_old.or_else(|| upgrade.reminder()).unwrap_or_else(|| "The upgrade is finished.".to_owned());
+    let verdict = too_old
+        .or_else(|| upgrade.reminder().as_deref().map(hint))
+        .unwrap_or_else(|| "The upgrade is finished.".to_owned());
     format!(
         "{}\n\nThe cluster has level {}. {verdict}",
         table(upgrade.stores.iter().map(row), "no store"),

@@ -114,7 +114,7 @@ impl Session {
         writeln!(out, "{}", self.stores())?;
         writeln!(out, "{}", tables::regions(&self.cluster.regions(), REGIONS_AT_START))?;
         writeln!(out, "{}", kind(self.cluster.kind()?))?;
-        writeln!(out, "coordinator: {address} (clients connect here), status http://{status}")?;
+        writeln!(out, "coordinator: {address} (for ctl), status http://{status}")?;
         let server = self.cluster.entrance.server_address();
         writeln!(out, "raftyard-db and TiKV's clients: {server}")?;
         let etcd = self.cluster.etcd_addresses();
@@ -384,6 +384,9 @@ impl Session {
     pub fn end(self) -> Result<(), PlaygroundError> {
         // The output may be closed; the stop goes on.
         let _ = writeln!(io::stdout(), "stopping");
+        if let Some(db) = self.txn.database() {
+            self.env.runtime.block_on(db.close());
+        }
         self.cluster.stop(|store, step| {
             if step == StopProgress::Stopped {
                 let _ = writeln!(io::stdout(), "store {store} is stopped");

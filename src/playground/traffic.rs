@@ -42,7 +42,7 @@ const SCANNED: usize = 20;
 /// The key that transactions wait for.
 const COUNTER: &str = "counters/sales";
 
-/// The places in its queue. Each waiter makes a turn dearer, so a long queue would not drain after an outage.
+/// The places in its queue. One key serves fewer turns than the highest rate asks for.
 static COUNTING: Semaphore = Semaphore::const_new(4);
 
 /// Most requests under way: those that find no leader wait for long.

@@ -101,4 +101,9 @@ fn terminals_get_no_control_characters(kv: &Kv<'_>) {
     }
     assert!(kv.on_terminal("get kv/none").contains("raftyard explain RY-DATA-001"));
     assert!(kv.on_terminal("put kv/none").contains("give a value"));
+    let key = "kv/`raftyard ctl du`";
+    for command in ["get", "del"] {
+        let (_, shown) = Terminal::start(&["ctl", "--pd", kv.0, "kv", command, key], 24, 200).end();
+        assert!(shown.contains(key), "{shown}");
+    }
 }

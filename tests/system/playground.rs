@@ -140,7 +140,7 @@ fn a_transactional_playground_has_plain_keys_and_keeps_its_kind() {
 #[test]
 fn the_prompt_follows_the_first_client_of_an_open_playground() {
     let mut terminal = Terminal::start(&["playground", "--stores", "1", "--regions", "2"], 24, 200);
-    let shown = terminal.wait_for("(clients connect here)");
+    let shown = terminal.wait_for("(for ctl)");
     assert!(shown.contains("kind: open"), "{shown}");
     let pd = shown.split("coordinator: ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap().to_owned();
     // Neither reads nor `ctl locks` decide the kind.

@@ -12,7 +12,7 @@ mod time;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use backup::{
@@ -35,6 +35,7 @@ use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;
 use super::error::CtlError;
+use super::key_client::finish;
 use super::output::{Output, bytes, card, duration, tell_decision};
 use super::range::RangeArgs;
 
@@ -47,6 +48,8 @@ struct Bulk<'a> {
     admin: &'a AdminClient,
     output: Output,
     began: Instant,
+    /// The client of the first connection. A command that writes connects once.
+    transactions: OnceLock<Option<txn::Client>>,
 }
 
 /// The cluster of a command.
@@ -58,8 +61,8 @@ struct Connected {
 }
 
 pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, command: &BulkCommand) -> Result<(), CtlError> {
-    let bulk = Bulk { args, admin, output, began: Instant::now() };
-    match command {
+    let bulk = Bulk { args, admin, output, began: Instant::now(), transactions: OnceLock::new() };
+    let outcome = match command {
         BulkCommand::Backup(BackupCommand::Create(copy)) => bulk.create(copy).await,
         BulkCommand::Backup(BackupCommand::Follow(follow)) => bulk.follow(follow).await,
         BulkCommand::Backup(BackupCommand::List { folder }) => bulk.list(folder).await,
@@ -71,7 +74,8 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, command: &
         }
         BulkCommand::Import(input) => bulk.import(input).await,
         BulkCommand::Export { file, range, deletes } => bulk.export(file.as_deref(), range, *deletes).await,
-    }
+    };
+    finish(bulk.transactions.get().and_then(Option::as_ref), outcome).await
 }
 
 /// Whether a command writes an export to standard output.
@@ -375,6 +379,7 @@ impl Bulk<'_> {
         let kind = if was_open { if_open } else { found };
         let transactions =
             if kind == ClusterKind::TXN { Some(transactions(&pd).await?.with_timeout(timeout)) } else { None };
+        self.transactions.get_or_init(|| transactions.clone());
         let output = self.output.of(pd.cluster_id().0);
         let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd.clone(), timeout)), transactions);
         Ok(Connected { cluster, output, was_open })

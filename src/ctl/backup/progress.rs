@@ -1,6 +1,5 @@
 //! Shows the progress on standard error: a bar on a terminal, and elsewhere a line now and then.
 
-use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,15 +7,11 @@ use backup::{OnProgress, Progress, Stage};
 use parking_lot::Mutex;
 
 use crate::ctl::output::bytes;
+pub use crate::hints::tell;
 use crate::progress::{bar, estimate, show};
 
 /// The time between two lines.
 const LINE_PAUSE: Duration = Duration::from_secs(10);
-
-/// Writes a line to standard error. A closed output must not end a backup.
-pub fn tell(line: &str) {
-    drop(writeln!(io::stderr(), "{line}"));
-}
 
 /// Tells only of the waits for transactions: of the first one at once, and then now and then.
 pub fn waits() -> OnProgress {

@@ -25,7 +25,7 @@ pub use self::scan::Columns;
 use super::args::CtlArgs;
 use super::confirm::confirm;
 use super::error::CtlError;
-use super::key_client::KeyClient;
+use super::key_client::{KeyClient, finish};
 use super::keys::Notation;
 use super::outage;
 use super::output::Output;
@@ -83,16 +83,13 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
     };
     drop(waiting);
     let may_surprise = match &outcome {
-        Ok(()) => is_scan || is_write && io::stderr().is_terminal(),
+        Ok(()) => is_scan,
         Err(error) => matches!(error, CtlError::Missing(_)),
     };
     if let Some(transactions) = transactions.filter(|_| may_surprise) {
         etcd_keys::tell(cluster.clone(), transactions).await;
     }
-    if let KeyClient::Txn(db) = client {
-        db.close().await;
-    }
-    outcome
+    finish(client.transactions().as_ref(), outcome).await
 }
 
 /// Reads the keys and values of a command. Asks before a range is deleted.

@@ -9,7 +9,7 @@ use types::KeyRange;
 use super::value;
 use crate::ctl::error::CtlError;
 use crate::ctl::key_client::KeyClient;
-use crate::ctl::output::{Output, left, printable, table};
+use crate::ctl::output::{Output, left, table};
 use crate::stdout;
 
 /// A scan ends early behind so many bytes of keys and values.
@@ -77,8 +77,7 @@ pub fn show(Found { pairs, next }: &Found, reverse: bool, columns: Columns, outp
         return output.show(&json!({ "count": shown.len(), "pairs": shown, "next": next }), String::new);
     }
     if columns == Columns::Both && (!output.is_kv || io::stdout().is_terminal()) {
-        // Not by `Output::show`, which would complete a hint inside a value.
-        return Ok(stdout::write((printable(&list(pairs, next, end, output)) + "\n").as_bytes())?);
+        return output.show(&Value::Null, || list(pairs, next, end, output));
     }
     let lines: Vec<u8> = pairs.iter().flat_map(|(key, value)| line(key, value, columns, output)).collect();
     stdout::write(&lines)?;

@@ -23,6 +23,7 @@ use super::keys::Notation;
 use super::output::{Output, duration, left, list, table};
 use super::store_name::StoreName;
 use super::{AdminClient, CtlArgs, CtlError};
+use crate::hints::{self, hint};
 
 /// Most ranges in a table. JSON has all.
 const SHOWN_RANGES: usize = 50;
@@ -120,8 +121,9 @@ fn to_json(recovery: &Recovery, is_done: bool) -> Value {
 
 fn told(recovery: &Recovery, is_done: bool, keys: Notation) -> String {
     if !recovery.is_needed {
-        return "All keys are served, so nothing was changed. `raftyard ctl store remove STORE --lost` takes a lost store out."
-            .to_owned();
+        return hint(
+            "All keys are served, so nothing was changed. `raftyard ctl store remove STORE --lost` takes a lost store out.",
+        );
     }
     let silence = recovery.silence.map(|silence| format!("; the others were last heard {} ago", duration(silence)));
     let survivors = list(recovery.survivors.iter().map(|store| format!("store {store}")));
@@ -182,9 +184,9 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
         lines.push("If a log backup asks for --at, take the last of its times before this failure.".to_owned());
     }
     if damaged.iter().any(|lost| super::backup::etcd_port::has_keys_in(&lost.range)) {
-        lines.push(
-            "If the etcd port is on: turn it off, restore or run `raftyard ctl etcd reset`, and turn it on.".to_owned(),
-        );
+        lines.push(hint(
+            "If the etcd port is on: turn it off, restore or run `raftyard ctl etcd reset`, and turn it on.",
+        ));
     }
     // An interrupted command has taken its part of the table along.
     let listed: KeySet = recovery.lost.iter().map(|lost| lost.range.clone()).collect();
@@ -201,9 +203,10 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
 fn restore_command(range: &KeyRange, keys: Notation) -> String {
     let hex = if keys == Notation::Hex { " --hex" } else { "" };
     let borders = [("from", &range.start), ("to", &range.end)].into_iter().filter(|(_, key)| !key.is_empty());
-    borders.fold(format!("  raftyard ctl restore FOLDER --replace{hex}"), |command, (flag, key)| {
-        format!("{command} {}", keys.flag(flag, key))
-    })
+    borders
+        .fold(format!("  {}restore FOLDER --replace{hex}", hints::ctl(&std::io::stdout())), |command, (flag, key)| {
+            format!("{command} {}", keys.flag(flag, key))
+        })
 }
 
 fn span(range: &KeyRange, keys: Notation) -> String {

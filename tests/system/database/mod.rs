@@ -55,12 +55,16 @@ fn close_awaits_a_lock_that_is_dropped_later() {
 }
 
 #[test]
-fn ready_names_the_missing_members() {
+fn first_calls_name_the_missing_members() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(StoreId(1), dir.path(), Arc::new(LocalNetwork::new())).members([1, 2, 3].map(StoreId));
-    let store = Store::open(config.first_start(true).transactions()).unwrap();
-    let error = store.database().ready(SECOND / 20).wait().unwrap_err();
+    let db = Store::open(config.first_start(true).transactions().timeout(SECOND / 5)).unwrap().database();
+    let error = db.ready(SECOND / 20).wait().unwrap_err();
     assert!(error.kind().is_retryable() && error.to_string().ends_with("missing: 2, 3"), "{error}");
+    for error in [db.put("a", "b").wait().unwrap_err(), db.get("a").wait().unwrap_err()] {
+        assert!(matches!(error, raftyard::TxnError::Request(_)), "{error:?}");
+        assert!(error.kind().is_retryable() && error.to_string().contains("waits for members"), "{error}");
+    }
 }
 
 #[test]

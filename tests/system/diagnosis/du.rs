@@ -34,11 +34,15 @@ fn fill(cluster: &Cluster) {
     let file = dir.path().join("pairs.csv");
     std::fs::write(&file, lines).unwrap();
     cluster.ctl(&["--hex", "import", file.to_str().unwrap()]).unwrap();
-    // A read resolves the locks of the last commit.
-    cluster.ctl(&["kv", "count"]).unwrap();
+    assert_no_locks(cluster);
     cluster.ctl(&["compact"]).unwrap();
     cluster.ctl(&["kv", "delete-range", "--prefix", "gone/"]).unwrap();
-    cluster.ctl(&["kv", "count"]).unwrap();
+    assert_no_locks(cluster);
+}
+
+fn assert_no_locks(cluster: &Cluster) {
+    let (Ok(said) | Err(said)) = cluster.ctl(&["du", "--exact"]);
+    assert!(!said.contains("still have a lock"), "{said}");
 }
 
 /// A warning makes the output invalid JSON.
@@ -116,6 +120,8 @@ fn du_explains_a_transactional_store() {
         cluster.ctl(&["kv", "put", "etcd/k//app/🍎/1", "x"]).unwrap();
         let said = cluster.ctl(&["du", "--etcd", "/app/"]).unwrap();
         assert!(said.contains(" /app/🍎/") && said.contains("RESERVE") && !said.contains("small/"), "{said}");
+        let said = cluster.ctl(&["du", "etcd/k//app/"]).unwrap();
+        assert!(said.contains(" etcd /app/🍎/"), "{said}");
         for (path, status) in [("/du?cluster=true", 200), ("/du?prefix=xy", 400), ("/du?exakt=true", 400)] {
             assert_eq!(cluster.stores[0].get(path).await.unwrap().0, status, "{path}");
         }

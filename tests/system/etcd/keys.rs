@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::Fronts;
 use super::calls::base64;
 use super::contention::served;
+use crate::support::program::terminal::Terminal;
 use crate::support::{Cluster, ClusterShape, run};
 
 fn ctl(cluster: &Cluster, words: &str) -> String {
@@ -28,6 +29,9 @@ fn one_flag_gives_the_keys_of_the_port_to_ctl() {
         let region = |key| serde_json::from_str::<Value>(&ctl(cluster, &format!("region key {key} --json"))).unwrap();
         assert_ne!(region("/a/1")["id"], region("/b/1")["id"]);
         assert!(cluster.ctl(&["locks", "--etcd"]).unwrap_err().contains("does not take --etcd"));
+        let write = ["ctl", "--pd", &cluster.endpoints().join(","), "kv", "del", "plain"];
+        let (_, said) = Terminal::start(&write, 24, 200).end();
+        assert!(said.contains("is deleted") && !said.contains("etcd port"), "{said}");
 
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().display();

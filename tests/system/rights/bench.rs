@@ -5,7 +5,8 @@ use std::process::Command;
 use rights::Right;
 use serde_json::Value;
 
-use super::{Guarded, STORE, etcd_prefix, prefix, raw, transactional};
+use super::{Guarded, STORE, etcd_prefix, hashed, prefix, raw, transactional};
+use crate::support::certificates::Authority;
 use crate::support::program::Program;
 use crate::support::run;
 
@@ -80,8 +81,24 @@ impl User<'_> {
     }
 }
 
+async fn a_password_needs_only_the_authority(guarded: &Guarded) {
+    guarded.add_user("bo", &["app"], Some(hashed("secret"))).await;
+    let foreign = Authority::new("foreign");
+    let dir = tempfile::tempdir().unwrap();
+    for (files, password, expected) in [
+        (guarded.files("app"), "secret\n", "there are no keys below"),
+        (guarded.files("app"), "wrong\n", "cannot log in as bo"),
+        (foreign.issue(dir.path(), "other", |_| {}), "secret\n", "is of no authority"),
+    ] {
+        let words = ["bench", "--clean", "0000000000000001", "--user", "bo", "--prefix", PREFIX, "--timeout", "100"];
+        let port = ["--etcd", &guarded.etcd[0], "--ca-path", files.ca.to_str().unwrap()];
+        let (_, said) = Program::start(&[&words[..], &port[..]].concat(), password).end();
+        assert!(said.contains(expected) && !said.contains("check whether the port"), "{said}");
+    }
+}
+
 async fn with_each_api(check: fn(&User<'_>)) {
-    for shape in [raw(1), transactional(1)] {
+    for shape in [raw(1), transactional(1).setting("ETCD__CLIENT_CERT_AUTH", false)] {
         let guarded = Guarded::start(shape).await;
         guarded.user_with("app", &[(Right::ReadWrite, prefix(PREFIX))]).await;
         guarded.enable().await;
@@ -89,6 +106,7 @@ async fn with_each_api(check: fn(&User<'_>)) {
         if !guarded.etcd.is_empty() {
             guarded.grant("app", Right::ReadWrite, etcd_prefix(PREFIX)).await;
             check(&User { guarded: &guarded, is_etcd: true });
+            a_password_needs_only_the_authority(&guarded).await;
         }
     }
 }

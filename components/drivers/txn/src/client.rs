@@ -17,13 +17,16 @@ use types::{KeyRange, SafePoints, StoreId, Timestamp};
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 use crate::lease_records::Records;
-use crate::oracle::{Oracle, fits};
+use crate::oracle::{MissingMembers, Oracle, fits};
 use crate::resolve_locks::{OldLocks, resolve_locks};
 use crate::snapshot::{Snapshot, Versioned};
 use crate::transaction::{Isolation, Runs, Transaction, TxnOptions};
 
 /// Most keys that one transaction of a range's deletion removes: as many as fit one request (T22).
 const DELETES_AT_ONCE: usize = 512;
+
+/// The pause between two looks at the work that ends locks.
+const FINISH_PAUSE: Duration = Duration::from_millis(1);
 
 /// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of
 /// regions.
@@ -48,7 +51,12 @@ pub struct HeldLock {
 impl Client {
     /// A client with a timeout of 10 s.
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
-        Self { cluster: ClusterSession::new(host, oracle) }
+        Self::of_member(host, oracle, Box::new(|| None))
+    }
+
+    /// The same at an embedded store. Its errors say when a new cluster waits for members.
+    pub fn of_member(host: Host<Mvcc>, oracle: Arc<dyn Oracle>, missing_members: MissingMembers) -> Self {
+        Self { cluster: ClusterSession::new(host, oracle, missing_members) }
     }
 
     /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the
@@ -87,6 +95,15 @@ impl Client {
     /// Whether a command or a range lock has met a store of release 0.3 within the last ten seconds.
     pub fn has_met_old_store(&self) -> bool {
         self.cluster.has_met_old_store()
+    }
+
+    /// Waits until the ended transactions of this client and its clones hold no lock, for at most the timeout. A commit
+    /// returns before its secondary keys are committed, so a tool calls this before its exit.
+    pub async fn finish(&self) {
+        let deadline = self.cluster.deadline();
+        while self.cluster.has_unfinished_work() && self.host().now() < deadline {
+            self.host().sleep(FINISH_PAUSE).await;
+        }
     }
 
     /// The client's host.

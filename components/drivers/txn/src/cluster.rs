@@ -19,7 +19,7 @@ use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Times
 
 use crate::error::Error;
 use crate::lease_records::Records;
-use crate::oracle::{Oracle, PAUSES, SharedOracle};
+use crate::oracle::{MissingMembers, Oracle, PAUSES, SharedOracle};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// One try gets a third of the timeout, so that a lost message leaves time for a repeat; but at least this time.
@@ -92,9 +92,9 @@ pub struct ClusterSession {
 }
 
 impl ClusterSession {
-    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
+    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>, missing_members: MissingMembers) -> Self {
         Self {
-            oracle: SharedOracle::new(host.clone(), oracle),
+            oracle: SharedOracle::new(host.clone(), oracle, missing_members),
             host,
             timeout: DEFAULT_TIMEOUT,
             is_background: false,
@@ -171,12 +171,20 @@ impl ClusterSession {
     pub fn timestamp(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
         Box::pin(async move {
             if !self.has_unique_commits {
-                return Ok(self.oracle.timestamp(self.deadline()).await?);
+                return self.oracle.timestamp(self.deadline()).await.map_err(|error| self.without_timestamp(error));
             }
             let timestamp = self.oracle.fitting(1, Timestamp::ZERO, self.deadline()).await?;
             self.newest.fetch_max(timestamp.0, Ordering::Relaxed);
             Ok(timestamp)
         })
+    }
+
+    /// The error of an operation that has got no timestamp. A new cluster gives none while it lacks members.
+    pub fn without_timestamp(&self, error: RequestError) -> Error {
+        // Programs repeat their first call after this variant, whose reason is static text.
+        let reason = "the new cluster waits for members that have not started; `Database::ready` names them";
+        let is_waiting = error.is_retryable() && (self.oracle.missing_members)().is_some();
+        Error::from(if is_waiting { RequestError::ServerIsBusy { reason } } else { error })
     }
 
     pub fn safe_points(&self) -> BoxFuture<'_, Result<SafePoints, Error>> {

@@ -69,6 +69,9 @@ pub fn fits(last: Timestamp, count: u32) -> bool {
     (count - 1..LOGICAL_BOUND).contains(&last.logical())
 }
 
+/// Names the members for which a new embedded cluster still waits.
+pub type MissingMembers = Box<dyn Fn() -> Option<String> + Send + Sync>;
+
 /// An oracle with at most one question of each kind in flight.
 pub struct SharedOracle {
     oracle: Arc<dyn Oracle>,
@@ -82,6 +85,7 @@ pub struct SharedOracle {
     stale: Mutex<Option<(Timestamp, Instant)>>,
     birth: OnceLock<Timestamp>,
     stock: Mutex<Stock>,
+    pub missing_members: MissingMembers,
 }
 
 /// Timestamps that no caller has got yet.
@@ -164,9 +168,9 @@ impl Shareable for SafePoints {
 }
 
 impl SharedOracle {
-    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Arc<Self> {
+    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>, missing_members: MissingMembers) -> Arc<Self> {
         let (timestamps, safe_points, last, last_came, stale, birth, stock) = Default::default();
-        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale, birth, stock })
+        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale, birth, stock, missing_members })
     }
 
     /// A new timestamp, from a question that leaves after this call.

@@ -102,7 +102,8 @@ impl Unstarted {
     /// Starts the tasks that resolve locks and collect old versions, and the reaper of leases.
     pub fn start(self, node: &StaticNode, cluster: &ClusterHandle, timeout: Duration, logger: &Logger) -> Transactions {
         // The tasks keep the default timeout: the program's may be too short for the requests that resolve old locks.
-        let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
+        let host = node.host().expect("the member was opened with this layer");
+        let client = Client::of_member(host, cluster.oracle(), Box::new(node.missing_members()));
         let life_time = self.gc.life_time;
         let tasks = txn::start(&client, self.store, self.mvcc, self.queue, self.gc, &[], logger);
         let cluster = node.store().ident().cluster;
@@ -112,9 +113,8 @@ impl Unstarted {
         };
         let (leases, reaper) = self.leases.map(start_leases).unzip();
         let client = leases.as_ref().map_or(&client, Leases::client).with_timeout(timeout);
-        let missing_members = Box::new(node.missing_members());
         let slow_log = node.store().slow_log().cloned();
-        let parts = DatabaseParts { client, cluster, life_time, leases, reaper, slow_log, missing_members };
+        let parts = DatabaseParts { client, cluster, life_time, leases, reaper, slow_log };
         Transactions { parts: Arc::new(parts), tasks }
     }
 }

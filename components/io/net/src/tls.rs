@@ -9,7 +9,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, ResolvesServerCertUsingSni, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
     SignatureScheme,
@@ -19,14 +19,14 @@ use crate::explain;
 use crate::security::{CertificateFiles, SecurityError};
 use crate::x509::Fields;
 
-/// What the files mean to TLS.
+/// What the files mean to TLS. A client without a certificate has nothing for ports.
 #[derive(Clone)]
 pub(crate) struct Configs {
     pub(crate) client: Arc<ClientConfig>,
     /// For ports that take no client without a certificate and an allowed name.
-    pub(crate) strict: Arc<ServerConfig>,
+    pub(crate) strict: Option<Arc<ServerConfig>>,
     /// For ports that people, probes and Prometheus look at. A client needs no certificate, and may have any name.
-    pub(crate) lenient: Arc<ServerConfig>,
+    pub(crate) lenient: Option<Arc<ServerConfig>>,
     /// The last second in which all certificates up to the authority are valid, since the Unix epoch.
     pub(crate) expires_at: u64,
     /// The common name of the own certificate.
@@ -82,7 +82,7 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
         // Connections last. One that went on from an older one would not show its certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Arc::new(config))
+        Ok(Some(Arc::new(config)))
     };
     let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
@@ -100,17 +100,14 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
     })
 }
 
-/// Reads the authorities of a client without a certificate. As a server it fails each handshake.
+/// Reads the authorities of a client without a certificate.
 pub(crate) fn load_anonymous(ca: &Path) -> Result<Configs, SecurityError> {
     let wrong = |error: rustls::Error| SecurityError::File { path: ca.to_owned(), problem: error.to_string() };
     let mut roots = RootCertStore::empty();
     read_certificates(ca)?.into_iter().try_for_each(|authority| roots.add(authority)).map_err(wrong)?;
     let client = ClientConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
     let client = Arc::new(client.map_err(wrong)?.with_root_certificates(roots).with_no_client_auth());
-    let server = ServerConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
-    let no_certificate = Arc::new(ResolvesServerCertUsingSni::new());
-    let strict = Arc::new(server.map_err(wrong)?.with_no_client_auth().with_cert_resolver(no_certificate));
-    Ok(Configs { client, lenient: Arc::clone(&strict), strict, expires_at: u64::from(u32::MAX), name: "".into() })
+    Ok(Configs { client, strict: None, lenient: None, expires_at: u64::from(u32::MAX), name: "".into() })
 }
 
 /// Judges a chain as a client does that connects to `name`.

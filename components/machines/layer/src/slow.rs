@@ -55,6 +55,7 @@ const NAMES: [&str; Phase::Other as usize + 1] =
 thread_local! {
     static HANDED: Cell<Option<Phases>> = const { Cell::new(None) };
     static AWAITED: Cell<Option<Phase>> = const { Cell::new(None) };
+    static OBSTACLES: Cell<u64> = const { Cell::new(0) };
     static LOSSES: Cell<u64> = const { Cell::new(0) };
     static OBSTACLE: Cell<Option<Vec<u8>>> = const { Cell::new(None) };
 }
@@ -217,6 +218,7 @@ pub(crate) fn suggest(phase: Phase) {
 
 /// Notes that the polled request has met another transaction at a key, and whether it must run again.
 pub fn note_obstacle(key: &[u8], has_lost: bool) {
+    OBSTACLES.set(OBSTACLES.get() + 1);
     LOSSES.set(LOSSES.get() + u64::from(has_lost));
     let _the_thread_may_end = OBSTACLE.try_with(|obstacle| obstacle.set(Some(key.to_vec())));
 }
@@ -233,6 +235,7 @@ pub struct Waits<'a> {
 
 impl<'a> Waits<'a> {
     /// For a request that begins now.
+    #[inline]
     pub fn new(log: &'a SlowLog) -> Self {
         let began = log.now();
         Self { log, began, trace: Trace::new(Phase::Other, began), conflicts: 0, obstacle: None, is_pending: false }
@@ -240,14 +243,14 @@ impl<'a> Waits<'a> {
 
     /// Polls the request. Only a new phase costs a reading of the clock.
     pub fn poll<F: Future + Unpin>(&mut self, future: &mut F, context: &mut Context<'_>) -> Poll<F::Output> {
-        let take_obstacle = || OBSTACLE.try_with(Cell::take).ok().flatten();
         // First: a future without a trace may have left its notes.
-        drop(take_obstacle());
         AWAITED.set(None);
-        let losses = LOSSES.get();
+        let (obstacles, losses) = (OBSTACLES.get(), LOSSES.get());
         let poll = Pin::new(future).poll(context);
-        self.conflicts += LOSSES.get() - losses;
-        self.obstacle = take_obstacle().or(self.obstacle.take());
+        if OBSTACLES.get() != obstacles {
+            self.conflicts += LOSSES.get() - losses;
+            self.obstacle = OBSTACLE.try_with(Cell::take).ok().flatten().or(self.obstacle.take());
+        }
         self.is_pending = poll.is_pending();
         let phase = AWAITED.get().unwrap_or(Phase::Other);
         if self.is_pending && phase != self.trace.phase {
@@ -256,12 +259,22 @@ impl<'a> Waits<'a> {
         poll
     }
 
-    /// The times of a request that has ended, or is dropped.
-    pub fn end(&self) -> Slow<'_> {
-        let now = self.log.now();
+    /// The request's time up to now.
+    #[inline]
+    pub fn elapsed(&self) -> Duration {
+        self.log.now().since(self.began)
+    }
+
+    /// Whether the request has met another transaction.
+    pub fn has_obstacle(&self) -> bool {
+        self.obstacle.is_some()
+    }
+
+    /// The times of a request that has ended after `total`, or is dropped then.
+    pub fn end(&self, total: Duration) -> Slow<'_> {
         Slow {
-            total: now.since(self.began),
-            phases: self.trace.phases(now),
+            total,
+            phases: self.trace.phases(self.began + total),
             conflicts: self.conflicts,
             obstacle: self.obstacle.as_deref(),
             error: self.is_pending.then(|| "the client has stopped waiting".to_owned()),
@@ -297,8 +310,10 @@ impl<F: Future + Unpin> Future for Logged<'_, F> {
 
 impl<F> Drop for Logged<'_, F> {
     fn drop(&mut self) {
-        if let Some(waits) = self.waits.as_ref().filter(|waits| waits.log.is_slow(waits.log.now().since(waits.began))) {
-            waits.log.tell(&Slow { kind: self.kind, key: self.key, ..waits.end() });
+        let Some(waits) = &self.waits else { return };
+        let total = waits.elapsed();
+        if waits.log.is_slow(total) {
+            waits.log.tell(&Slow { kind: self.kind, key: self.key, ..waits.end(total) });
         }
     }
 }

@@ -43,6 +43,8 @@ pub enum Need<'a> {
     Write(Keys<'a>),
     /// The role [`MONITOR`](crate::MONITOR).
     Monitor,
+    /// That role, and the right to read all keys.
+    MonitorKeys,
     /// The role [`HOLD`](crate::HOLD).
     Hold,
     /// The role [`ROOT`](crate::ROOT).

@@ -47,6 +47,7 @@ impl Refusal {
             Need::Read(keys) => of_keys("read", keys),
             Need::Write(keys) => of_keys("write", keys),
             Need::Monitor => of_role(MONITOR),
+            Need::MonitorKeys => of_keys("read", Keys::ALL),
             Need::Hold => of_role(HOLD),
             Need::Nothing | Need::User | Need::Writer | Need::Root => of_role(ROOT),
         };

@@ -22,7 +22,7 @@ pub struct Rules {
 /// The sum of a user's roles.
 struct Granted {
     policy: Arc<Policy>,
-    name: String,
+    name: Arc<str>,
     is_root: bool,
     read: Ranges,
     /// Outside the closed ranges.
@@ -108,7 +108,7 @@ impl Granted {
         let readable = |ranges: Vec<KeyRange>| ranges.iter().flat_map(|range| read.within(range)).collect();
         Self {
             policy: Arc::clone(policy),
-            name: name.to_owned(),
+            name: name.into(),
             is_root: user.roles.contains(ROOT),
             write: readable(write),
             write_in_spaces: readable(write_in_spaces),
@@ -119,13 +119,14 @@ impl Granted {
     }
 
     fn allows(&self, need: Need<'_>, port: Port) -> bool {
-        let has_role = |role| self.policy.users[&self.name].roles.contains(role);
+        let has_role = |role| self.policy.users[&*self.name].roles.contains(role);
         match need {
             Need::Nothing | Need::User | Need::Writer => true,
             Need::Read(keys) => self.read.covers(keys) || self.may_read_ownership(keys),
             Need::Write(keys) if port == Port::Etcd => self.write_at_etcd.covers(keys),
             Need::Write(keys) => self.write.covers(keys) || self.may_write_record(keys),
             Need::Monitor => has_role(MONITOR),
+            Need::MonitorKeys => has_role(MONITOR) && self.read.covers(Keys::ALL),
             Need::Hold => has_role(HOLD),
             Need::Root => false,
         }
@@ -194,6 +195,7 @@ impl Rights {
         match (&self.holder, self.mark_against(need)) {
             (Holder::Stranger(refusal), _) => refusal.clone(),
             (_, Some(name)) => Refusal::ReadOnly(name.to_owned()),
+            _ if need == Need::MonitorKeys && !self.allows(Need::Monitor) => self.refusal(Need::Monitor),
             (_, None) => Refusal::lacks(self.user().unwrap_or_default(), need, self.granted().map(|own| &*own.policy)),
         }
     }
@@ -209,6 +211,11 @@ impl Rights {
 
     /// The name of the user. `None` for a store, for a stranger, and while rights are off.
     pub fn user(&self) -> Option<&str> {
+        self.shared_user().map(|name| &**name)
+    }
+
+    /// The same, for keeping.
+    pub fn shared_user(&self) -> Option<&Arc<str>> {
         Some(&self.granted()?.name)
     }
 

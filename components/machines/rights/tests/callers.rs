@@ -19,6 +19,7 @@ fn met(rules: &Rules, caller: &Caller) -> String {
     let met = ALL.split(' ').zip(needs).filter(|(_, need)| rights.judge(*need).is_ok());
     let met = Vec::from_iter(met.map(|(name, _)| name)).join(" ");
     assert!(rights.allows(Need::Nothing));
+    assert_eq!(rights.judge(Need::MonitorKeys), rights.judge(Need::Monitor).and(rights.judge(Need::Read(Keys::ALL))));
     assert_eq!(rights.is_root(), met == ALL);
     met
 }

@@ -23,9 +23,8 @@ use crate::pending::{Pending, TxnOperation};
 use crate::scan::Readable;
 use crate::transaction::Transaction;
 
-/// The longest wait for the work that ends locks, and the pause between two looks at it.
+/// The longest wait for the work that ends locks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-const CLOSE_PAUSE: Duration = Duration::from_millis(1);
 
 /// A cluster's transactional keys: from `connect`, `Store::database` or `Server::database`.
 ///
@@ -55,8 +54,6 @@ pub struct DatabaseParts {
     pub reaper: Option<Reaper>,
     /// Takes the program's slow operations.
     pub slow_log: Option<Arc<SlowLog>>,
-    /// Names the members for which a new embedded cluster still waits.
-    pub missing_members: Box<dyn Fn() -> Option<String> + Send + Sync>,
 }
 
 impl Database {
@@ -83,8 +80,9 @@ impl Database {
             let request = BatchGetRequest { version: timestamp.get(), ..Default::default() };
             Error::check(client.with_timeout(left).cluster().call(&[0], request).await?.error)
         };
+        let missing = move || (parts?.client.cluster().oracle().missing_members)();
         Pending(Box::pin(async move {
-            read.await.map_err(|error: Error| match parts.and_then(|parts| (parts.missing_members)()) {
+            read.await.map_err(|error: Error| match missing() {
                 Some(reason) if error.is_retryable() => Error::Unreachable { reason },
                 _ => error,
             })
@@ -98,10 +96,7 @@ impl Database {
         let client = self.client();
         Pending(Box::pin(async move {
             let Ok(client) = client else { return };
-            let deadline = client.host().now() + CLOSE_TIMEOUT;
-            while client.cluster().has_unfinished_work() && client.host().now() < deadline {
-                client.host().sleep(CLOSE_PAUSE).await;
-            }
+            client.with_timeout(CLOSE_TIMEOUT).finish().await;
         }))
     }
 

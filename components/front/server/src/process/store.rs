@@ -356,16 +356,16 @@ async fn start(
     let agent = Agent::new(clock.now(), agent_config, env, unregistered).with_description(description);
     let splits = Splits::new(handle.clone(), agent.split_requests(), Some(agent.kinds()), logger.clone());
 
+    let activity = Activity::new(config.log.slow_threshold_ms, Arc::clone(&clock), logger.clone());
     let kv = TikvService::new(
         handle.clone(),
         splits.clone(),
         transactions.clone(),
         config.kv_config(),
         Arc::clone(&metrics),
+        Arc::clone(&activity),
     );
-    let activity = Activity::new(config.log.slow_threshold_ms, Arc::clone(&clock), logger.clone());
     handle.attach_slow_log(activity.slow_log());
-    kv.report_to(&activity);
     services.bridge.report_to(&activity);
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
     let etcd = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {

@@ -19,6 +19,7 @@ use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
 use server::config::KvConfig;
 use server::http::status::{Differing, StatusPort, StoreOperations, StoreStatus};
+use services::activity::Activity;
 use services::health;
 use services::kv::moves::{SplitRequests, Splits};
 use services::kv::{Forwarder, TikvService, Transactions};
@@ -194,7 +195,8 @@ impl TestStore {
     pub async fn forwarding(&self, forwarder: Forwarder) -> SocketAddr {
         let splits = Splits::new(self.handle.clone(), SplitRequests::default(), None, observe::discard_logger());
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(STORE)));
-        let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics);
+        let activity = Activity::new(0, Arc::new(MonotonicClock::new()), observe::discard_logger());
+        let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics, activity);
         let (listener, address) = listen().await;
         let server = Server::builder().add_routes(service.add_to(Routes::default(), Some(forwarder)));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
@@ -271,7 +273,8 @@ async fn serve(
     let metrics = Arc::new(ServerMetrics::new(registry, StoreId(STORE)));
     handle.attach_split_ids(Arc::new(ids));
     let splits = Splits::new(handle.clone(), SplitRequests::default(), None, observe::discard_logger());
-    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics);
+    let activity = Activity::new(0, Arc::new(MonotonicClock::new()), observe::discard_logger());
+    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics, activity);
     let config = serde_json::json!({ "raftstore": { "pollers": 1 } });
     let source =
         Arc::new(StoreStatus::new(handle.clone(), registry.clone(), differing, config, "8.5.6", 1_700_000_000));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::http::{Method, Uri};
 use net::Security;
 use parking_lot::Mutex;
-use rights::{Caller, Keys, Need, Policy, Refusal, Rules};
+use rights::{Caller, Need, Policy, Refusal, Rules};
 use slog::Logger;
 use tokio::sync::watch;
 
@@ -82,12 +82,8 @@ impl Judge {
     /// Why the caller may not use the path.
     pub fn admit(&self, caller: Caller, method: &Method, call: &Uri) -> Result<Access, Refusal> {
         let need = table::need(caller.port, method, call.path());
-        let shows_keys = table::shows_keys(caller.port, call.path());
         let access = self.access(caller, call.clone());
         access.judge(need)?;
-        if shows_keys {
-            access.judge(Need::Read(Keys::ALL))?;
-        }
         access.audit_command(method);
         Ok(access)
     }

@@ -15,7 +15,7 @@ use super::{Access, CALLER};
 /// It is shown as `user/name@IP`, without the parts that it lacks. It keeps no token and no policy alive.
 #[derive(Clone, Default)]
 pub(crate) struct Client {
-    user: Option<Box<str>>,
+    user: Option<Arc<str>>,
     name: Option<Arc<str>>,
     ip: Option<IpAddr>,
 }
@@ -31,8 +31,8 @@ impl Access {
     pub(crate) fn client(&self) -> Client {
         let mut client = self.1.as_deref().cloned().unwrap_or_default();
         if let Some(caller) = self.caller() {
-            let user = self.rights().user().or_else(|| Some(&*caller.identity.certificate()?.name));
-            client.user = user.map(Box::from);
+            let user = self.rights().shared_user().or_else(|| Some(&caller.identity.certificate()?.name));
+            client.user = user.cloned();
             client.ip = caller.address.map(|address| address.ip());
         }
         client

@@ -1,7 +1,7 @@
 //! The need of each path, at each port. A path that is not listed needs root, so a new call is safe by default.
 
 use axum::http::Method;
-use rights::Need::{self, Hold, Monitor, Nothing, Root, User, Writer};
+use rights::Need::{self, Hold, Monitor, MonitorKeys, Nothing, Root, User, Writer};
 use rights::Port;
 
 /// The service judges each message, and puts a refusal into the answer. TiKV's clients take a failed call for a broken
@@ -28,11 +28,6 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
         Port::Etcd if matches!(path, "version" | "metrics" | "health" | "readyz" | "livez") => Nothing,
         Port::Etcd => Root,
     }
-}
-
-/// Whether a path also needs the right to read all keys.
-pub(super) fn shows_keys(port: Port, path: &str) -> bool {
-    port == Port::Status && matches!(path, "/slow" | "/top" | "/du")
 }
 
 #[rustfmt::skip]
@@ -115,8 +110,8 @@ fn status_page(parts: &[&str]) -> Need<'static> {
         ["" | "livez" | "readyz" | "health" | "metrics" | "targets"] => Nothing,
         ["status" | "config" | "log-level" | "regions" | "snapshots" | "overview" | "heat" | "traffic"]
         | ["regions" | "region", _]
-        | ["slow" | "top" | "du"]
         | ["traffic", "stores"] => Monitor,
+        ["slow" | "top" | "du"] => MonitorKeys,
         _ => Root,
     }
 }

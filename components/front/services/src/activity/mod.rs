@@ -3,16 +3,16 @@
 //! Invariants:
 //! - A port reports each request once, also when its client has gone. It reports no wait by design.
 //! - The request of another store may be slow, but is no client's load.
-//! - A quick request that is no sample costs no allocation and no lock.
+//! - A quick request has no allocation of its own. Only a sample takes a lock.
 
 mod slow;
 mod top;
 
+use std::fmt::Display;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use layer::slow::{Slow, SlowLog, Waits};
 use rights::ETCD_KEYS;
 use runtime::clock::Clock;
@@ -43,22 +43,15 @@ pub(crate) enum Source {
 }
 
 /// What a port tells about a request.
-pub(crate) struct Report {
-    kind: &'static str,
-    access: Access,
-    source: Source,
-    key: Bytes,
+pub(crate) struct Report<'a> {
+    pub(crate) kind: &'static str,
+    pub(crate) access: &'a Access,
+    pub(crate) source: Source,
+    /// The request's first key.
+    pub(crate) key: &'a [u8],
+    /// Those of the request and its answer.
     pub(crate) bytes: usize,
     pub(crate) is_conflict: bool,
-}
-
-impl Report {
-    /// `key` is the request's first key. A request has at least the `bytes` of that key.
-    #[inline]
-    pub(crate) fn new(kind: &'static str, access: Access, source: Source, key: Bytes, bytes: usize) -> Self {
-        let bytes = bytes.max(key.len());
-        Self { kind, access, source, key, bytes, is_conflict: false }
-    }
 }
 
 impl Activity {
@@ -92,10 +85,10 @@ impl Activity {
 
     /// Takes a request that has ended. Only a slow one needs its `details`.
     #[inline]
-    pub(crate) fn report<'a>(&self, report: &Report, time: Duration, details: impl FnOnce() -> Slow<'a>) {
+    pub(crate) fn report<'a>(&self, report: &Report<'_>, time: Duration, details: impl FnOnce() -> Slow<'a>) {
         if report.source != Source::Inner {
             let cost = Cost { bytes: report.bytes as u64, time, is_conflict: report.is_conflict };
-            self.sampler.note(&report.access, &report.key, report.source == Source::Etcd, cost);
+            self.sampler.note(report.access, report.key, report.source == Source::Etcd, cost);
         }
         if self.log.is_slow(time) {
             self.tell(report, time, details());
@@ -103,10 +96,10 @@ impl Activity {
     }
 
     #[cold]
-    fn tell(&self, report: &Report, total: Duration, details: Slow<'_>) {
+    fn tell(&self, report: &Report<'_>, total: Duration, details: Slow<'_>) {
         let (kind, key) = match report.source {
             // The key as the inner requests have it.
-            Source::Etcd => (format!("etcd_{}", report.kind), [ETCD_KEYS, &report.key[..]].concat()),
+            Source::Etcd => (format!("etcd_{}", report.kind), [ETCD_KEYS, report.key].concat()),
             Source::Main | Source::Inner => (report.kind.to_owned(), report.key.to_vec()),
         };
         let client = report.access.client().to_string();
@@ -114,17 +107,18 @@ impl Activity {
     }
 
     /// Begins a request that is a future.
-    pub(crate) fn begin(&self, report: Report) -> Running<'_> {
-        Running { activity: self, waits: Waits::new(&self.log), report, error: None }
+    #[inline]
+    pub(crate) fn begin<'a>(&'a self, report: Report<'a>) -> Running<'a> {
+        Running { activity: self, waits: Waits::new(&self.log), report, has_ended: false }
     }
 }
 
-/// Reports its request when it is dropped.
+/// Reports its request at the end, or when it is dropped.
 pub(crate) struct Running<'a> {
     activity: &'a Activity,
     waits: Waits<'a>,
-    pub(crate) report: Report,
-    pub(crate) error: Option<String>,
+    report: Report<'a>,
+    has_ended: bool,
 }
 
 impl Running<'_> {
@@ -132,13 +126,25 @@ impl Running<'_> {
     pub(crate) fn follow<F: Future + Unpin>(&mut self, mut step: F) -> impl Future<Output = F::Output> {
         poll_fn(move |context| self.waits.poll(&mut step, context))
     }
+
+    /// Reports the request, and gives its time.
+    pub(crate) fn end(&mut self, answer_bytes: usize, error: Option<&dyn Display>) -> Duration {
+        self.has_ended = true;
+        self.report.bytes += answer_bytes;
+        self.report.is_conflict = self.waits.has_obstacle();
+        let total = self.waits.elapsed();
+        self.activity.report(&self.report, total, || {
+            let details = self.waits.end(total);
+            Slow { error: error.map(ToString::to_string).or(details.error), ..details }
+        });
+        total
+    }
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        let mut details = self.waits.end();
-        details.error = self.error.take().or(details.error);
-        self.report.is_conflict = details.obstacle.is_some();
-        self.activity.report(&self.report, details.total, || details);
+        if !self.has_ended {
+            self.end(0, None);
+        }
     }
 }

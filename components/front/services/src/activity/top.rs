@@ -5,6 +5,7 @@
 //! its own, so no pattern of the load can match the stride.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -53,7 +54,8 @@ impl Cost {
 
 struct Sample {
     client: Client,
-    key: Vec<u8>,
+    /// Its place in the keys of its second.
+    key: Range<usize>,
     cost: Cost,
     draw: u32,
 }
@@ -62,11 +64,13 @@ struct Second {
     start: Instant,
     stride: u64,
     samples: Vec<Sample>,
+    /// Also those of dropped samples: at most [`MAX_SAMPLES`] for each doubling of the stride.
+    keys: Vec<u8>,
 }
 
 impl Second {
     fn new(stride: u64) -> Self {
-        Self { start: Instant::now(), stride, samples: Vec::new() }
+        Self { start: Instant::now(), stride, samples: Vec::new(), keys: Vec::new() }
     }
 }
 
@@ -105,16 +109,17 @@ impl Sampler {
         (bits >> u32::BITS) as u32 | 1
     }
 
-    #[cold]
+    #[inline(never)]
     fn take(&self, access: &Access, key: &[u8], is_etcd: bool, cost: Cost, draw: u32) {
-        let key = if is_etcd {
-            [ETCD_KEYS, cut(key, MAX_KEY_BYTES - ETCD_KEYS.len())].concat()
-        } else {
-            cut(key, MAX_KEY_BYTES).to_vec()
-        };
-        let sample = Sample { client: access.client(), key, cost, draw };
         let mut current = self.current.lock();
-        current.samples.push(sample);
+        let start = current.keys.len();
+        if is_etcd {
+            current.keys.extend_from_slice(ETCD_KEYS);
+        }
+        let room = MAX_KEY_BYTES - (current.keys.len() - start);
+        current.keys.extend_from_slice(cut(key, room));
+        let key = start..current.keys.len();
+        current.samples.push(Sample { client: access.client(), key, cost, draw });
         while current.samples.len() >= MAX_SAMPLES {
             let stride = current.stride * 2;
             current.samples.retain(|sample| sample.cost.is_taken(sample.draw, stride));
@@ -144,6 +149,7 @@ impl Sampler {
         for (length, second) in past {
             top.period_ms += length.as_millis() as u64;
             for Sample { client, key, cost, .. } in &second.samples {
+                let key = &second.keys[key.clone()];
                 let requests = (second.stride as f64 / cost.units() as f64).max(1.0);
                 let load = Load {
                     requests,
@@ -226,6 +232,7 @@ mod tests {
         }
         let current = sampler.current.lock();
         assert!(current.samples.len() < MAX_SAMPLES);
+        assert!(current.keys.len() < 8 * MAX_SAMPLES * MAX_KEY_BYTES);
         assert!(current.samples.iter().all(|sample| sample.key.len() == MAX_KEY_BYTES));
     }
 }

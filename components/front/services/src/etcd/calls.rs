@@ -1,7 +1,7 @@
 //! The calls of the etcd port: their paths, and their way through the server's bounds.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -173,7 +173,7 @@ impl Service {
         request: Request,
     ) -> Result<pb::CampaignResponse, Status> {
         let message = self.message(caller.wire, request).await?;
-        let (candidate, _) = self.serve::<C>(caller.clone(), message, |_| 0).await?;
+        let (candidate, _) = self.serve::<C, _>(caller.clone(), message, |_, candidate| (candidate, 0)).await?;
         let name = candidate.name();
         let revoked = revocation(caller.access, move |check| check.compete(&name));
         let result = tokio::select! {
@@ -199,20 +199,22 @@ impl Service {
         Messages::new(wire, body, max_bytes, self.bounds.intake.hold())
     }
 
-    /// Serves one message of a call within the server's bounds. Gives the answer's memory too.
-    async fn serve<C: Call>(
+    /// Serves one message of a call within the server's bounds. Gives the answer's memory too. `finish` gives the
+    /// answer its last form, and tells its bytes.
+    async fn serve<C: Call, T>(
         &self,
         Caller { wire, mut access, requires_leader }: Caller,
         message: Bytes,
-        size: fn(&C::Answer) -> usize,
-    ) -> Result<(C::Answer, Arc<Reservation>), Status> {
+        finish: fn(Wire, C::Answer) -> (T, usize),
+    ) -> Result<(T, Arc<Reservation>), Status> {
         let metrics = self.member.front.metrics();
-        let began = Instant::now();
         let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
         let mut request = decode()?;
         let mut claim = if request.is_list() { self.lists.claim() } else { self.singles.claim() };
         let verdict = judge(&mut access, &request);
-        let report = Report::new(C::LABEL.value(), access.clone(), Source::Etcd, request.first_key(), message.len());
+        let key = request.first_key();
+        let (kind, bytes) = (C::LABEL.value(), message.len());
+        let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, is_conflict: false };
         let mut running = self.activity.begin(report);
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
             Err(refusal) => Err(refusal),
@@ -231,13 +233,20 @@ impl Service {
             },
             Ok((_, Err(busy))) => Err(Error::of_bound(busy)),
         };
-        match &answer {
-            Ok(answer) => running.report.bytes += size(answer),
-            Err(error) => running.error = Some(error.to_string()),
-        }
-        metrics.request_duration[C::LABEL].observe(began.elapsed().as_secs_f64());
-        Ok((answer.map_err(|error| self.member.failure(&error))?, claim.reservation))
+        let answer = answer.map(|answer| finish(wire, answer));
+        let total = match &answer {
+            Ok((_, bytes)) => running.end(*bytes, None),
+            Err(error) => running.end(0, Some(error)),
+        };
+        metrics.request_duration[C::LABEL].observe(total.as_secs_f64());
+        Ok((answer.map_err(|error| self.member.failure(&error))?.0, claim.reservation))
     }
+}
+
+fn encoded<A: Message + ToJson, const IS_STREAMED: bool>(wire: Wire, answer: A) -> (Bytes, usize) {
+    let answer = wire.encode(&answer, IS_STREAMED);
+    let bytes = answer.len();
+    (answer, bytes)
 }
 
 fn unary<C: Call<Answer: Message + ToJson>>(
@@ -248,8 +257,8 @@ fn unary<C: Call<Answer: Message + ToJson>>(
     let wire = caller.wire;
     answer(wire, async move {
         let message = service.message(wire, request).await?;
-        let (answer, reservation) = service.serve::<C>(caller, message, Message::encoded_len).await?;
-        let mut response = wire.answer(wire.encode(&answer, false));
+        let (answer, reservation) = service.serve::<C, _>(caller, message, encoded::<_, false>).await?;
+        let mut response = wire.answer(answer);
         if !reservation.is_taken() {
             return Ok(response);
         }
@@ -321,8 +330,8 @@ fn keep_alive(service: Arc<Service>, mut caller: Caller, request: Request) -> Bo
         let renewal = tokio::spawn(async move {
             let _place = service.renewals.acquire().await;
             let (answer, _) =
-                service.serve::<pb::LeaseKeepAliveRequest>(caller, message?, Message::encoded_len).await?;
-            Ok::<_, Status>(wire.encode(&answer, true))
+                service.serve::<pb::LeaseKeepAliveRequest, _>(caller, message?, encoded::<_, true>).await?;
+            Ok::<_, Status>(answer)
         });
         renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
     };

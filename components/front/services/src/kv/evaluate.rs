@@ -1,6 +1,6 @@
 //! Admits requests, and hands the raw ones to the store, for single calls and for streams alike.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use layer::slow::{Phase, Phases, Slow};
@@ -8,6 +8,7 @@ use node::agent::Purpose;
 use node::serve::{Call, Request, Response, serve};
 use observe::metrics::server::RequestType;
 use observe::{Label, ServerMetrics};
+use prost::Message;
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
 use rights::Need;
@@ -39,7 +40,7 @@ pub(super) struct Evaluator {
     pub(super) admission: Arc<Admission>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
-    pub(super) activity: OnceLock<Arc<Activity>>,
+    activity: Arc<Activity>,
     /// `None` in a store that was raw at its start.
     pub(super) transactions: Option<Transactions>,
 }
@@ -51,6 +52,7 @@ impl Evaluator {
         transactions: Option<Transactions>,
         config: KvConfig,
         metrics: Arc<ServerMetrics>,
+        activity: Arc<Activity>,
     ) -> Self {
         let ident = store.ident();
         Self {
@@ -62,7 +64,7 @@ impl Evaluator {
             admission: Arc::new(Admission::new(&config)),
             answers: Answers::new(config.max_answer_bytes, config.max_single_answer_bytes),
             kind,
-            activity: OnceLock::new(),
+            activity,
             transactions,
         }
     }
@@ -139,10 +141,7 @@ impl Evaluator {
             }
             Err(error) => return deliver(wrap(in_flight.refuse(&error)), None),
         };
-        if let Some((key, rest)) = request.subject() {
-            let report = Report::new(C::KIND.value(), access.clone(), Source::Main, key.clone(), bytes);
-            in_flight.report = Some((report, header.region_id, rest));
-        }
+        let subject = request.subject().map(|(key, rest)| (access.clone(), key.clone(), rest));
         let is_read = matches!(request, Request::Read(_));
         let reservation = is_read.then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
@@ -152,8 +151,17 @@ impl Evaluator {
                 (Response::Read(read), Some(key)) => key.check(&read.region).map(|()| response),
                 _ => Ok(response),
             });
+            let result = result.map(answer);
+            if let Some((access, key, rest)) = &subject {
+                // The size decides whether a read is a sample.
+                let read_bytes = if is_read { result.as_ref().map_or(0, Message::encoded_len) } else { 0 };
+                let bytes = bytes.max(key.len()) + read_bytes;
+                let kind = C::KIND.value();
+                let report = Report { kind, access, source: Source::Main, key, bytes, is_conflict: false };
+                in_flight.report(&report, header.region_id, *rest, result.as_ref().err());
+            }
             let response = match result {
-                Ok(response) => in_flight.served(answer(response)),
+                Ok(response) => in_flight.served(response),
                 Err(busy @ RequestError::ServerIsBusy { .. }) if C::WAITS_WHEN_BUSY => {
                     let error = in_flight.evaluator.send_away(header.region_id, busy);
                     in_flight.refuse(&error)
@@ -271,24 +279,19 @@ fn not_here(region: RegionId) -> RequestError {
 pub(super) struct InFlight {
     pub(super) evaluator: Arc<Evaluator>,
     kind: RequestType,
-    since: Instant,
+    /// `None` once the metrics have its time.
+    since: Option<Instant>,
     pub(super) ticket: Option<Ticket>,
-    /// With the request's region, and the phase of the time that the store does not name.
-    pub(super) report: Option<(Report, RegionId, Phase)>,
 }
 
 impl InFlight {
     pub(super) fn new(evaluator: &Arc<Evaluator>, kind: RequestType) -> Self {
         evaluator.metrics.in_flight[kind].inc();
-        Self { evaluator: Arc::clone(evaluator), kind, since: Instant::now(), ticket: None, report: None }
+        Self { evaluator: Arc::clone(evaluator), kind, since: Some(Instant::now()), ticket: None }
     }
 
     /// The answer of a request that was served.
-    #[inline]
-    fn served<R: RawResponse>(mut self, response: R) -> R {
-        if let Some((report, ..)) = &mut self.report {
-            report.bytes += response.encoded_len();
-        }
+    fn served<R>(self, response: R) -> R {
         response
     }
 
@@ -298,23 +301,26 @@ impl InFlight {
         R::refused(Refusal::from(error))
     }
 
-    /// Runs inside the responder, where the store hands the phases over.
-    fn tell(&self, total: Duration, error: Option<&RequestError>) {
-        let (Some((report, region, rest)), Some(activity)) = (&self.report, self.evaluator.activity.get()) else {
-            return;
-        };
-        activity.report(report, total, || Slow {
-            region: *region,
-            phases: Phases::take().filled(*rest, total),
+    /// Runs inside the responder, where the store hands the phases over. `rest` gets the time that they leave.
+    pub(super) fn report(&mut self, report: &Report<'_>, region: RegionId, rest: Phase, error: Option<&RequestError>) {
+        let Some(total) = self.stop_clock() else { return };
+        self.evaluator.activity.report(report, total, || Slow {
+            region,
+            phases: Phases::take().filled(rest, total),
             error: error.map(ToString::to_string),
             ..Slow::default()
         });
     }
 
+    #[inline]
+    fn stop_clock(&mut self) -> Option<Duration> {
+        let total = self.since.take()?.elapsed();
+        self.evaluator.metrics.request_duration[self.kind].observe(total.as_secs_f64());
+        Some(total)
+    }
+
     /// Ends a request that was not served.
-    pub(super) fn fail(mut self, error: &RequestError) {
-        self.tell(self.since.elapsed(), Some(error));
-        self.report = None;
+    pub(super) fn fail(self, error: &RequestError) {
         let metrics = &self.evaluator.metrics;
         match error {
             RequestError::Invalid { .. } | RequestError::Undetermined { .. } => metrics.failures[self.kind].inc(),
@@ -325,10 +331,7 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let metrics = &self.evaluator.metrics;
-        metrics.in_flight[self.kind].dec();
-        let total = self.since.elapsed();
-        metrics.request_duration[self.kind].observe(total.as_secs_f64());
-        self.tell(total, None);
+        self.evaluator.metrics.in_flight[self.kind].dec();
+        self.stop_clock();
     }
 }

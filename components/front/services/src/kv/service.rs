@@ -56,15 +56,12 @@ impl TikvService {
         transactions: Option<Transactions>,
         config: KvConfig,
         metrics: Arc<ServerMetrics>,
+        activity: Arc<Activity>,
     ) -> Self {
-        let evaluator = Arc::new(Evaluator::new(store, splits.kind_check().clone(), transactions, config, metrics));
+        let kind = splits.kind_check().clone();
+        let evaluator = Arc::new(Evaluator::new(store, kind, transactions, config, metrics, activity));
         let health = HealthFeedbacks { evaluator: Arc::clone(&evaluator), last: Arc::default() };
         Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
-    }
-
-    /// Has the service report its requests. Only the first call counts.
-    pub fn report_to(&self, activity: &Arc<Activity>) {
-        self.evaluator.activity.get_or_init(|| Arc::clone(activity));
     }
 
     /// The service's bounds, for another port of the store.

@@ -3,7 +3,6 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use coordinator::api::convert;
 use layer::slow::{Phase, during};
 use metadata::{CoordinatorError, Request};
@@ -79,7 +78,9 @@ impl Exchange for TimestampExchange {
         let here = || answer(conversation, &request);
         let answer =
             pin!(conversation.answer(&request, here, |mut pd, one| Box::pin(async move { pd.tso(one).await })));
-        let report = Report::new("timestamps", self.access.clone(), Source::Inner, Bytes::new(), 0);
+        let access = &self.access;
+        let report =
+            Report { kind: "timestamps", access, source: Source::Inner, key: &[], bytes: 0, is_conflict: false };
         let answer = match conversation.bridge.activity() {
             Some(activity) => activity.begin(report).follow(during(Phase::Coordinator, answer)).await,
             None => answer.await,

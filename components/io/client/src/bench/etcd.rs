@@ -1,5 +1,6 @@
 //! A client of etcd's API over gRPC, for etcd and for our servers.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -68,7 +69,7 @@ impl EtcdClient {
     pub async fn ready(&self) -> Result<Grpc<Channel>, Status> {
         let channel = &self.channels[self.next.fetch_add(1, Ordering::Relaxed) % self.channels.len()];
         let mut grpc = Grpc::new(channel.clone()).max_decoding_message_size(usize::MAX);
-        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
         Ok(grpc)
     }
 
@@ -117,7 +118,7 @@ impl EtcdClient {
     /// `Auth.Authenticate`. Later calls have the token.
     pub async fn log_in(&mut self, name: &str, password: &str) -> Result<(), Status> {
         let request = AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
-        let token = RwLock::new(self.authenticate(request.clone()).await?);
+        let token = RwLock::new(self.authenticate(request.clone()).await.map_err(login_failure)?);
         self.login = Some(Arc::new(Login { request, token }));
         Ok(())
     }
@@ -142,7 +143,7 @@ impl EtcdClient {
 
     /// Puts all pairs in one Txn.
     pub async fn put_all(&self, pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<(), Status> {
-        let success = pairs.into_iter().map(|(key, value)| put(key, value)).collect();
+        let success = pairs.into_iter().map(|(key, value)| put_operation(key, value)).collect();
         self.txn(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
     }
 
@@ -157,6 +158,25 @@ fn dial<'a>(address: &'a str, limit: Duration, security: &'a Security) -> BoxFut
     Box::pin(net::grpc::connect(address, limit, security))
 }
 
-fn put(key: Bytes, value: Bytes) -> RequestOp {
+/// A port that demands a certificate closes the connection only after the handshake, so the login meets that. An answer
+/// of the server has no source.
+fn login_failure(status: Status) -> Status {
+    let hint = "check whether the port needs --ca-path, or also a client's certificate";
+    if status.source().is_some() { Status::new(status.code(), format!("{}; {hint}", status.message())) } else { status }
+}
+
+/// A put as a part of a Txn.
+pub fn put_operation(key: Bytes, value: Bytes) -> RequestOp {
     RequestOp { request: Some(Request::RequestPut(PutRequest { key, value, ..PutRequest::default() })) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_login_without_an_answer_points_to_tls() {
+        assert!(login_failure(Status::from_error("closed".into())).message().contains("certificate"));
+        assert_eq!(login_failure(Status::unavailable("busy")).message(), "busy");
+    }
 }

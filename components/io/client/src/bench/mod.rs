@@ -18,7 +18,7 @@ use futures::FutureExt;
 use types::KeyRange;
 use types::seed::Seed;
 
-pub use self::etcd::EtcdClient;
+pub use self::etcd::{EtcdClient, put_operation};
 use self::phase::Until;
 pub use self::phase::{Phase, Progress, Tally};
 pub use self::target::Target;

@@ -189,15 +189,7 @@ fn parts(client: Client, pd: &PdClient, hello: Option<&HelloResponse>) -> Arc<Da
     let life_time = Duration::from_millis(hello.map_or(0, |hello| hello.life_time_ms));
     let host = client.host().clone();
     let slow_log = Some(Arc::new(SlowLog::new(THRESHOLD, move || host.now(), txn::slow_lines(pd.logger().clone()))));
-    let parts = DatabaseParts {
-        client,
-        cluster,
-        life_time,
-        leases,
-        reaper: None,
-        slow_log,
-        missing_members: Box::new(|| None),
-    };
+    let parts = DatabaseParts { client, cluster, life_time, leases, reaper: None, slow_log };
     note_leases(&parts, hello);
     Arc::new(parts)
 }

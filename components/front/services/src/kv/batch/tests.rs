@@ -16,6 +16,7 @@ use store::{Engines, Outbox, RegionView, Stepper, Store, StoreConfig, StoreEnv, 
 use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use super::*;
+use crate::activity::Activity;
 use crate::config::KvConfig;
 use crate::kv::TikvService;
 use crate::kv::moves::{SplitRequests, Splits};
@@ -107,7 +108,8 @@ impl Test {
         let config = KvConfig { max_unsent_answers: bound, ..KvConfig::default() };
         let store = stepper.handle();
         let splits = Splits::new(store.clone(), SplitRequests::default(), None, observe::discard_logger());
-        let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics));
+        let activity = Activity::new(0, Arc::new(ManualClock::new()), observe::discard_logger());
+        let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics), activity);
         let stream = Some(service.open_stream(messages, Access::STORE));
         Self { stepper, metrics, wakes: Arc::default(), stream }
     }

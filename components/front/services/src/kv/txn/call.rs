@@ -35,7 +35,6 @@ pub(super) struct Conditions {
     pub(super) is_background: bool,
     /// Whether the request has come by TiKV's protocol.
     pub(super) is_from_tikv: bool,
-    client: Option<Access>,
     pub(super) source: Source,
     /// A key that must not lie before the region.
     entry: Option<EntryKey>,
@@ -56,8 +55,9 @@ impl Evaluator {
     ) -> Result<(), WrongCluster> {
         let (label, context) = messages::describe(&request);
         let region = context.map_or(0, |context| context.region_id).into();
-        let conditions =
-            Conditions { entry: EntryKey::of_layer(&request), is_from_tikv: true, ..self.conditions(context, left)? };
+        let mut conditions = self.conditions(context, left)?;
+        conditions.entry = EntryKey::of_layer(&request);
+        conditions.is_from_tikv = true;
         self.call_as(access, request, conditions, move |outcome, reservation| {
             deliver(for_client(label, region, outcome), reservation);
         });
@@ -79,7 +79,6 @@ impl Evaluator {
             deadline,
             is_background: false,
             is_from_tikv: false,
-            client: None,
             source: Source::Main,
             entry: None,
         })
@@ -90,24 +89,24 @@ impl Evaluator {
         self: &Arc<Self>,
         access: &Access,
         request: Request,
-        mut conditions: Conditions,
+        conditions: Conditions,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
-        conditions.client = Some(access.clone());
         if access.rights().is_root() {
-            self.call_layer(request, conditions, deliver);
+            self.call_layer(access.clone(), request, conditions, |outcome, memory, _| deliver(outcome, memory));
         } else {
             self.call_for_user(access, request, conditions, Box::new(deliver));
         }
     }
 
     /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be
-    /// large.
+    /// large. `access` only names the caller, and goes on to `deliver`.
     pub(super) fn call_layer(
         self: &Arc<Self>,
+        access: Access,
         request: Request,
-        Conditions { header, deadline, is_background, entry, client, source, .. }: Conditions,
-        deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
+        Conditions { header, deadline, is_background, entry, source, .. }: Conditions,
+        deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>, Access) + Send + 'static,
     ) {
         let mut in_flight = InFlight::new(self, messages::describe(&request).0);
         let bytes = messages::write_bytes(&request);
@@ -119,17 +118,33 @@ impl Evaluator {
             Ok(header) => header,
             Err(error) => {
                 in_flight.fail(&error);
-                return deliver(Err(error), None);
+                return deliver(Err(error), None, access);
             }
         };
-        if let (Some(client), Some((kind, key)), false) = (client, request.subject(), is_background) {
-            let report = Report::new(kind, client, source, key.cloned().unwrap_or_default(), bytes);
-            let has_inner = matches!(request, Request::Command(_) | Request::DeleteRange(_));
-            in_flight.report = Some((report, header.region_id, if has_inner { Phase::Store } else { Phase::Other }));
-        }
+        let subject = request.subject().filter(|_| !is_background).map(|(kind, key)| (kind, key.cloned()));
+        let has_inner = matches!(request, Request::Command(_) | Request::DeleteRange(_));
         let reservation = messages::may_answer_much(&request).then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
-        let responder = Responder::new(move |outcome| deliver(finish(in_flight, &header, entry, outcome), reservation));
+        let responder = Responder::new(move |outcome: Result<Answer, RequestError>| {
+            let evaluator = &in_flight.evaluator;
+            let mut outcome = outcome.map_err(|error| evaluator.send_away(header.region_id, error));
+            if let Some(key) = entry {
+                outcome = outcome.and_then(|answer| evaluator.check_entry(&header, key).map(|()| answer));
+            }
+            if let Some((kind, key)) = &subject {
+                let key = key.as_deref().unwrap_or_default();
+                let bytes = bytes.max(key.len()) + outcome.as_ref().map_or(0, Answer::read_bytes);
+                let is_conflict = outcome.as_ref().is_ok_and(Answer::is_conflict);
+                let report = Report { kind, access: &access, source, key, bytes, is_conflict };
+                let rest = if has_inner { Phase::Store } else { Phase::Other };
+                in_flight.report(&report, header.region_id, rest, outcome.as_ref().err());
+            }
+            match &outcome {
+                Ok(_) => drop(in_flight),
+                Err(error) => in_flight.fail(error),
+            }
+            deliver(outcome, reservation, access);
+        });
         let call = Call { header, deadline: Some(deadline), is_background, request };
         self.submit(Submission { call, budget, responder });
     }
@@ -170,26 +185,4 @@ impl Evaluator {
         let region = self.store().addressed_region(header);
         key.check(region.as_deref().ok_or(RequestError::StaleCommand { region: header.region_id })?)
     }
-}
-
-/// Ends a request in the metrics, and gives its final outcome.
-fn finish(
-    mut in_flight: InFlight,
-    header: &RequestHeader,
-    entry: Option<EntryKey>,
-    outcome: Result<Answer, RequestError>,
-) -> Result<Answer, RequestError> {
-    let evaluator = &in_flight.evaluator;
-    let outcome = match (outcome, entry) {
-        (Ok(answer), Some(key)) => evaluator.check_entry(header, key).map(|()| answer),
-        (outcome, _) => outcome.map_err(|error| evaluator.send_away(header.region_id, error)),
-    };
-    if let (Ok(answer), Some((report, ..))) = (&outcome, &mut in_flight.report) {
-        report.bytes += answer.read_bytes();
-        report.is_conflict = answer.is_conflict();
-    }
-    if let Err(error) = &outcome {
-        in_flight.fail(error);
-    }
-    outcome
 }

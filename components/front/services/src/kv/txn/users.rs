@@ -3,7 +3,6 @@
 //! A lock is *foreign* when its caller may not write all keys that the lock names. The caller cannot resolve it, so the
 //! store does that with its own client (J10). Nor may such a caller decide the kind of an open cluster (T21).
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -66,7 +65,7 @@ impl Evaluator {
                 self.in_task(conditions.deadline, deliver, |evaluator, _| async move {
                     evaluator.learn_kind().await?;
                     if way == Way::Keyless {
-                        return evaluator.end_own_locks(access.rights(), request, conditions).await;
+                        return evaluator.end_own_locks(&access, request, conditions).await;
                     }
                     outcome_of(|deliver| evaluator.call_screened(access, way, request, conditions, deliver)).await
                 });
@@ -105,7 +104,7 @@ impl Evaluator {
         let evaluator = Arc::clone(self);
         let deadline = conditions.deadline;
         let repeat = (way == Way::Reader).then(|| Box::new((request.clone(), conditions.clone())));
-        self.call_layer(request, conditions, move |mut outcome, reservation| {
+        self.call_layer(access, request, conditions, move |mut outcome, reservation, access| {
             let locks = outcome.as_mut().map(|answer| evaluator.screen(access.rights(), answer)).unwrap_or_default();
             if locks.is_empty() {
                 return deliver(outcome, reservation);
@@ -114,7 +113,7 @@ impl Evaluator {
             evaluator.in_task(deadline, deliver, |evaluator, client| async move {
                 if let Some(repeat) = repeat {
                     let (request, conditions) = *repeat;
-                    return evaluator.read_past(locks, &client, access.rights(), request, conditions).await;
+                    return evaluator.read_past(locks, &client, &access, request, conditions).await;
                 }
                 let snapshot = client.snapshot(Timestamp::ZERO);
                 let may_live = snapshot.lock_resolver().resolve_or_conflict(locks, never_wait).await.is_err();
@@ -166,9 +165,13 @@ impl Evaluator {
 
     /// The highest push of each transaction stays.
     fn add_own_pushes(&self, pushed: &mut Vec<Pushed>) {
-        pushed.extend(self.transactions.iter().flat_map(|transactions| transactions.watched().pushed()));
-        pushed.sort_by_key(|push| (push.start_ts, push.primary.clone(), Reverse(push.min_commit_ts)));
-        pushed.dedup_by_key(|push| (push.start_ts, push.primary.clone()));
+        let own = self.transactions.as_ref().map(|transactions| transactions.watched().pushed());
+        let Some(own) = own.filter(|own| !own.is_empty()) else { return };
+        pushed.extend(own);
+        // Both lists come in order, so the stable sort only merges them.
+        pushed
+            .sort_by(|a, b| (a.start_ts, &a.primary, b.min_commit_ts).cmp(&(b.start_ts, &b.primary, a.min_commit_ts)));
+        pushed.dedup_by(|a, b| a.start_ts == b.start_ts && a.primary == b.primary);
         pushed.truncate(MAX_PUSHED);
     }
 
@@ -177,7 +180,7 @@ impl Evaluator {
         self: &Arc<Self>,
         mut locks: Vec<LockInfo>,
         client: &txn::Client,
-        rights: &Rights,
+        access: &Access,
         mut request: Request,
         conditions: Conditions,
     ) -> Outcome {
@@ -189,8 +192,8 @@ impl Evaluator {
             if let Some((_, context)) = snapshot_of(&mut attempt) {
                 resolver.name_pushed(context);
             }
-            let (mut answer, reservation) = self.ask_layer(attempt, &conditions).await?;
-            locks = self.screen(rights, &mut answer);
+            let (mut answer, reservation) = self.ask_layer(access, attempt, &conditions).await?;
+            locks = self.screen(access.rights(), &mut answer);
             if locks.is_empty() {
                 return Ok((answer, reservation));
             }
@@ -198,7 +201,7 @@ impl Evaluator {
     }
 
     /// Serves a request without keys as requests with the keys of the region's locks that are not foreign (J9).
-    async fn end_own_locks(self: &Arc<Self>, rights: &Rights, request: Request, conditions: Conditions) -> Outcome {
+    async fn end_own_locks(self: &Arc<Self>, access: &Access, request: Request, conditions: Conditions) -> Outcome {
         let (starts, done): (BTreeSet<u64>, _) = match &request {
             Request::ResolveLock(resolve) => {
                 let starts = resolve.txn_infos.iter().map(|info| info.txn).chain([resolve.start_version]);
@@ -210,10 +213,10 @@ impl Evaluator {
             _ => unreachable!("all other requests name their keys"),
         };
         let max_version = starts.last().copied().unwrap_or_default();
-        let is_own = |lock: &&LockInfo| starts.contains(&lock.lock_version) && !is_foreign(rights, lock);
+        let is_own = |lock: &&LockInfo| starts.contains(&lock.lock_version) && !is_foreign(access.rights(), lock);
         let mut scan = ScanLockRequest { max_version, limit: PAGE_LOCKS, ..Default::default() };
         loop {
-            let page = self.ask_layer(scan.clone().into(), &conditions).await?;
+            let page = self.ask_layer(access, scan.clone().into(), &conditions).await?;
             let (Answer::ScanLock(page), _reservation) = page else {
                 unreachable!("an answer is of its request's kind")
             };
@@ -226,7 +229,7 @@ impl Evaluator {
                 {
                     *keys = own;
                 }
-                let (answer, _) = self.ask_layer(part, &conditions).await?;
+                let (answer, _) = self.ask_layer(access, part, &conditions).await?;
                 if answer != done {
                     return Ok((answer, None));
                 }
@@ -236,10 +239,13 @@ impl Evaluator {
         }
     }
 
-    async fn ask_layer(self: &Arc<Self>, request: Request, conditions: &Conditions) -> Outcome {
+    async fn ask_layer(self: &Arc<Self>, access: &Access, request: Request, conditions: &Conditions) -> Outcome {
         let mut conditions = conditions.clone();
         conditions.source = Source::Inner;
-        outcome_of(|deliver| self.call_layer(request, conditions, deliver)).await
+        outcome_of(|deliver| {
+            self.call_layer(access.clone(), request, conditions, |outcome, memory, _| deliver(outcome, memory));
+        })
+        .await
     }
 
     /// Runs work with the store's client. It counts against the store's bounds also while it waits.
