@@ -68,15 +68,17 @@ impl Round {
         Self { purpose: Purpose::Plan, ..Self::new(from, now, max_bytes) }
     }
 
-    /// The round for the first `count` points of this plan behind `from`, and their versions, sorted by key.
+    /// The round for at most `count` points of this plan behind `from`, and their versions, sorted by key.
     pub(super) fn fetch(&mut self, from: Point, count: usize, max_bytes: usize) -> (Self, Vec<Position>) {
         while let Some(done) = self.changes.first_entry().filter(|first| *first.key() <= from) {
             done.remove();
         }
         let last = self.changes.keys().nth(count - 1).filter(|_| self.changes.len() > count);
-        let until = last.unwrap_or(&self.until).clone();
+        // Before the reads: the round would drop the values of a divided commit timestamp, and read them again.
+        let until = self.undivided(&from, last.unwrap_or(&self.until));
         let version = |point: &Point| Some(Position { commit_ts: point.commit.0, key: point.key()? });
-        let mut versions: Vec<Position> = self.changes.keys().take(count).filter_map(version).collect();
+        let mut versions: Vec<Position> =
+            self.changes.keys().take_while(|point| **point <= until).filter_map(version).collect();
         // The sort is stable, so the versions of a key keep their order.
         versions.sort_by(|left, right| left.key.cmp(&right.key));
         (Self { until, has_more: true, purpose: Purpose::Fetch, ..Self::new(from, self.now, max_bytes) }, versions)
@@ -129,16 +131,19 @@ impl Round {
     /// The changes in their order. The answers must span the watch's range.
     pub(super) fn take(&mut self) -> Ready {
         assert!(!self.is_abandoned, "W12: a round with a gap is never given out");
-        // A commit timestamp is divided only if it does not fit by itself.
-        let mark = Point::mark(self.until.whole());
-        if mark > self.from && self.changes.keys().next().is_some_and(|first| *first < mark) {
-            self.lower(mark);
-        }
+        self.lower(self.undivided(&self.from, &self.until));
         let changes = std::mem::take(&mut self.changes).into_values();
         Ready {
             changes: changes.map(|change| *change.expect("no plan is given out")).collect(),
             until: self.until.clone(),
         }
+    }
+
+    /// The end of a round that has room up to `until`. A commit timestamp is divided only if it does not fit by itself.
+    fn undivided(&self, from: &Point, until: &Point) -> Point {
+        let mark = Point::mark(until.whole());
+        let has_whole = mark > *from && self.changes.keys().next().is_some_and(|first| *first < mark);
+        if has_whole { mark } else { until.clone() }
     }
 
     fn lower(&mut self, until: Point) {
