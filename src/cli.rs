@@ -161,10 +161,12 @@ mod tests {
     fn each_command_in_a_message_is_understood() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let code = ["src", "components"].map(|folder| code(&root.join(folder))).concat();
+        // This variable has the program and the flags of the cluster.
+        let code = code.replace("{ctl}", "`raftyard ctl ");
         let starts = ["`raftyard ", "\nraftyard "].into_iter();
         let hints = starts.flat_map(|start| code.split(start).skip(1));
         let hints = Vec::from_iter(hints.filter_map(|rest| rest.split(['`', '\n', '"', '\\', '|', '<']).next()));
-        assert!(hints.len() > 80, "{hints:?}");
+        assert!(hints.len() > 80 && hints.contains(&"ctl restore FOLDER --replace{hex}"), "{hints:?}");
         let mut cli = Cli::command();
         let mut wrong = Vec::new();
         for hint in hints {

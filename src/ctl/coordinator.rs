@@ -178,5 +178,5 @@ fn told(hosting: &Hosting) -> String {
     let mut voters = hosting.voters.clone();
     voters.sort_unstable();
     let voters = table(voters.iter().map(row), "no voter is known yet");
-    if leader.is_some() { voters } else { hint(&format!("{voters}\nno leader serves: `raftyard ctl health` says why")) }
+    if leader.is_some() { voters } else { voters + &hint("\nno leader serves: `raftyard ctl health` says why") }
 }

@@ -86,7 +86,7 @@ fn name(row: &PrefixUsage, output: Output) -> String {
     let shown = output.keys.show(stored.strip_prefix(&root[..]).unwrap_or(stored));
     if output.keys != Notation::Hex && txn::TableKey::of(stored).is_some() {
         format!("{shown} ({})", row.name)
-    } else if output.keys != Notation::Hex && !output.is_etcd && stored.starts_with(&etcd::stored_key(b"")) {
+    } else if output.keys != Notation::Hex && !output.is_etcd && stored.starts_with(rights::ETCD_KEYS) {
         row.name.clone()
     } else {
         shown

@@ -7,8 +7,8 @@ use client::admin::{AdminClient, Gathered, STATUS_TIMEOUT};
 use client::http::Method;
 use types::{ClusterId, KeyRange};
 
-use super::progress;
 use crate::ctl::error::CtlError;
+use crate::hints;
 
 pub fn has_keys_in(range: &KeyRange) -> bool {
     range.overlaps(&KeyRange::prefix(etcd::PREFIX))
@@ -69,7 +69,7 @@ pub async fn reset(admin: &AdminClient, client: &txn::Client, cluster: ClusterId
         }
         etcd::delete_leased_keys(client).await?;
     }
-    progress::tell("the next server that starts with --etcd-addr ends all leases of the etcd port");
+    hints::tell("the next server that starts with --etcd-addr ends all leases of the etcd port");
     Ok(())
 }
 

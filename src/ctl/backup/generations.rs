@@ -14,6 +14,7 @@ use super::args::{FolderArgs, FollowArgs};
 use super::{Bulk, Connected, new_run, open, progress, tell_of_etcd_keys, time};
 use crate::ctl::error::CtlError;
 use crate::ctl::output::{left, printable, table};
+use crate::hints;
 
 const NO_KIND: &str =
     "the cluster has no kind yet, and a follower would make it transactional: write the first key first";
@@ -163,7 +164,7 @@ pub(super) fn tell_times(error: &BackupError) {
 }
 
 fn tell(line: &str) {
-    progress::tell(&printable(line));
+    hints::tell(&printable(line));
 }
 
 /// A line for each event, but only for the first segment after any other event.

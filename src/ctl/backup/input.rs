@@ -11,7 +11,8 @@ use types::ClusterKind;
 use types::limits::MAX_ENTRY_BYTES;
 
 use super::args::ImportArgs;
-use super::{BUFFER_BYTES, STANDARD_STREAM, failed, progress};
+use super::{BUFFER_BYTES, STANDARD_STREAM, failed};
+use crate::hints;
 
 /// The least bytes of a raft entry beside a long key and a large value.
 const ENTRY_OVERHEAD_BYTES: u64 = 53;
@@ -64,7 +65,7 @@ impl<'a> Input<'a> {
         let first = rest.next().transpose()?;
         // No error: an export of no keys leaves an empty pipe too.
         if rest.records.is_blank() {
-            progress::tell("warning: the input is empty: check the status of the program in front of the pipe");
+            hints::tell("warning: the input is empty: check the status of the program in front of the pipe");
         }
         Ok(Self { first, total: 0, has_etcd_keys: rest.is_etcd.then_some(true), rest })
     }

@@ -38,6 +38,7 @@ use super::error::CtlError;
 use super::key_client::finish;
 use super::output::{Output, bytes, card, duration, tell_decision};
 use super::range::RangeArgs;
+use crate::hints;
 
 const BUFFER_BYTES: usize = 256 << 10;
 const STANDARD_STREAM: &str = "-";
@@ -49,7 +50,7 @@ struct Bulk<'a> {
     output: Output,
     began: Instant,
     /// The client of the first connection. A command that writes connects once.
-    transactions: OnceLock<Option<txn::Client>>,
+    transactions: OnceLock<txn::Client>,
 }
 
 /// The cluster of a command.
@@ -75,7 +76,7 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, command: &
         BulkCommand::Import(input) => bulk.import(input).await,
         BulkCommand::Export { file, range, deletes } => bulk.export(file.as_deref(), range, *deletes).await,
     };
-    finish(bulk.transactions.get().and_then(Option::as_ref), outcome).await
+    finish(bulk.transactions.get(), outcome).await
 }
 
 /// Whether a command writes an export to standard output.
@@ -89,7 +90,7 @@ fn failed(file: &Path) -> impl Fn(io::Error) -> BackupError {
 }
 
 fn open(FolderArgs { folder, instance_role, key_file }: &FolderArgs) -> Result<Box<dyn Folder>, BackupError> {
-    let options = S3Options { instance_role: *instance_role, on_trouble: Some(progress::tell), ..S3Options::default() };
+    let options = S3Options { instance_role: *instance_role, on_trouble: Some(hints::tell), ..S3Options::default() };
     let folder = folders::open(folder, &options)?;
     Ok(match key_file {
         Some(file) => Box::new(Encrypted::new(folder, Key::from_file(file)?)),
@@ -125,7 +126,7 @@ fn clock_warning(saved: Option<Timestamp>, now: Option<Timestamp>) -> Option<Str
 /// A mistyped range looks like a success. Most often it is a prefix of the etcd port's clients.
 async fn tell_if_empty(admin: &AdminClient, cluster: &ClusterAccess, range: &KeyRange, contents: Contents) {
     if contents.pairs == 0 && *range != KeyRange::all() {
-        progress::tell("warning: the range has no key");
+        hints::tell("warning: the range has no key");
         tell_of_etcd_keys(admin, cluster, range).await;
     }
 }
@@ -225,7 +226,7 @@ impl Bulk<'_> {
         super::check_right(self.args, self.admin.auth()).await?;
         let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
-            progress::tell(&warning);
+            hints::tell(&warning);
         }
         let id = ClusterId(output.cluster.unwrap_or_default());
         let etcd_client = cluster.client().ok().filter(|_| etcd_port::has_keys_in(&range));
@@ -270,7 +271,7 @@ impl Bulk<'_> {
             ))
         })?;
         if range != *wanted {
-            progress::tell(&format!("the backup has only the keys from {saved}: all other keys stay as they are"));
+            hints::tell(&format!("the backup has only the keys from {saved}: all other keys stay as they are"));
         }
         Ok(range)
     }
@@ -287,7 +288,7 @@ impl Bulk<'_> {
         }
         let options = args.text_options(self.notation());
         let input = Input::open(args, &options, self.admin, cluster.kind(), self.args.etcd).await;
-        let mut input = input.inspect_err(|_| progress::tell("nothing was written"))?;
+        let mut input = input.inspect_err(|_| hints::tell("nothing was written"))?;
         let total = input.total;
         let id = ClusterId(output.cluster.unwrap_or_default());
         let client = cluster.client().ok().filter(|_| input.has_etcd_keys != Some(false));
@@ -296,7 +297,7 @@ impl Bulk<'_> {
             None => None,
         };
         if let Some((refusal, true)) = refusal.clone().zip(input.has_etcd_keys) {
-            progress::tell("nothing was written");
+            hints::tell("nothing was written");
             return Err(refusal.into());
         }
         let now_ms = SystemWallClock.unix_ms();
@@ -321,18 +322,18 @@ impl Bulk<'_> {
             tell_decision(ClusterKind::Open);
         }
         let contents =
-            imported.inspect_err(|_| progress::tell("some pairs may be written, and the import may be repeated"))?;
+            imported.inspect_err(|_| hints::tell("some pairs may be written, and the import may be repeated"))?;
         if let Some(client) = client.filter(|_| has_etcd_keys) {
             etcd_port::reset(self.admin, client, id).await?;
         }
         if leased > 0 {
-            progress::tell(&format!("{leased} keys of the etcd port had a lease, and are left out"));
+            hints::tell(&format!("{leased} keys of the etcd port had a lease, and are left out"));
         }
         if expired > 0 {
-            progress::tell(&format!("warning: {expired} pairs have an expires_ms in the past, so their keys are gone"));
+            hints::tell(&format!("warning: {expired} pairs have an expires_ms in the past, so their keys are gone"));
         }
         if input.may_be_cut() {
-            progress::tell("the last line has no line end: if the input was cut, its last value is wrong");
+            hints::tell("the last line has no line end: if the input was cut, its last value is wrong");
         }
         output.show(&self.amounts(contents), || format!("imported {}", self.summary(contents)))
     }
@@ -364,7 +365,7 @@ impl Bulk<'_> {
         };
         let summary = format!("exported {}{hint}", self.summary(contents));
         if file.is_none() {
-            progress::tell(&summary);
+            hints::tell(&summary);
             return Ok(());
         }
         output.show(&self.amounts(contents), || summary)
@@ -379,7 +380,9 @@ impl Bulk<'_> {
         let kind = if was_open { if_open } else { found };
         let transactions =
             if kind == ClusterKind::TXN { Some(transactions(&pd).await?.with_timeout(timeout)) } else { None };
-        self.transactions.get_or_init(|| transactions.clone());
+        if let Some(client) = &transactions {
+            self.transactions.get_or_init(|| client.clone());
+        }
         let output = self.output.of(pd.cluster_id().0);
         let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd.clone(), timeout)), transactions);
         Ok(Connected { cluster, output, was_open })

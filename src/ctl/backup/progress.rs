@@ -7,7 +7,7 @@ use backup::{OnProgress, Progress, Stage};
 use parking_lot::Mutex;
 
 use crate::ctl::output::bytes;
-pub use crate::hints::tell;
+use crate::hints::tell;
 use crate::progress::{bar, estimate, show};
 
 /// The time between two lines.

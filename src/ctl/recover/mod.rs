@@ -203,10 +203,9 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
 fn restore_command(range: &KeyRange, keys: Notation) -> String {
     let hex = if keys == Notation::Hex { " --hex" } else { "" };
     let borders = [("from", &range.start), ("to", &range.end)].into_iter().filter(|(_, key)| !key.is_empty());
-    borders
-        .fold(format!("  {}restore FOLDER --replace{hex}", hints::ctl(&std::io::stdout())), |command, (flag, key)| {
-            format!("{command} {}", keys.flag(flag, key))
-        })
+    let ctl = hints::ctl(&std::io::stdout());
+    let command = format!("  {ctl}restore FOLDER --replace{hex}");
+    borders.fold(command, |command, (flag, key)| format!("{command} {}", keys.flag(flag, key)))
 }
 
 fn span(range: &KeyRange, keys: Notation) -> String {

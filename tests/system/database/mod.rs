@@ -55,7 +55,7 @@ fn close_awaits_a_lock_that_is_dropped_later() {
 }
 
 #[test]
-fn first_calls_name_the_missing_members() {
+fn first_calls_say_that_members_are_missing() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(StoreId(1), dir.path(), Arc::new(LocalNetwork::new())).members([1, 2, 3].map(StoreId));
     let db = Store::open(config.first_start(true).transactions().timeout(SECOND / 5)).unwrap().database();

@@ -20,7 +20,7 @@ fn shape(api: &'static str, stores: usize) -> ClusterShape {
 }
 
 /// Leaves all values in files, and the keys of `gone/` deleted.
-fn fill(cluster: &Cluster) {
+async fn fill(cluster: &Cluster) {
     let mut lines = "key,value\n".to_owned();
     for (prefix, keys, length) in LOADS {
         for number in 0..keys {
@@ -34,15 +34,10 @@ fn fill(cluster: &Cluster) {
     let file = dir.path().join("pairs.csv");
     std::fs::write(&file, lines).unwrap();
     cluster.ctl(&["--hex", "import", file.to_str().unwrap()]).unwrap();
-    assert_no_locks(cluster);
+    assert_eq!(du(cluster, &["--exact"]).await.locks, 0);
     cluster.ctl(&["compact"]).unwrap();
     cluster.ctl(&["kv", "delete-range", "--prefix", "gone/"]).unwrap();
-    assert_no_locks(cluster);
-}
-
-fn assert_no_locks(cluster: &Cluster) {
-    let (Ok(said) | Err(said)) = cluster.ctl(&["du", "--exact"]);
-    assert!(!said.contains("still have a lock"), "{said}");
+    assert_eq!(du(cluster, &["--exact"]).await.locks, 0);
 }
 
 /// A warning makes the output invalid JSON.
@@ -104,7 +99,7 @@ fn assert_live_keys(usage: &Usage) {
 fn du_explains_a_transactional_store() {
     run(async {
         let cluster = Cluster::start(shape("txn", 1)).await;
-        fill(&cluster);
+        fill(&cluster).await;
         let said = cluster.ctl(&["compact"]).unwrap();
         assert!(said.contains("du --exact") && said.contains("gc.life-time"), "{said}");
         explains_the_directory(&cluster).await;
@@ -132,7 +127,7 @@ fn du_explains_a_transactional_store() {
 fn du_explains_a_raw_store() {
     run(async {
         let cluster = Cluster::start(shape("raw", 1)).await;
-        fill(&cluster);
+        fill(&cluster).await;
         explains_the_directory(&cluster).await;
         let usage = du(&cluster, &["--exact"]).await;
         assert_live_keys(&usage);
@@ -145,7 +140,7 @@ fn du_explains_a_raw_store() {
 fn du_counts_a_key_once_and_names_a_missing_store() {
     run(async {
         let mut cluster = Cluster::start(shape("txn", 3)).await;
-        fill(&cluster);
+        fill(&cluster).await;
         cluster.caught_up().await;
         let usage = du(&cluster, &["--exact"]).await;
         assert_live_keys(&usage);

@@ -171,20 +171,12 @@ impl ClusterSession {
     pub fn timestamp(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
         Box::pin(async move {
             if !self.has_unique_commits {
-                return self.oracle.timestamp(self.deadline()).await.map_err(|error| self.without_timestamp(error));
+                return Ok(self.oracle.timestamp(self.deadline()).await?);
             }
             let timestamp = self.oracle.fitting(1, Timestamp::ZERO, self.deadline()).await?;
             self.newest.fetch_max(timestamp.0, Ordering::Relaxed);
             Ok(timestamp)
         })
-    }
-
-    /// The error of an operation that has got no timestamp. A new cluster gives none while it lacks members.
-    pub fn without_timestamp(&self, error: RequestError) -> Error {
-        // Programs repeat their first call after this variant, whose reason is static text.
-        let reason = "the new cluster waits for members that have not started; `Database::ready` names them";
-        let is_waiting = error.is_retryable() && (self.oracle.missing_members)().is_some();
-        Error::from(if is_waiting { RequestError::ServerIsBusy { reason } } else { error })
     }
 
     pub fn safe_points(&self) -> BoxFuture<'_, Result<SafePoints, Error>> {

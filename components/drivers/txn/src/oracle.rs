@@ -287,11 +287,19 @@ impl SharedOracle {
         loop {
             match self.host.before(deadline, during(Phase::Coordinator, ask())).await.unwrap_or(Err(SILENT)) {
                 Err(error) if !matches!(error, RequestError::Invalid { .. }) => {
-                    during(Phase::Coordinator, pin!(retry.pause_or(error))).await?;
+                    during(Phase::Coordinator, pin!(retry.pause_or(error))).await.map_err(|last| self.cause(last))?;
                 }
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Why no answer has come. A new cluster gives none while it lacks members.
+    fn cause(&self, last: RequestError) -> RequestError {
+        // Programs repeat their first call after this variant, whose reason is static text.
+        let reason = "the new cluster waits for members that have not started; `Database::ready` names them";
+        let is_waiting = last.is_retryable() && (self.missing_members)().is_some();
+        if is_waiting { RequestError::ServerIsBusy { reason } } else { last }
     }
 
     /// Joins the next question. A task asks it, so that a caller that is slow or gone stops no other caller.

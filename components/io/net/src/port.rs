@@ -251,7 +251,7 @@ impl Greeter {
             }
             Some(certificates) => {
                 let configs = certificates.configs();
-                let config = if self.bounds.strict { configs.strict } else { configs.lenient };
+                let config = configs.ports.map(|ports| if self.bounds.strict { ports.strict } else { ports.lenient });
                 let config = config.ok_or_else(|| "this process has no certificate of its own".to_owned())?;
                 match TlsAcceptor::from(config).accept(stream).into_fallible().await {
                     Ok(stream) => Connection::encrypted(TlsStream::Server(stream), self.security.clone()),

@@ -19,14 +19,21 @@ use crate::explain;
 use crate::security::{CertificateFiles, SecurityError};
 use crate::x509::Fields;
 
-/// What the files mean to TLS. A client without a certificate has nothing for ports.
+/// The server's side of [`Configs`].
+#[derive(Clone)]
+pub(crate) struct PortConfigs {
+    /// For ports that take no client without a certificate and an allowed name.
+    pub(crate) strict: Arc<ServerConfig>,
+    /// For ports that people, probes and Prometheus look at. A client needs no certificate, and may have any name.
+    pub(crate) lenient: Arc<ServerConfig>,
+}
+
+/// What the files mean to TLS.
 #[derive(Clone)]
 pub(crate) struct Configs {
     pub(crate) client: Arc<ClientConfig>,
-    /// For ports that take no client without a certificate and an allowed name.
-    pub(crate) strict: Option<Arc<ServerConfig>>,
-    /// For ports that people, probes and Prometheus look at. A client needs no certificate, and may have any name.
-    pub(crate) lenient: Option<Arc<ServerConfig>>,
+    /// `None` for a client without a certificate.
+    pub(crate) ports: Option<PortConfigs>,
     /// The last second in which all certificates up to the authority are valid, since the Unix epoch.
     pub(crate) expires_at: u64,
     /// The common name of the own certificate.
@@ -82,7 +89,7 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
         // Connections last. One that went on from an older one would not show its certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Some(Arc::new(config)))
+        Ok(Arc::new(config))
     };
     let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
@@ -93,8 +100,10 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
     let allowed = if files.allowed_names.is_empty() { Vec::new() } else { [&files.allowed_names, readers].concat() };
     Ok(Configs {
         client: Arc::new(client),
-        strict: server(Arc::new(NameCheck { inner: strict, allowed }))?,
-        lenient: server(lenient)?,
+        ports: Some(PortConfigs {
+            strict: server(Arc::new(NameCheck { inner: strict, allowed }))?,
+            lenient: server(lenient)?,
+        }),
         name: Fields::of(&chain[0]).and_then(|fields| fields.common_name()).unwrap_or_default().into(),
         expires_at: expiry(&chain, &authorities).ok_or_else(|| refused("has no last day".to_owned()))?,
     })
@@ -107,7 +116,7 @@ pub(crate) fn load_anonymous(ca: &Path) -> Result<Configs, SecurityError> {
     read_certificates(ca)?.into_iter().try_for_each(|authority| roots.add(authority)).map_err(wrong)?;
     let client = ClientConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
     let client = Arc::new(client.map_err(wrong)?.with_root_certificates(roots).with_no_client_auth());
-    Ok(Configs { client, strict: None, lenient: None, expires_at: u64::from(u32::MAX), name: "".into() })
+    Ok(Configs { client, ports: None, expires_at: u64::from(u32::MAX), name: "".into() })
 }
 
 /// Judges a chain as a client does that connects to `name`.

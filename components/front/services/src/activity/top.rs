@@ -111,6 +111,7 @@ impl Sampler {
 
     #[inline(never)]
     fn take(&self, access: &Access, key: &[u8], is_etcd: bool, cost: Cost, draw: u32) {
+        let client = access.client();
         let mut current = self.current.lock();
         let start = current.keys.len();
         if is_etcd {
@@ -119,7 +120,7 @@ impl Sampler {
         let room = MAX_KEY_BYTES - (current.keys.len() - start);
         current.keys.extend_from_slice(cut(key, room));
         let key = start..current.keys.len();
-        current.samples.push(Sample { client: access.client(), key, cost, draw });
+        current.samples.push(Sample { client, key, cost, draw });
         while current.samples.len() >= MAX_SAMPLES {
             let stride = current.stride * 2;
             current.samples.retain(|sample| sample.cost.is_taken(sample.draw, stride));

@@ -101,7 +101,10 @@ impl Evaluator {
         let bytes = request.write_bytes();
         let go_on = Responder::new(move |checked| match checked {
             Ok(true) => evaluator.start(request, deadline, &access, wrap, deliver),
-            Ok(false) => deliver(wrap(InFlight::new(&evaluator, C::KIND).served(C::Response::default())), None),
+            Ok(false) => {
+                drop(InFlight::new(&evaluator, C::KIND));
+                deliver(wrap(C::Response::default()), None);
+            }
             Err(error) => deliver(wrap(InFlight::new(&evaluator, C::KIND).refuse(&error)), None),
         });
         self.check_kind(C::PURPOSE, bytes, go_on);
@@ -161,7 +164,10 @@ impl Evaluator {
                 in_flight.report(&report, header.region_id, *rest, result.as_ref().err());
             }
             let response = match result {
-                Ok(response) => in_flight.served(response),
+                Ok(response) => {
+                    drop(in_flight);
+                    response
+                }
                 Err(busy @ RequestError::ServerIsBusy { .. }) if C::WAITS_WHEN_BUSY => {
                     let error = in_flight.evaluator.send_away(header.region_id, busy);
                     in_flight.refuse(&error)
@@ -290,12 +296,7 @@ impl InFlight {
         Self { evaluator: Arc::clone(evaluator), kind, since: Some(Instant::now()), ticket: None }
     }
 
-    /// The answer of a request that was served.
-    fn served<R>(self, response: R) -> R {
-        response
-    }
-
-    /// The answer of a request that was not.
+    /// The answer of a request that was not served.
     fn refuse<R: RawResponse>(self, error: &RequestError) -> R {
         self.fail(error);
         R::refused(Refusal::from(error))

@@ -52,8 +52,7 @@ impl Leases {
         let mut turn = None;
         let mut is_slow = false;
         while obstacles < MAX_OBSTACLES {
-            let name = cluster.oracle().name(fence, cluster.host().now() + retry.left()).await;
-            command.start_ts = name.map_err(|error| cluster.without_timestamp(error))?.0;
+            command.start_ts = cluster.oracle().name(fence, cluster.host().now() + retry.left()).await?.0;
             let end = if is_slow { cluster.host().now() + retry.left() } else { cluster.end_of_try(&retry) };
             match cluster.try_command(&command, end, &retry).await? {
                 Tried::Unfit => break,
