@@ -107,8 +107,7 @@ fn a_lost_coordinator_is_made_anew_from_its_stores() {
         let first = cluster.stores[0].address.clone();
         cluster.coordinator.start_once_with(&["--recover-from", &first]);
         cluster.ready().await;
-        let told = cluster.coordinator.log_of_this_start();
-        let roll = told.lines().find(|line| line.contains("the coordinator is made anew")).unwrap();
+        let roll = cluster.coordinator.logged(&["the coordinator is made anew"]).await;
         let missing = roll.split("missing stores: ").nth(1).unwrap();
         assert!(missing.contains(&cluster.stores[2].address) && !missing.contains(&first), "{roll}");
         assert_eq!(cluster.pd().await.cluster_id(), cluster_id);

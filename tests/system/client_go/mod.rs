@@ -154,7 +154,7 @@ fn client_go_speaks_tls_and_shows_certificates() {
             let told = String::from_utf8_lossy(&output.stderr).into_owned();
             assert!(!output.status.success() && told.contains("the client cannot be made"), "{name}: {told}");
             // The client keeps the cause to itself.
-            cluster.assert_told_why(name, reason);
+            cluster.assert_told_why(reason).await;
         }
     });
 }

@@ -12,7 +12,6 @@ use super::restless;
 use crate::support::placement::Placement;
 use crate::support::process::{Process, this_version};
 use crate::support::settings::is_first_version;
-use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, bands};
 
 /// Peers that are moved between stores of both versions, at each step.
@@ -134,10 +133,7 @@ pub async fn coordinator_and_back(released: &Path) {
     cluster.coordinator.stop_in_order().await;
     released.clone_into(&mut cluster.coordinator.program);
     cluster.coordinator.start();
-    let refusal = until("the released coordinator refuses the records", async || {
-        let log = cluster.coordinator.log_of_this_start();
-        log.lines().find(|line| line.contains("use a newer build")).map(str::to_owned).ok_or_else(|| log.clone())
-    });
+    let refusal = cluster.coordinator.logged(&["use a newer build"]);
     println!("the released coordinator refuses: {}", refusal.await);
     placement.operators().await.expect_err("the released coordinator serves without the records");
     cluster.coordinator.kill();

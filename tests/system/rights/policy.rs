@@ -103,6 +103,7 @@ fn rights_are_enabled_with_care_and_hold_at_new_and_restarted_stores() {
 
         let joined = guarded.cluster.add_store().await;
         assert!(admits(&guarded, joined, "eye").await && !admits(&guarded, joined, "stranger").await);
+        guarded.cluster.stores[joined].logged(&["store serves"]).await;
         let log = guarded.cluster.stores[joined].whole_log();
         let before_serving = log.split("store serves").next().unwrap();
         assert!(before_serving.contains("the store has a new policy"), "{log}");

@@ -326,6 +326,16 @@ impl Process {
         String::from_utf8_lossy(&bytes[(self.log_start as usize).min(bytes.len())..]).into_owned()
     }
 
+    /// Waits for a line of this start with all of these parts. A line may reach the file later than an answer.
+    pub async fn logged(&self, parts: &[&str]) -> String {
+        until(&format!("{} logs {parts:?}", self.name), async || {
+            let log = self.log_of_this_start();
+            let line = log.lines().find(|line| parts.iter().all(|part| line.contains(part)));
+            line.map(str::to_owned).ok_or_else(|| self.log_tail())
+        })
+        .await
+    }
+
     /// # Panics
     /// When the log of any start tells of a panic.
     pub fn assert_no_panic(&self) {

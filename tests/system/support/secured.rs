@@ -61,10 +61,8 @@ impl Secured {
 
     /// # Panics
     /// When the coordinator's log does not say that a connection was refused, and why.
-    pub fn assert_told_why(&self, name: &str, reason: &str) {
-        let log = self.coordinator.log_of_this_start();
-        let is_told = |line: &str| line.contains("a connection is refused") && line.contains(reason);
-        assert!(log.lines().any(is_told), "a certificate that is {name}: {log}");
+    pub async fn assert_told_why(&self, reason: &str) {
+        self.coordinator.logged(&["a connection is refused", reason]).await;
     }
 
     pub fn ctl(&self, files: Option<&CertificateFiles>) -> Output {

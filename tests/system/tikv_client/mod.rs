@@ -348,12 +348,12 @@ fn clients_speak_tls_and_show_certificates() {
         cluster.raw_client(Security::plain()).await.err().unwrap();
         let plain = tikv_client::RawClient::new(cluster.endpoints()).await.err().unwrap();
         println!("tikv-client without a certificate: {plain}");
-        cluster.assert_told_why("missing", "does not speak TLS");
+        cluster.assert_told_why("does not speak TLS").await;
         for (name, files, reason) in cluster.refused() {
             let config = tikv_client::Config::default().with_security(&files.ca, &files.cert, &files.key);
             let error = tikv_client::RawClient::new_with_config(cluster.endpoints(), config).await.err().unwrap();
             println!("tikv-client with a certificate that is {name}: {error}");
-            cluster.assert_told_why(name, reason);
+            cluster.assert_told_why(reason).await;
         }
 
         let told = cluster.ctl(Some(&cluster.client));

@@ -356,10 +356,8 @@ impl Scene {
         std::fs::create_dir_all(store.data_dir.join("POLICY.tmp")).unwrap();
         store.seeds = self.guarded.cluster.endpoints();
         store.start();
-        until("the new store has the policy in memory", async || {
-            if store.whole_log().contains("data directory cannot be written") { Ok(()) } else { Err(store.log_tail()) }
-        })
-        .await;
+        // The new store then has the policy in memory.
+        store.logged(&["data directory cannot be written"]).await;
         let is_unserved = |reply: &Reply| reply.text().contains("the store is starting");
         assert!(is_unserved(&self.peer(ADMIN, &store.address).http("GET", "/unlisted", "").await));
         assert!(self.peer(NO_CERTIFICATE, &store.address).is_shut_out().await);
