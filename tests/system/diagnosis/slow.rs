@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use crate::etcd::Fronts;
 use crate::etcd::calls::{base64, with_prefix};
 use crate::support::disks::SlowDisks;
+use crate::support::process::line_with;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, http, run};
 
@@ -33,13 +34,8 @@ impl Lines {
     }
 
     fn find(&self, parts: &[&str]) -> Result<(), String> {
-        find(&self.0.lock().unwrap().join("\n"), parts)
+        line_with(&self.0.lock().unwrap().join("\n"), parts).map(drop)
     }
-}
-
-fn find(log: &str, parts: &[&str]) -> Result<(), String> {
-    let is_found = log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
-    if is_found { Ok(()) } else { Err(format!("no line has {parts:?}: {log}")) }
 }
 
 async fn listed(cluster: &Cluster) -> Result<Vec<SlowRequest>, String> {
@@ -152,7 +148,7 @@ fn a_silent_coordinator_is_named_also_when_the_client_gives_up() {
         until("the coordinator is named", async || {
             shows(cluster, "etcd_range", "/silent", "coordinator").await?;
             shows(cluster, "timestamps", "", "coordinator").await?;
-            find(&cluster.stores[0].whole_log(), &["etcd_range", "127.0.0.1", "/silent", "stopped waiting"])
+            line_with(&cluster.stores[0].whole_log(), &["etcd_range", "127.0.0.1", "/silent", "stopped waiting"])
         })
         .await;
         cluster.stores[1..].iter().for_each(|store| store.resume());

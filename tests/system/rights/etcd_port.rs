@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::{Guarded, STORE, etcd_prefix, hashed, transactional};
 use crate::etcd::calls::{Answers, Endpoint, Wire, base64, with_prefix};
 use crate::etcd::{Fronts, is_missing};
+use crate::support::process::line_with;
 use crate::support::program::Program;
 use crate::support::wait::{TIMEOUT, until};
 use crate::support::{ClusterShape, run};
@@ -119,7 +120,7 @@ fn a_password_opens_only_the_keys_and_leases_of_its_user() {
         fronts.cluster.stores[0].stop_in_order().await;
         let log = fronts.cluster.stores[0].whole_log();
         for parts in [["caller=root", "change the password"], ["caller=app", "lease 2"], ["audit", "a login as app"]] {
-            assert!(log.lines().any(|line| parts.iter().all(|part| line.contains(part))), "{parts:?}");
+            line_with(&log, &parts).unwrap();
         }
         // A token begins with the bytes of its secret, in the form that the policy has.
         for secret in ["sesame", &of_root[..40], &of_app[..40], &renewed[..40]] {

@@ -26,7 +26,7 @@ use tonic::transport::Channel;
 use types::KeyRange;
 
 use crate::support::certificates::{Authority, open};
-use crate::support::process::Process;
+use crate::support::process::{Process, line_with};
 use crate::support::program::Program;
 use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape};
@@ -203,12 +203,7 @@ impl Guarded {
 
     /// Waits for a line of the audit with all of these parts, and gives it.
     pub async fn audited(&self, parts: &[&str]) -> String {
-        until("the audit has the line", async || {
-            let logs = self.logs();
-            let mut audit = logs.lines().filter(|line| line.contains("audit: "));
-            let line = audit.find(|line| parts.iter().all(|part| line.contains(part)));
-            line.map(str::to_owned).ok_or_else(|| format!("none has {parts:?}"))
-        })
-        .await
+        let parts = [&["audit: "], parts].concat();
+        until("the audit has the line", async || line_with(&self.logs(), &parts)).await
     }
 }

@@ -328,12 +328,7 @@ impl Process {
 
     /// Waits for a line of this start with all of these parts. A line may reach the file later than an answer.
     pub async fn logged(&self, parts: &[&str]) -> String {
-        until(&format!("{} logs {parts:?}", self.name), async || {
-            let log = self.log_of_this_start();
-            let line = log.lines().find(|line| parts.iter().all(|part| line.contains(part)));
-            line.map(str::to_owned).ok_or_else(|| self.log_tail())
-        })
-        .await
+        until(&format!("{} logs a line", self.name), async || line_with(&self.log_of_this_start(), parts)).await
     }
 
     /// # Panics
@@ -430,4 +425,10 @@ fn spawn(command: Command) -> io::Result<Child> {
     let (answer, child) = mpsc::channel();
     spawner().send((command, answer)).unwrap();
     child.recv().unwrap()
+}
+
+/// The first line of a log with all of these parts.
+pub fn line_with(log: &str, parts: &[&str]) -> Result<String, String> {
+    let line = log.lines().find(|line| parts.iter().all(|part| line.contains(part)));
+    line.map(str::to_owned).ok_or_else(|| format!("no line has {parts:?}: {log}"))
 }

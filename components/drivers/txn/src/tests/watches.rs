@@ -1,13 +1,11 @@
 //! Watches: the order of changes, marks, cursors, locks in the way, and the end of the history.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use mvcc::Request;
-use parking_lot::Mutex;
 use proto::kvrpcpb::{CommitRequest, Mutation, Op, PrewriteRequest};
 use types::seed::Rng;
 use types::{ClusterId, KeyRange, SafePoints, Timestamp};
@@ -732,18 +730,11 @@ fn a_backlog_reads_each_value_once() {
         for _ in 0..10 {
             world.write(|txn| (0..size).for_each(|key: usize| txn.put(key.to_string(), [7; 1000]))).unwrap();
         }
-        let named = Arc::new(Mutex::new(0));
-        let counter = Arc::clone(&named);
-        world.rule(move |request| {
-            if let Request::Changes(page) = request {
-                *counter.lock() += page.versions.len();
-            }
-            Fate::Serve
-        });
         let limits = Limits { batch_bytes: 1 << 20, catch_up_bytes: 8000 };
         let mut watch = world.watch(Start::After(start), options().limits(limits));
         assert_eq!(world.changes(&mut watch).len(), 10 * size);
-        assert_eq!(*named.lock(), 10 * size);
+        let read = world.sum(|sent| if let Request::Changes(page) = sent { page.versions.len() } else { 0 });
+        assert_eq!(read, 10 * size);
     }
 }
 

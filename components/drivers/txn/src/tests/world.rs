@@ -191,7 +191,11 @@ impl World {
     }
 
     pub fn count(&self, is_counted: fn(&Request) -> bool) -> usize {
-        self.shared.sent.lock().iter().filter(|request| is_counted(request)).count()
+        self.sum(|request| usize::from(is_counted(request)))
+    }
+
+    pub fn sum(&self, amount: impl Fn(&Request) -> usize) -> usize {
+        self.shared.sent.lock().iter().map(amount).sum()
     }
 
     /// Serves a request in the region of a plain key, past all rules.

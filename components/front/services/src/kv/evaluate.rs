@@ -102,6 +102,7 @@ impl Evaluator {
         let go_on = Responder::new(move |checked| match checked {
             Ok(true) => evaluator.start(request, deadline, &access, wrap, deliver),
             Ok(false) => {
+                // The drop counts the request, so the metrics have it before the client has the answer.
                 drop(InFlight::new(&evaluator, C::KIND));
                 deliver(wrap(C::Response::default()), None);
             }
