@@ -224,7 +224,7 @@ dist-test: $(if $(BUILT),,setup) ## make that archive, and follow docs/install.m
 	@$(ARCHIVE); tests/dist.sh "$$archive"
 
 install-test: setup ## install the program and embed the library as docs/install.md tells, each from an empty directory
-	PROFILE=dev tests/install.sh $(or $(ARGS),rocksdb path git embed client)
+	PROFILE=dev tests/install.sh $(or $(ARGS),rocksdb git path embed client)
 
 deb: DEB_DIR ?= target
 deb: $(if $(BUILT),,setup) ## make a Debian package of the program for production in DEB_DIR=target

@@ -2,7 +2,7 @@
 # Installs Raftyard in each way that docs/install.md tells, out of an empty directory, and has each result do its main
 # job.
 #
-#   tests/install.sh [rocksdb] [path] [git] [deb] [embed] [client]      all of them when none is named
+#   tests/install.sh [rocksdb] [git] [path] [deb] [embed] [client]      all of them when none is named
 #
 # By hand alone. `rocksdb` is the manual's step that takes a built RocksDB, for the ways behind it; `deb` always
 # compiles RocksDB. PROFILE=dev is quicker than the release profile, which `deb` always uses.
@@ -94,7 +94,8 @@ try_client() (
     cargo run --quiet --profile "$profile" "${flags[@]}" | grep -x 'Some(12)'
 )
 
-[ $# -gt 0 ] || set -- rocksdb path git deb embed client
+# `git` and `path` share one build. With `git` first, that build fails for a file that is not committed.
+[ $# -gt 0 ] || set -- rocksdb git path deb embed client
 for way in "$@"; do
     echo "== $way"
     "try_$way"
