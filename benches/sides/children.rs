@@ -1,7 +1,6 @@
 //! Processes that a turn starts, and ends by their ids.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -92,14 +91,6 @@ fn end_with_parent() -> std::io::Result<()> {
 }
 
 /// Addresses on this machine that no process listens on.
-///
-/// # Errors
-/// The operating system's, in words.
-pub fn free_addresses(count: usize) -> Result<Vec<String>, String> {
-    let in_words = |error: std::io::Error| format!("a free port: {error}");
-    // All are held until the last is found: the same one is not given twice.
-    let listeners: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>().map_err(in_words)?;
-    let address = |listener: &TcpListener| listener.local_addr().map(|address| address.to_string());
-    listeners.iter().map(address).collect::<Result<_, _>>().map_err(in_words)
+pub fn free_addresses(count: usize) -> Vec<String> {
+    (0..count).map(|_| testkit::ports::free_address()).collect()
 }

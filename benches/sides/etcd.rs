@@ -44,7 +44,7 @@ impl Etcd {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn with_quota(quota_bytes: u64, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let (clients, peers) = (free_addresses(REPLICAS)?, free_addresses(REPLICAS)?);
+        let (clients, peers) = (free_addresses(REPLICAS), free_addresses(REPLICAS));
         let url = |address: &String| format!("http://{address}");
         let cluster = peers.iter().enumerate().map(|(at, peer)| format!("member-{at}={}", url(peer)));
         let cluster = cluster.collect::<Vec<_>>().join(",");

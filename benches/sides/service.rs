@@ -139,7 +139,7 @@ impl Service {
         let mut service = Self::plan(&launch, directory)?;
         service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();
         if serves_etcd {
-            service.etcd_addresses = free_addresses(REPLICAS)?;
+            service.etcd_addresses = free_addresses(REPLICAS);
         }
         service.start_stores()?;
         let (security, body) = (Security::plain(), Bytes::from("{}"));
@@ -159,7 +159,7 @@ impl Service {
     }
 
     fn plan(launch: &Launch<'_>, directory: &Path) -> Result<Self, String> {
-        let addresses = free_addresses(2 * (REPLICAS + 1))?;
+        let addresses = free_addresses(2 * (REPLICAS + 1));
         let addresses: Vec<_> = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
         Ok(Self {
             processes: Vec::new(),

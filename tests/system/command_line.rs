@@ -148,7 +148,7 @@ fn a_store_that_waits_for_others_says_how_many() {
     let own = ["coordinator", "--data-dir", &coordinator_dir, "--status-addr", "127.0.0.1:0", "--replicas", "3"];
     let mut coordinator = Program::start(&[&own[..], &any].concat(), "");
     let endpoint = address(&coordinator.wait_for("status_address="));
-    let status = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let status = testkit::ports::free_address();
     let own = ["server", "--data-dir", &store_dir, "--status-addr", &status, "--pd-endpoints", &endpoint];
     let mut store = Program::start(&[&own[..], &any].concat(), "");
     let line = store.wait_for("waiting for enough stores");

@@ -52,7 +52,7 @@ impl Guarded {
         let certificates = directory.path().join("certs");
         run(&["cert", "create"], &certificates)?;
         run(&["cert", "client", USER], &certificates)?;
-        let addresses = free_addresses(3)?;
+        let addresses = free_addresses(3);
         let admin = AdminClient::new(addresses[..1].to_vec(), LIMIT).secured(security(&certificates)?);
         let user = security(&certificates.join(USER))?;
         let mut server = Self { api, processes: Vec::new(), addresses, admin, user, directory };

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"syscall"
 	"time"
 )
@@ -19,18 +20,18 @@ import (
 // Only a broken server needs so long for its start.
 const startTimeout = time.Minute
 
-// Config has the fields that the tests set. Only the first two have an effect.
+// Config has the fields that the tests set. Only Dir has an effect.
 type Config struct {
-	Dir              string
-	ListenClientUrls []url.URL
+	Dir string
 
-	AdvertiseClientUrls, ListenPeerUrls, AdvertisePeerUrls []url.URL
-	Name, InitialCluster                                   string
-	UnsafeNoFsync                                          bool
-	QuotaBackendBytes                                      int64
-	WatchProgressNotifyInterval                            time.Duration
-	ZapLoggerBuilder                                       any
-	ClientTLSInfo                                          plainText
+	ListenClientUrls, AdvertiseClientUrls []url.URL
+	ListenPeerUrls, AdvertisePeerUrls     []url.URL
+	Name, InitialCluster                  string
+	UnsafeNoFsync                         bool
+	QuotaBackendBytes                     int64
+	WatchProgressNotifyInterval           time.Duration
+	ZapLoggerBuilder                      any
+	ClientTLSInfo                         plainText
 }
 
 type plainText struct{}
@@ -51,19 +52,37 @@ type Etcd struct {
 	failure chan error
 }
 
-// StartEtcd returns when the etcd port is healthy.
+var etcdURL = regexp.MustCompile(`etcd's clients at (\S+),`)
+
+// greeting takes the server's output, and sends the URL of the etcd port.
+type greeting struct {
+	text []byte
+	url  chan string
+}
+
+func (greeting *greeting) Write(text []byte) (int, error) {
+	greeting.text = append(greeting.text, text...)
+	if match := etcdURL.FindSubmatch(greeting.text); match != nil {
+		greeting.text = nil
+		greeting.url <- string(match[1])
+	}
+	return len(text), nil
+}
+
+// StartEtcd returns when the etcd port is healthy. The server chooses that port: the tests have closed the port of
+// their Config, so another socket may have it now.
 func StartEtcd(config *Config) (*Etcd, error) {
-	address := "127.0.0.1:" + config.ListenClientUrls[0].Port()
-	command := exec.Command(os.Getenv("RAFTYARD"), "server", "--single", "--etcd-addr", address,
+	command := exec.Command(os.Getenv("RAFTYARD"), "server", "--single", "--etcd-addr", "127.0.0.1:0",
 		"--addr", "127.0.0.1:0", "--status-addr", "127.0.0.1:0", "--data-dir", filepath.Join(config.Dir, "data"))
 	// A test that panics or runs out of time closes nothing.
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var log bytes.Buffer
-	command.Stderr = &log
+	urls := make(chan string, 1)
+	command.Stdout, command.Stderr = &greeting{url: urls}, &log
 	if err := command.Start(); err != nil {
 		return nil, fmt.Errorf("the program in RAFTYARD does not start: %w", err)
 	}
-	etcd := &Etcd{url: "http://" + address, process: command.Process, ended: make(chan struct{}), failure: make(chan error, 1)}
+	etcd := &Etcd{process: command.Process, ended: make(chan struct{}), failure: make(chan error, 1)}
 	etcd.Server = etcd
 	go func() {
 		err := command.Wait()
@@ -74,8 +93,9 @@ func StartEtcd(config *Config) (*Etcd, error) {
 		close(etcd.ended)
 	}()
 	deadline := time.After(startTimeout)
-	for !etcd.isHealthy() {
+	for etcd.url == "" || !etcd.isHealthy() {
 		select {
+		case etcd.url = <-urls:
 		case err := <-etcd.failure:
 			return nil, fmt.Errorf("no healthy etcd port: %w", err)
 		case <-deadline:
