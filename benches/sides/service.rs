@@ -84,7 +84,7 @@ impl Service {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn launch_with(launch: &Launch<'_>, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let mut service = Self::plan(launch, directory)?;
+        let mut service = Self::plan(launch, directory);
         service.start_coordinator(launch.regions)?;
         service.start_stores()?;
         if launch.is_transactional {
@@ -136,7 +136,7 @@ impl Service {
     fn host(serves_etcd: bool, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
         let settings = &[("STORAGE__API", "txn")];
         let launch = Launch { is_transactional: true, settings, ..Launch::raw(this_build(), 1) };
-        let mut service = Self::plan(&launch, directory)?;
+        let mut service = Self::plan(&launch, directory);
         service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();
         if serves_etcd {
             service.etcd_addresses = free_addresses(REPLICAS);
@@ -158,10 +158,10 @@ impl Service {
         Ok(service)
     }
 
-    fn plan(launch: &Launch<'_>, directory: &Path) -> Result<Self, String> {
+    fn plan(launch: &Launch<'_>, directory: &Path) -> Self {
         let addresses = free_addresses(2 * (REPLICAS + 1));
         let addresses: Vec<_> = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
-        Ok(Self {
+        Self {
             processes: Vec::new(),
             stores: launch.stores,
             program: launch.program.to_owned(),
@@ -172,7 +172,7 @@ impl Service {
             is_transactional: launch.is_transactional,
             settings: launch.settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
             wrapper: launch.wrapper.to_vec(),
-        })
+        }
     }
 
     fn start_coordinator(&mut self, regions: usize) -> Result<(), String> {
