@@ -435,3 +435,18 @@ fn a_leader_counts_the_ticks_of_silence() {
     cluster.elect(1);
     assert_eq!(silent(&cluster)[2], None, "it never answered this leader");
 }
+
+/// A store that stops gives its leaders only to active members.
+#[test]
+fn a_member_is_active_for_an_election_timeout_after_its_answer() {
+    let timeout = RegionConfig::default().election_ticks;
+    let mut cluster = three();
+    cluster.crash(3, 0);
+    for ticks in 1..=3 * timeout {
+        cluster.tick(1);
+        // Before the answers: at each check for a quorum, raft forgets which members have answered.
+        let active = Vec::from_iter(status(&cluster, 1).members.iter().map(|member| member.active));
+        assert_eq!(active, [true, true, ticks <= timeout], "after {ticks} ticks");
+        cluster.deliver_until_quiet();
+    }
+}

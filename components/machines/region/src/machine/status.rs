@@ -119,8 +119,9 @@ impl Region {
     }
 
     fn member_status(&self, peer: Peer) -> MemberStatus {
-        let answered = self.core.progress(peer.id).is_some_and(|progress| progress.recent_active);
         let silent_ticks = self.leader.as_ref().and_then(|leader| leader.health.silent_ticks(peer.id));
+        // Not raft's `recent_active`: each check for a quorum clears it for all members.
+        let answered = silent_ticks.is_some_and(|ticks| ticks <= self.core.election_timeouts(1));
         // A sleeping leader counts no ticks, but its store does.
         let silence = self.core.silence_of(peer.store_id);
         let itself = peer.id == self.core.peer().id;
