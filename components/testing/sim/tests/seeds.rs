@@ -56,6 +56,15 @@ fn disks_that_fill_up() {
     assert!(refused.is_some(), "no disk has become full");
 }
 
+/// These seeds have slow syncs on all stores, no log writer, and rounds of one message or of one region.
+#[test]
+fn slow_syncs_with_small_rounds() {
+    for (seed, coordinator) in [(293, WayIn::Init), (421, WayIn::Single)] {
+        run(&Settings { coordinator, topic: Some(Topic::Lasting), steps: 500, ..Settings::new(seed, Profile::Clock) })
+            .unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
+    }
+}
+
 /// The real agent notices a slow disk, and the store loses leaders for it.
 #[test]
 fn disks_that_are_slow() {
