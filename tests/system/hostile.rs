@@ -338,7 +338,11 @@ fn damaged_raft_messages_harm_nobody() {
         }
         println!("{} raft messages", messages.len());
         let batch = Frame { kind: Some(frame::Kind::Batch(Batch { messages, ..Batch::default() })) };
-        // The leader's own stream comes back at any time and replaces ours. Snapshots are of ours alone.
+        // First: the leader's own stream would replace ours before the large batch has arrived. The third store pauses
+        // too, so that no election ends the term.
+        let others = || (0..cluster.stores.len()).filter(|place| *place != follower_place);
+        others().for_each(|place| cluster.stores[place].pause());
+        // Only we send snapshots.
         let ours = "raftyard_raft_received_message_total{type=\"snapshot\"";
         let status_address = cluster.stores[follower_place].status_address.clone();
         until("the messages are received", async || {
@@ -346,11 +350,12 @@ fn damaged_raft_messages_harm_nobody() {
                 .await
                 .map_err(|error| error.to_string())?;
             drop(stream.frames);
-            let _ = timeout(ANSWER_TIMEOUT, stream.answers.collect::<Vec<_>>()).await;
+            let _ = timeout(TIMEOUT, stream.answers.collect::<Vec<_>>()).await;
             let received = http::metric(&status_address, ours).await?;
             (received > 0.0).then_some(()).ok_or_else(|| "none was".to_owned())
         })
         .await;
+        others().for_each(|place| cluster.stores[place].resume());
         still_serves(&mut cluster, "damaged raft messages").await;
     });
 }
