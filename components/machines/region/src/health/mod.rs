@@ -64,7 +64,12 @@ impl Health {
 
     /// Whether a member has answered within two election timeouts.
     pub(crate) fn is_healthy(&self, core: &Core, member: PeerId) -> bool {
-        let has_answered = self.silent_ticks(member).is_some_and(|ticks| ticks <= core.election_timeouts(2));
+        self.has_answered_within(core, member, core.election_timeouts(2))
+    }
+
+    /// Whether a member has answered within so many ticks.
+    pub(crate) fn has_answered_within(&self, core: &Core, member: PeerId, ticks: u32) -> bool {
+        let has_answered = self.silent_ticks(member).is_some_and(|silent| silent <= ticks);
         // A sleeping leader counts no ticks, but its store does.
         let is_away = || core.descriptor().peer(member).is_some_and(|peer| core.silence_of(peer.store_id).is_some());
         member == core.peer().id || has_answered && !is_away()

@@ -119,17 +119,19 @@ impl Region {
     }
 
     fn member_status(&self, peer: Peer) -> MemberStatus {
-        let silent_ticks = self.leader.as_ref().and_then(|leader| leader.health.silent_ticks(peer.id));
+        let core = &self.core;
+        let health = self.leader.as_ref().map(|leader| &leader.health);
         // Not raft's `recent_active`: each check for a quorum clears it for all members.
-        let answered = silent_ticks.is_some_and(|ticks| ticks <= self.core.election_timeouts(1));
+        let answered =
+            health.is_some_and(|health| health.has_answered_within(core, peer.id, core.election_timeouts(1)));
         // A sleeping leader counts no ticks, but its store does.
-        let silence = self.core.silence_of(peer.store_id);
-        let itself = peer.id == self.core.peer().id;
+        let silent_ticks = health.and_then(|health| health.silent_ticks(peer.id)).max(core.silence_of(peer.store_id));
+        let itself = peer.id == core.peer().id;
         MemberStatus {
             peer,
-            matched: self.core.matched(peer.id),
-            active: answered && silence.is_none() || itself,
-            silent_ticks: if itself { Some(0) } else { silent_ticks.max(silence) },
+            matched: core.matched(peer.id),
+            active: answered || itself,
+            silent_ticks: if itself { Some(0) } else { silent_ticks },
         }
     }
 
