@@ -186,7 +186,11 @@ fn a_revocation_reaches_a_restarted_store_and_passes_a_cut_link() {
             process.start();
             assert!(admits(&guarded, store, "two").await);
         }
-        guarded.cluster.lead_coordinator(0).await;
+        // Each store may lead after the stops. A transfer across the cut goes by the store that reaches both.
+        let middle = [guarded.cluster.stores[1].address.clone()];
+        for store in [1, 2, 1, 0] {
+            guarded.cluster.lead_coordinator_by(&middle, store).await;
+        }
         assert_eq!(guarded.try_change(&delete("two")).await.unwrap().late_stores, [late]);
         until_refused(&guarded, 2, "two").await;
     });

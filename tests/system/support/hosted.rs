@@ -21,7 +21,11 @@ impl Cluster {
 
     /// Runs `raftyard ctl`. Gives its output, which is the error if the command has failed.
     pub fn ctl(&self, words: &[&str]) -> Result<String, String> {
-        let (status, said) = self.start_ctl(&self.endpoints(), words).end();
+        self.ctl_at(&self.endpoints(), words)
+    }
+
+    fn ctl_at(&self, addresses: &[String], words: &[&str]) -> Result<String, String> {
+        let (status, said) = self.start_ctl(addresses, words).end();
         if status.success() { Ok(said) } else { Err(said) }
     }
 
@@ -36,8 +40,14 @@ impl Cluster {
 
     /// Makes the store at a place the leader of the coordinator.
     pub async fn lead_coordinator(&self, store: usize) {
+        self.lead_coordinator_by(&self.endpoints(), store).await;
+    }
+
+    /// The same by a command to one of these servers.
+    pub async fn lead_coordinator_by(&self, addresses: &[String], store: usize) {
         let id = self.store_id(store).await.to_string();
-        until("the store leads the coordinator", async || self.ctl(&["coordinator", "transfer", &id])).await;
+        let transfer = async || self.ctl_at(addresses, &["coordinator", "transfer", &id]);
+        until("the store leads the coordinator", transfer).await;
     }
 
     /// Waits until `raftyard ctl health` finds no problem.
