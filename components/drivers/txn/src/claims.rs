@@ -13,9 +13,9 @@ use crate::snapshot::{Pairs, Snapshot};
 /// How many values of leased keys are in memory at a time.
 const VALUES_AT_A_TIME: usize = 64;
 
-/// What a lease's list says of a key.
+/// Whether a key in a lease's list is still attached to that lease.
 #[derive(PartialEq, Eq)]
-pub enum Claim {
+pub enum Attachment {
     /// The key has the value that it has got with this lease.
     Holds,
     /// A plain write has replaced or deleted that value.
@@ -27,7 +27,11 @@ pub enum Claim {
 }
 
 /// The keys in some pairs of a lease's list, and whether the lease still has them.
-pub async fn claims(snapshot: &Snapshot, id: LeaseId, listed: &[(Bytes, Bytes)]) -> Result<Vec<(Bytes, Claim)>, Error> {
+pub async fn claims(
+    snapshot: &Snapshot,
+    id: LeaseId,
+    listed: &[(Bytes, Bytes)],
+) -> Result<Vec<(Bytes, Attachment)>, Error> {
     let records = snapshot.cluster.lease_records()?;
     let head = records.listed(id, &[]).len();
     let mut claims = Vec::new();
@@ -40,13 +44,13 @@ pub async fn claims(snapshot: &Snapshot, id: LeaseId, listed: &[(Bytes, Bytes)])
         claims.extend(part.iter().map(|(name, entry)| {
             let key = name.slice(head..);
             let ownership = found.get(&records.ownership(&key)).and_then(|(record, _)| Ownership::decode(record));
-            let claim = match ownership.filter(|ownership| ownership.lease == id) {
-                None if found.contains_key(&key) => Claim::Moved,
-                None => Reserved::decode(entry).map_or(Claim::Moved, |reserved| Claim::Reserves(reserved.0)),
-                Some(ownership) if holds(&found, name, &key, ownership) => Claim::Holds,
-                Some(_) => Claim::Overwritten,
+            let attachment = match ownership.filter(|ownership| ownership.lease == id) {
+                None if found.contains_key(&key) => Attachment::Moved,
+                None => Reserved::decode(entry).map_or(Attachment::Moved, |reserved| Attachment::Reserves(reserved.0)),
+                Some(ownership) if holds(&found, name, &key, ownership) => Attachment::Holds,
+                Some(_) => Attachment::Overwritten,
             };
-            (key, claim)
+            (key, attachment)
         }));
     }
     Ok(claims)

@@ -10,7 +10,7 @@ use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, planted, successor};
 
 use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
-use crate::claims::{Claim, claims};
+use crate::claims::{Attachment, claims};
 use crate::client::Client;
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId, Records, id_in};
@@ -144,8 +144,8 @@ impl Leases {
         let mut keys = Vec::new();
         while let Some(range) = rest.filter(|_| keys.len() < limit) {
             let (listed, beyond) = snapshot.scan_page(range).await?;
-            let claims = claims(&snapshot, id, &listed).await?;
-            keys.extend(claims.into_iter().filter(|(_, claim)| *claim == Claim::Holds).map(|(key, _)| key));
+            let found = claims(&snapshot, id, &listed).await?;
+            keys.extend(found.into_iter().filter(|(_, state)| *state == Attachment::Holds).map(|(key, _)| key));
             rest = beyond;
         }
         keys.truncate(limit);

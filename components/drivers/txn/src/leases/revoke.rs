@@ -9,7 +9,7 @@ use types::{KeyRange, Timestamp, planted};
 
 use super::procedure::{Footprint, REVOKE, decode, encode};
 use super::registry::{Leases, options};
-use crate::claims::{Claim, claims};
+use crate::claims::{Attachment, claims};
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId};
 use crate::transaction::{Transaction, TxnOptions};
@@ -123,16 +123,16 @@ impl Leases {
         };
         // These reads need no validation: the prewrite checks each key that is written. A key that stays may change all
         // the time.
-        for (key, claim) in claims(&snapshot, id, &listed).await? {
+        for (key, attachment) in claims(&snapshot, id, &listed).await? {
             txn.delete(records.listed(id, &key));
-            if let Claim::Reserves(value) = claim {
+            if let Attachment::Reserves(value) = attachment {
                 txn.put(key, value);
                 continue;
             }
-            if claim != Claim::Moved {
+            if attachment != Attachment::Moved {
                 txn.delete(records.ownership(&key));
             }
-            if claim == Claim::Holds || planted!("revoke-ignores-value") {
+            if attachment == Attachment::Holds || planted!("revoke-ignores-value") {
                 txn.delete(key);
             }
         }

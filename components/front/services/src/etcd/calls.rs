@@ -210,7 +210,7 @@ impl Service {
         let metrics = self.member.front.metrics();
         let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
         let mut request = decode()?;
-        let mut claim = if request.is_list() { self.lists.claim() } else { self.singles.claim() };
+        let mut permit = if request.is_list() { self.lists.permit() } else { self.singles.permit() };
         let verdict = judge(&mut access, &request);
         let key = request.first_key();
         let (kind, bytes) = (C::LABEL.value(), message.len());
@@ -223,9 +223,9 @@ impl Service {
                 if let Err(refusal) = self.owners.judge(&access, &leases).await {
                     break Err(refusal);
                 }
-                let answer = running.follow(request.serve(self, &access, &|bytes| claim.take(bytes))).await;
+                let answer = running.follow(request.serve(self, &access, &|bytes| permit.take(bytes))).await;
                 if !matches!(answer, Err(Error::TooManyRequests))
-                    || !running.follow(during(Phase::Queue, Box::pin(claim.wait()))).await
+                    || !running.follow(during(Phase::Queue, Box::pin(permit.wait()))).await
                 {
                     break answer;
                 }
@@ -239,7 +239,7 @@ impl Service {
             Err(error) => running.end(0, Some(error)),
         };
         metrics.request_duration[C::LABEL].observe(total.as_secs_f64());
-        Ok((answer.map_err(|error| self.member.failure(&error))?.0, claim.reservation))
+        Ok((answer.map_err(|error| self.member.failure(&error))?.0, permit.reservation))
     }
 }
 

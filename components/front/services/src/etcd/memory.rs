@@ -30,8 +30,8 @@ pub(super) struct Pool {
     first: Mutex<()>,
 }
 
-/// One call's part of a pool.
-pub(super) struct Claim<'a> {
+/// A memory permit: one call's part of a pool.
+pub(super) struct Permit<'a> {
     pool: &'a Pool,
     pub(super) reservation: Arc<Reservation>,
     /// What the last run needed when it was refused; 0 if it was not.
@@ -44,12 +44,12 @@ impl Pool {
         Self { spare: answers.quarter(), answers, places: Semaphore::new(MAX_WAITING), first: Mutex::new(()) }
     }
 
-    pub(super) fn claim(&self) -> Claim<'_> {
-        Claim { pool: self, reservation: self.answers.reserve(), lacking: AtomicUsize::new(0), turn: None }
+    pub(super) fn permit(&self) -> Permit<'_> {
+        Permit { pool: self, reservation: self.answers.reserve(), lacking: AtomicUsize::new(0), turn: None }
     }
 }
 
-impl Claim<'_> {
+impl Permit<'_> {
     fn is_short(&self) -> bool {
         Arc::ptr_eq(self.reservation.answers(), &self.pool.spare)
     }
@@ -104,7 +104,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_short_answer_passes_one_that_waits() {
         let pool = Pool::new(Answers::new(100 << 20, 1000 << 20));
-        let [held, mut large, mut later] = [(); 3].map(|()| pool.claim());
+        let [held, mut large, mut later] = [(); 3].map(|()| pool.permit());
         assert!(held.take(30 << 20).is_ok() && large.take(500 << 20).is_err());
         let mut first = large.wait().boxed();
         assert_eq!((&mut first).now_or_never(), None);
