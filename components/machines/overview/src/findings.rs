@@ -204,7 +204,7 @@ fn about_clients(poll: &Poll) -> Vec<PendingFinding> {
     findings
 }
 
-/// Stores that judge by an earlier policy than others (J6).
+/// Stores with an outdated copy of the users and roles (J6).
 fn late_policies(poll: &Poll) -> impl Iterator<Item = PendingFinding> {
     let answers = &poll.probes.answers;
     let newest = answers.values().filter_map(|now| now.policy_revision).max();

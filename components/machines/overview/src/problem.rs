@@ -110,7 +110,7 @@ kinds! {
     NotIsolated = "not-isolated",
     /// A server's membership list lacks stores of the coordinator's records.
     MembershipDiffers = "roster-differs",
-    /// A store judges by an earlier policy than others.
+    /// A store has an outdated copy of the users and roles.
     PolicyLate = "policy-late",
     /// A store lacks the setting for keys that expire, and so gets no replica.
     TtlMissing = "ttl-missing",

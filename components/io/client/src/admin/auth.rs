@@ -21,7 +21,7 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct AuthState {
     /// Without secrets.
     pub policy: Policy,
-    /// The stores that have not confirmed it. They may still judge by an earlier one.
+    /// The stores that have not confirmed it. They may still enforce an earlier one.
     pub late_stores: Vec<u64>,
 }
 

@@ -107,7 +107,7 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     }
     if poll.lasting.contains(&PendingFinding::Policy(id, now.policy_revision)) {
         let text = format!(
-            "Store {id} judges by earlier users and roles than other stores: check its network, and security.cert-server-cn."
+            "Store {id} has an outdated copy of the users and roles: check its network, and security.cert-server-cn."
         );
         add(Kind::PolicyLate, text);
     }

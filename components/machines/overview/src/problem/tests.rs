@@ -1002,6 +1002,7 @@ fn a_late_policy_a_failed_renewal_and_a_refused_caller_are_told() {
     }
     let found = Vec::from_iter(find(&poll).into_iter().map(|problem| (problem.kind, problem.store_ids[0])));
     assert_eq!(found, [(Kind::PolicyLate, 1), (Kind::PolicyLate, 2), (Kind::RenewalFailed, 3)]);
+    assert!(find(&poll)[0].text.starts_with("Store 1 has an outdated copy of the users and roles: "));
     assert_eq!(Overview::new(&poll, NOW_SECONDS * 1000).problems.len(), 1, "a change may be on its way");
 
     let refused = Poll { pd_error: Some("permission denied".to_owned()), is_denied: true, ..Poll::default() };
