@@ -1,4 +1,4 @@
-//! `raftyard ctl hold`: the holds that keep old versions for watchers and log backups (W14).
+//! `raftyard ctl hold`: the holds (service GC safe points) that keep old versions for watchers and log backups (W14).
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Restores and imports in a cluster with an etcd port. Its fronts read the owner of the keys only at their start (E9).
+//! Restores and imports in a cluster with an etcd port. The etcd gateways read the owner of the keys only at their
+//! start (E9).
 
 use std::sync::Arc;
 

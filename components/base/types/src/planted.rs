@@ -1,4 +1,4 @@
-//! Planted bugs, which prove that the tests would find them.
+//! Mutation testing: planted bugs, which prove that the tests would find them.
 //!
 //! A checker that finds nothing proves nothing. So a hook, [`planted!`](crate::planted!), breaks one rule at the place
 //! that keeps it, and a checker of the simulator must find the bug. A hook is one statement, and the rule reads whole

@@ -1,4 +1,4 @@
-//! Timestamps of transactions, and the safe points below which old versions go.
+//! MVCC timestamps of transactions, and the safe points below which GC deletes old versions.
 
 use std::fmt;
 use std::time::Duration;

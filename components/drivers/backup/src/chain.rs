@@ -1,4 +1,5 @@
-//! Writes the segments of one generation from a watch, and moves the hold behind them (K13, K14).
+//! Writes the segments of one generation of a log backup from a watch. Its hold, a service GC safe point, follows the
+//! written segments (K13, K14).
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Runs the coordinator: drives the machine of the crate [`metadata`], and lets the stores of a cluster find its
-//! leader.
+//! Runs the coordinator (PD in TiKV): drives the machine of the crate [`metadata`], and lets the stores of a cluster
+//! find its leader.
 //!
 //! [`Coordinator`] drives the machine on a [`Journal`]. The *single* coordinator has a store of its own, and a
 //! [`StoreJournal`]. A *hosted* coordinator runs beside the leader of the system region, on a [`SystemJournal`]. The

@@ -1,5 +1,5 @@
-//! Before a front serves, it makes sure that the stored revisions are those of this cluster (E9). It also keeps the
-//! list of fronts.
+//! Before a front (an etcd gateway) serves, it makes sure that the stored revisions are those of this cluster (E9). It
+//! also keeps the list of fronts.
 
 use bytes::Bytes;
 use txn::{Client, Transaction};

@@ -1,4 +1,4 @@
-//! What all requests of a front share: its client, its settings, and the bounds of its history.
+//! What all requests of a front (an etcd gateway) share: its client, its settings, and the bounds of its history.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The evaluator of a Txn. It runs at the leader as a procedure, and at a front in a transaction (E5).
+//! The evaluator of etcd's Txn. It runs at the leader as a stored procedure, or at the gateway in a transaction (E5).
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! The way in: one method for each call of etcd's API.
+//! The etcd gateway, called a front: one method for each call of etcd's API.
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,5 @@
-//! Commands run inside the layer, where a panic stops the store (T6). So no command may panic, or fail its group.
+//! Commands (calls of stored procedures) run inside the layer, where a panic stops the store (T6). So no command may
+//! panic, or fail its group.
 
 use bytes::Bytes;
 use futures::channel::oneshot;

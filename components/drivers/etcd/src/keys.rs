@@ -1,4 +1,4 @@
-//! The port's keys for a tool, which runs no front.
+//! The keys of the etcd port, for a tool that runs no etcd gateway.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! etcd's keys, watches and leases, as futures over transactions.
+//! The etcd gateway: etcd's keys, watches and leases, as futures over transactions.
 //!
 //! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
 //! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E16.

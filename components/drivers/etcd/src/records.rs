@@ -1,4 +1,4 @@
-//! The stored keys of the front, and the form of their values (E3). `docs/internals/format.md` has the bytes.
+//! The stored keys of the etcd gateway, and the form of their values (E3). `docs/internals/format.md` has the bytes.
 
 use bytes::{BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};

@@ -1,4 +1,4 @@
-//! Whether a lease still has a key (X9, X14).
+//! Whether a key is still attached to its lease (X9, X14).
 
 use std::collections::{BTreeMap, BTreeSet};
 

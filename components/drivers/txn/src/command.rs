@@ -1,4 +1,4 @@
-//! One try of a command, and its outcome after a lost answer (N5).
+//! One try of a command (a call of a stored procedure), and its outcome after a lost answer (N5).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

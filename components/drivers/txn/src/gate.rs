@@ -1,4 +1,5 @@
-//! Keeps timestamps that the oracle has not given away from a store, and out of the answers to commits (T11, T12).
+//! Checks the timestamps of clients. A timestamp that the timestamp oracle (TSO) has not given yet stays away from the
+//! store, and out of the answers to commits (T11, T12).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! Transactions as futures: reads, commits, the resolution of locks, and the collection of old versions.
+//! Distributed transactions (Percolator) as futures: reads, commits, lock resolution, and the GC of old versions.
 //!
 //! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the
 //! [`Oracle`]. A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its

@@ -1,4 +1,4 @@
-//! The source of timestamps and safe points, and how callers share their questions to it (T17).
+//! The timestamp oracle (TSO): the source of timestamps and safe points. Callers share their requests to it (T17).
 
 use std::collections::VecDeque;
 use std::ops::Range;

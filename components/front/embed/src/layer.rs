@@ -1,5 +1,5 @@
-//! The seam for a *layer* of your own: code that serves requests at a region's leader, and owns the three column
-//! families.
+//! The extension API for a *layer* of your own: code that serves requests at a region's leader, and owns the three
+//! column families.
 //!
 //! A [`Layer`] *declares* the rows that a request reads or writes, and then *evaluates* the request on a snapshot. The
 //! store owns latches, threads and terms, and replicates the resulting [`WriteBatch`]. Raftyard's transactions stand on

@@ -1,4 +1,4 @@
-//! A replicated multi-region store as a library, without any other process.
+//! A multi-raft store as a library, without any other process.
 //!
 //! In **static mode** a fixed set of members and a list of split keys are the whole layout. Each member opens a
 //! [`Store`] with the same [`Config`] and its own store id, and the regions elect their leaders. Every member accepts

@@ -1,5 +1,5 @@
 //! Transactions at an embedded store: the layer `mvcc`, and a client of `txn` with the hosted coordinator as its
-//! oracle.
+//! timestamp oracle (TSO).
 //!
 //! Invariants: a program gives plain keys, and borders are encoded here (T7). A transaction does not keep its store
 //! open.

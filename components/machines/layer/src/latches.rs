@@ -1,4 +1,4 @@
-//! The latches of one tenure: which request may evaluate now (T3, T4).
+//! The latches of one tenure (the leadership of a range in one term): which request may evaluate now (T3, T4).
 //!
 //! Invariants:
 //! - A writer joins the queues of all its rows in one step, and holds its latches when it is the first in each queue.

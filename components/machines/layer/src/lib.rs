@@ -1,4 +1,4 @@
-//! The seam for a *layer*: code that serves requests at a region's leader, and owns the three column families.
+//! The extension API for a *layer*: code that serves requests at a region's leader, and owns the three column families.
 //!
 //! A [`Layer`] first *declares* the rows that a request reads or writes, and then *evaluates* the request on a
 //! snapshot. The store owns latches, threads and terms, and the log gets plain puts and deletes. So a refusal writes

@@ -1,5 +1,5 @@
-//! What a layer sees of its whole store, beside the turns of its requests: apply's writes, the cover, and the read
-//! workers.
+//! What a layer sees of its whole store, beside the turns of its requests: apply's writes, the cover (the ranges under
+//! a valid leader lease), and the read workers.
 
 use std::sync::{Arc, Weak};
 

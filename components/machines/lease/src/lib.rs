@@ -1,4 +1,5 @@
-//! The promises between stores, on which the leases and the sleep of all regions rest.
+//! Store liveness: the promises between stores, on which the leader leases and the hibernation (sleep) of all regions
+//! rest.
 //!
 //! Store X sends store Y a [`LivenessHeartbeat`] five times in each election timeout. Y answers with a [`Promise`]: "no
 //! peer of mine that follows a leader on X helps to replace that leader". X keeps the response as a [`Support`]. The

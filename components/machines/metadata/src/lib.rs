@@ -1,4 +1,5 @@
-//! The coordinator's state machine: the cluster's identity and stores, ids, timestamps, safe points and routes.
+//! The state machine of the coordinator (PD in TiKV): the cluster's identity and stores, ids, timestamps, safe points
+//! and routes.
 //!
 //! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick
 //! carries its [`Moment`]), starts no thread, draws no random number and does no IO. The crate `coordinator` drives it,

@@ -1,4 +1,5 @@
-//! The renewals of leases that one tenure has answered without a write (X13).
+//! Lease keep-alives that the leader answers from memory (X13). One write stores the TTL plus a *credit* of 60 s, so a
+//! new leader ends no lease early.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

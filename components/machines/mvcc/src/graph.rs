@@ -1,4 +1,5 @@
-//! The cluster's graph of waits between transactions (T16). It lives in the tenure that has the empty key.
+//! Deadlock detection: the cluster's wait-for graph of transactions (T16). It lives in the memory of the first region's
+//! leader.
 //!
 //! Invariant: the graph has no cycle, because an edge that would close one is refused.
 

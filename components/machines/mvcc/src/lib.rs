@@ -1,4 +1,4 @@
-//! Transactions at a region's leader: the [layer] that serves TiKV's transactional requests.
+//! MVCC transactions at a region's leader: the [layer] that serves TiKV's transactional requests.
 //!
 //! The protocol is Percolator's (Peng and Dabek, 2010), with TiKV's additions. A transaction reads at its start
 //! timestamp. A *prewrite* puts a lock with the new value on each key, and each lock names the transaction's *primary*

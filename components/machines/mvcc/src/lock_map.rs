@@ -1,4 +1,4 @@
-//! Locks by row in a tenure's memory, with a bound for the tenure and one for its store.
+//! Locks by row in a leader's memory, with a bound for the region and one for its store.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,4 +1,5 @@
-//! How a command reads locks: from the tenure's table where that is certain, and otherwise from the snapshot (T28).
+//! How a command reads locks: from the leader's in-memory lock table where that is certain, and otherwise from the
+//! snapshot (T28).
 
 use bytes::Bytes;
 use layer::{Cursor, ReadError};

@@ -1,4 +1,4 @@
-//! The locks in a tenure's memory: an index of the stored locks (T28), and the pessimistic locks that are not stored
+//! A leader's in-memory lock table: an index of the stored locks (T28), and the pessimistic locks that are not stored
 //! (T30).
 //!
 //! Commands build their batches as if all locks were stored. [`LockTable::announce`] sees each batch before its

@@ -1,4 +1,4 @@
-//! How a group runs the procedures of its commands (N1). This crate knows no procedure.
+//! How a group commit runs stored procedures (N1). This crate defines no procedure.
 
 use bytes::Bytes;
 use proto::kvrpcpb::Mutation;

@@ -1,4 +1,4 @@
-//! The advisory range locks of one tenure (A1, A2). They serve only progress, so any of them may be lost.
+//! The advisory range locks in a leader's memory (A1, A2). They serve only progress, so any of them may be lost.
 
 use std::time::Duration;
 

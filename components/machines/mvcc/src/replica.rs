@@ -1,5 +1,5 @@
-//! What a follower remembers for the reads that it serves: how far its range is closed, and which sweeps its safe
-//! points cover (V9 to V11).
+//! What a follower remembers for follower reads: the closed timestamp of its range, and which GC entries (sweeps) its
+//! safe points cover (V9 to V11).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

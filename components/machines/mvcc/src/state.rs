@@ -1,5 +1,5 @@
-//! The state that all tenures of a store share: the safe points, the queue of tasks, the memory for locks, the floor,
-//! the journal, and the metrics.
+//! The state that all region leaders of a store share: the safe points, the queue of tasks, the memory for locks, the
+//! floor, the journal, and the metrics.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

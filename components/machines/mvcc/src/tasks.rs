@@ -1,4 +1,5 @@
-//! Work that needs the oracle or another region. A request queues a task and waits; the store runs the task.
+//! Work that needs the timestamp oracle (TSO) or another region. A request queues a task and waits; the store runs the
+//! task.
 
 use std::fmt;
 use std::time::Duration;

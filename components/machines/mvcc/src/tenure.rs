@@ -1,5 +1,5 @@
-//! What the layer remembers within one tenure: max_ts and its sync (T9, T10), the locks (T28, T30), the waiters, and
-//! the graph of waits (T16).
+//! What the layer remembers within one tenure, the leadership of a range in one term: max_ts and its sync (T9, T10),
+//! the locks (T28, T30), the waiters, and the graph of waits (T16).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! The requests of one tenure that wait for the lock of another transaction (T16).
+//! Lock waits: the requests at one leader that wait for the lock of another transaction (T16).
 //!
 //! A request joins under its row's latch, and a command removes a lock under the same latch. So no wake-up is missed.
 

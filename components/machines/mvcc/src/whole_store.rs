@@ -1,4 +1,4 @@
-//! Reads of a store's data outside of any tenure.
+//! Reads of a store's data that need no leadership of a region.
 
 use std::cell::RefCell;
 use std::sync::Arc;

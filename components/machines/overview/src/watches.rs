@@ -1,4 +1,5 @@
-//! The watches of a transactional cluster: the holds that keep their history (W14), and the streams of each server.
+//! The watches of a transactional cluster: the holds (service GC safe points) that keep their history (W14), and the
+//! streams of each server.
 
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 

@@ -1,4 +1,4 @@
-//! The metrics of the etcd front.
+//! The metrics of the etcd gateway.
 
 use prometheus::{Histogram, IntCounter, IntGauge};
 use types::StoreId;

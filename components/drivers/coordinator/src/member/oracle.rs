@@ -1,4 +1,4 @@
-//! A member's coordinator as the oracle of its transactions.
+//! A member's coordinator as the timestamp oracle (TSO) of its transactions.
 
 use std::future::ready;
 use std::sync::Weak;

@@ -1,4 +1,4 @@
-//! The one reader of a front, which runs while the front has watches.
+//! The one change feed that the watches of an etcd gateway share. It runs while the gateway has watches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The cover: the ranges that the store leads with a tenure and a read lease that holds (W6).
+//! The cover: the ranges that this store leads and serves under a valid leader lease (W6).
 //!
 //! Invariants:
 //! - The end of a member's read lease, range guard or tenure posts a notice before anything follows from that end. So a

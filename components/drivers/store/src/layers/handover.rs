@@ -1,5 +1,5 @@
-//! The handover: the layer writes its memory before a planned end of its tenure (T27). The region's machine decides
-//! when.
+//! The handover: the layer writes its in-memory state to the log before a planned end of its tenure (its leadership of
+//! the range), such as a leader transfer (T27). The region's machine decides when.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Each thread remembers the tenures that it has served, so a request takes no lock of the store's table of tenures
-//! (V3).
+//! A cache of tenures for each thread, so a request takes no lock of the store's table of tenures (V3). A tenure is the
+//! leadership of a range in one term.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What a store keeps for one tenure: the layer's memory and the latches.
+//! What a store keeps for one tenure, the leadership of a range in one term: the layer's memory and the latches.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

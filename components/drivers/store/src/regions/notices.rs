@@ -1,4 +1,5 @@
-//! The regions whose read leases have changed since the cover has last looked (W6).
+//! The regions whose leader leases have changed since the last update of the cover: the store's set of ranges under a
+//! valid leader lease (W6).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! How a reaper counts the time of leases (X11). Marks, records and moments go in; leases that are due come out.
+//! Lease expiry: how the reaper, the task that revokes expired leases, counts their time (X11). Marks (resolved
+//! timestamps), records and moments go in; leases that are due come out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The store's queues of commands, and the waves in which their groups leave (N2).
+//! Group commit: the store queues commands (calls of stored procedures) by region, and sends each queue as a batch. The
+//! batches that leave together are a *wave* (N2).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

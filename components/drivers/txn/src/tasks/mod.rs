@@ -1,5 +1,5 @@
-//! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier, resolve-locks
-//! and GC passes.
+//! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier (a service GC
+//! safe point), resolve-locks and GC passes.
 //!
 //! Invariants: all their own requests are in the background, so they keep no region from merging and set no barrier.
 //! Without old locks and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of

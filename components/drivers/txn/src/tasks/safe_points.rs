@@ -1,4 +1,5 @@
-//! Tells the layer the safe points (T18), and protects the store's long readers with a barrier (T19).
+//! Tells the layer the safe points (T18), and protects the store's long readers with a barrier: a service GC safe point
+//! (T19).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

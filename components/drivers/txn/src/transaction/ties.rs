@@ -1,4 +1,5 @@
-//! Before a commit, the records of leases follow the last write of each key (X14).
+//! Ties: the attachments of keys to leases. Before a commit, the records of leases are updated to match the last write
+//! of each key (X14).
 
 use bytes::Bytes;
 use types::Timestamp;

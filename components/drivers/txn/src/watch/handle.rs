@@ -1,4 +1,4 @@
-//! What a watch shares with other tasks: its status, and their wishes for marks.
+//! What a watch shares with other tasks: its status, and their requests for marks (resolved timestamps).
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

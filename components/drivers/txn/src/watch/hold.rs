@@ -1,4 +1,4 @@
-//! Holds: named barriers that keep the history of a cursor at rest (W14).
+//! Holds: named service GC safe points. A hold keeps the history that a stopped watch needs to resume (W14).
 
 use std::task::{Context, Poll};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! One round (W12): the stores answer for their covers, and `Changes` fills the gaps between the covers.
+//! One round of a watch (W12). Each store answers for its cover: its ranges under a valid leader lease. `Changes`
+//! requests read the gaps between the covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

@@ -1,4 +1,4 @@
-//! Memory that many readers share for their catch-ups (W18).
+//! A shared memory budget for watch catch-ups, in permits of 32 MiB (W18). A permit is called a *loan*.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,31 +6,31 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The size of a loan, and of the plans of a reader that needs none (W15).
 pub(super) const CATCH_UP_BYTES: usize = 32 << 20;
 
-/// Some loans. Clones share them.
+/// A shared memory budget for watch catch-ups, in permits of 32 MiB. Clones share the budget.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Spare {
     free: Arc<AtomicUsize>,
-    /// Those of this [account](Self::account).
+    /// The permits that this [account](Self::account) holds.
     lent: Arc<AtomicUsize>,
 }
 
-/// Lets a reader's plan keep [`CATCH_UP_BYTES`], until it is dropped.
+/// A memory permit. It lets a reader's plan keep [`CATCH_UP_BYTES`], until it is dropped.
 pub(super) struct Loan(Spare);
 
 impl Spare {
-    /// So many bytes, and at least one loan.
+    /// A budget of `bytes`, with at least one permit.
     pub fn new(bytes: usize) -> Self {
         Self { free: Arc::new((bytes / CATCH_UP_BYTES).max(1).into()), lent: Arc::default() }
     }
 
-    /// The same loans, for one borrower.
+    /// A handle to the same budget that counts the permits of one borrower.
     #[must_use]
     pub fn account(&self) -> Self {
         Self { free: Arc::clone(&self.free), lent: Arc::default() }
     }
 
-    /// Whether this account has a loan.
+    /// Whether this account holds a permit.
     pub fn has_lent(&self) -> bool {
         self.lent.load(Ordering::Relaxed) > 0
     }

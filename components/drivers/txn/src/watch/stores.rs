@@ -1,4 +1,5 @@
-//! The stores with a replica of a watch's range: which ones there are, their covers, and their news.
+//! The stores with a replica of a watch's range: which ones there are, their covers (the ranges under a valid leader
+//! lease), and their news.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Finds the kind of a cluster (T21), its level (C17), and the barriers of its safe points.
+//! Finds the kind of a cluster (T21), its level (C17), and its barriers (service GC safe points).
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

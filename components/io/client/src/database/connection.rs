@@ -1,5 +1,5 @@
-//! The links and the oracle of one connection, on a runtime of their own. Their futures enter that runtime at each
-//! poll, so any executor can run them.
+//! The links and the timestamp oracle (TSO) of one connection, on a runtime of their own. Their futures enter that
+//! runtime at each poll, so any executor can run them.
 
 use std::future::{poll_fn, ready};
 use std::sync::Arc;

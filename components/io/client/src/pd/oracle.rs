@@ -1,4 +1,4 @@
-//! The coordinator as the oracle of transactions.
+//! The coordinator as the timestamp oracle (TSO) of transactions.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Safe points and barriers.
+//! GC safe points, and barriers (service GC safe points).
 //!
 //! pd-server v8.5 keeps only the GC safe point, and a safe point for each service. There the txn safe point is reported
 //! as equal to the GC safe point. A collector learns how far it may go by moving the service `gc_worker`: the answer is

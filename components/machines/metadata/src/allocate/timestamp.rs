@@ -1,4 +1,4 @@
-//! Timestamps that never go back.
+//! The allocator of the timestamp oracle (TSO). Its timestamps never go back.
 //!
 //! A timestamp is `physical_ms << 18 | logical`. The physical part of every given timestamp is below a durable *bound*.
 //! The coordinator raises the bound before the timestamps reach it, so a timestamp needs no write. A new leadership

@@ -1,4 +1,5 @@
-//! Barriers, which keep old versions for those that still read them, and the answers about safe points (T18, T19).
+//! Barriers (service GC safe points), which keep old versions for those that still read them, and the answers about
+//! safe points (T18, T19).
 //!
 //! PD's protocol has two forms of a barrier: a GC barrier, and the older safe point of a service. Both are one record
 //! here.

@@ -1,4 +1,4 @@
-//! Changes of the safe points and of the barriers that hold them back (T18, T19).
+//! Changes of the safe points and of the barriers (service GC safe points) that hold them back (T18, T19).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The handover: the unstored locks go through the log before a planned end of the tenure (T27, T30).
+//! The handover: in-memory pessimistic locks go through the log before a planned end of the tenure (the leadership of
+//! the range), such as a leader transfer (T27, T30).
 
 use layer::{ReadError, Step};
 use types::{Growth, KeyRange};

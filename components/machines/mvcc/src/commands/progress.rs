@@ -1,4 +1,4 @@
-//! How far a request has come in one tenure.
+//! How far a request has come in one tenure (the leadership of a range in one term).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The gaps of one tenure: ranges of dead rows that a scan has passed, and that later scans skip (G2 to G4).
+//! Gaps: a leader's cache of ranges without a live key. One scan has passed them, and later scans skip them (G2 to G4).
 //!
 //! A gap never changes an answer: it says only what the reader's snapshot says too. So the tenure knows its running
 //! writes, and while scans run it keeps a journal of the writes that have ended. Together they name each row in which

@@ -1,4 +1,4 @@
-//! The memory for the gaps of all tenures of a store (G4).
+//! The memory budget for the gaps (cached ranges without a live key) of all leaders of a store (G4).
 
 use std::collections::BTreeMap;
 use std::sync::Weak;

@@ -1,4 +1,4 @@
-//! The store's cover with a number for each of its states (W6).
+//! The store's cover (its ranges under a valid leader lease), with a number for each of its states (W6).
 //!
 //! Each key remembers the number at which it has last joined or left. So the changes since any earlier state need no
 //! log.

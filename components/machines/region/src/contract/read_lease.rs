@@ -1,4 +1,5 @@
-//! What readers check on their own threads: the range guard, the tenure and the read lease.
+//! What readers check on their own threads: the range guard, the tenure (the leadership of the range in one term) and
+//! the read lease (the leader lease).
 //!
 //! A reader takes a [`RangeGuard`], reads the region's data, and *then* checks whether the guard has ended (V1). A
 //! guard ends *before* an event that makes it untrue (V2). So if the guard has not ended, the reader has seen the

@@ -1,5 +1,5 @@
-//! How long a candidate waits for its votes, a leader for the answers of a quorum, and a follower for its leader (P10,
-//! P12).
+//! Backoff of election timeouts: how long a candidate waits for its votes, a leader for the answers of a quorum, and a
+//! follower for its leader (P10, P12).
 
 use raft::StateRole;
 use types::planted;

@@ -1,4 +1,5 @@
-//! The handover: before a leader ends its tenure on purpose, the layer writes its memory to the log (T27).
+//! The handover: before a leader ends its tenure (its leadership of the range) on purpose, the layer writes its memory
+//! to the log (T27).
 
 use slog::warn;
 use types::RequestError;

@@ -1,4 +1,5 @@
-//! The timers behind a peer's [`Pace`] (Q1, Q2, Q5). `machine/ticks.rs` has the list of reasons to stay awake.
+//! Hibernation of idle regions, called sleep: the timers behind a peer's [`Pace`] (Q1, Q2, Q5). `machine/ticks.rs` has
+//! the list of reasons to stay awake.
 //!
 //! Liveness heartbeats between stores tell a follower that its leader lives, and a leader that its members live. So
 //! raft's heartbeats are needed only to bring a member up to date, and ticks only while something waits. Members do not

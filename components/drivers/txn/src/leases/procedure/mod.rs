@@ -1,4 +1,5 @@
-//! Procedures: transactions that the leader of their region runs, as commands (N1 to N5). They may use leases.
+//! Stored procedures: small transactions that the leader of their region runs (N1 to N5). A call of one is a *command*.
+//! They may use leases.
 //!
 //! A [`Procedure`] is ordinary code over a [`Transaction`]. The same code runs in the leader's group, at the caller as
 //! a transaction, and once more on an old snapshot when an answer was lost.

@@ -1,4 +1,5 @@
-//! Grants, renewals and revokes as commands (N1). Arguments and answers are numbers of 8 big-endian bytes.
+//! The stored procedures that grant, renew and revoke a lease (N1). Arguments and answers are numbers of 8 big-endian
+//! bytes.
 
 use std::time::Duration;
 

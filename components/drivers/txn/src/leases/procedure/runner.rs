@@ -1,4 +1,5 @@
-//! Runs procedures inside a group. Their client has no network, no clock and no oracle: the group serves its reads.
+//! Runs stored procedures inside a group commit. Their client has no network, no clock and no timestamp oracle: the
+//! group serves its reads.
 
 use std::future::{pending, ready};
 use std::sync::Arc;

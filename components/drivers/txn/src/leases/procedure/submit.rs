@@ -1,4 +1,4 @@
-//! The tries of a procedure's command (N4).
+//! Calls a stored procedure at the leader, with retries (N4).
 
 use bytes::Bytes;
 use proto::txn::CommandRequest;

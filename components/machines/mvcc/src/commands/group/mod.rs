@@ -1,4 +1,5 @@
-//! A group of commands (N2 to N4). It makes two passes under the same latches:
+//! Group commit: a batch of commands (calls of stored procedures) that share one raft entry (N2 to N4). The group makes
+//! two passes under the same latches:
 //!
 //! 1. The *look* runs the commands on the newest versions, and finds the rows that they need.
 //! 2. The oracle gives each command its commit timestamp. The *run* repeats the commands there, and makes the batch.

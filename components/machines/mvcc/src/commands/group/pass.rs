@@ -1,4 +1,5 @@
-//! One pass over a group: the data as each command sees them, and the reasons for which a command leaves (N4).
+//! One pass over the batch of a group commit: the data as each command (a call of a stored procedure) sees them, and
+//! the reasons for which a command leaves the batch (N4).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -35,7 +36,7 @@ const VERSION_BYTES: usize = 128;
 
 /// Why a command does not go on.
 pub(super) enum Left {
-    /// It leaves the group; without an outcome for a transaction.
+    /// Only this command leaves the batch. `None`: the caller falls back to a transaction.
     Alone(Option<Box<Outcome>>),
     /// The whole pass ends.
     All(ReadError),

@@ -1,4 +1,5 @@
-//! The way of a command into the store's queue (N2), and what a reaper hears of the renewals among them (X12, X13).
+//! Queues a call of a stored procedure for group commit (N2). Also tells the reaper, which revokes expired leases, of
+//! the keep-alives among these calls (X12, X13).
 
 use std::time::Duration;
 

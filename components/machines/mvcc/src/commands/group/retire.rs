@@ -1,4 +1,5 @@
-//! Looks for the commit of a command whose answer was lost (N5). The declaration has raised the fence.
+//! Looks for the commit of a command (a call of a stored procedure) whose answer was lost (N5). The declaration has
+//! raised the fence, so a late copy of the command cannot run.
 
 use layer::Step;
 use proto::txn::{RetireRequest, RetireResponse};
