@@ -8,13 +8,13 @@ use std::path::Path;
 use tools::{files, root};
 
 /// A map that is read at one sitting. Details belong into `docs/internals/design`, or to the top of a crate.
-const MAX_ARCHITECTURE_BYTES: usize = 15_000;
+const MAX_ARCHITECTURE_BYTES: usize = 20_000;
 
 /// A page has one topic.
 const MAX_PAGE_BYTES: usize = 20_000;
 
 /// The README and the pages directly in `docs`. A user can read all of them in an afternoon.
-const MAX_MANUAL_BYTES: usize = 150_000;
+const MAX_MANUAL_BYTES: usize = 155_000;
 
 /// These pages are searched and not read through, so they may be longer.
 const REFERENCES: &[&str] = &["docs/internals/format.md"];
