@@ -1,24 +1,42 @@
-//! Raftyard: a replicated store with transactions, tables, watches, leases, locks and queues.
+//! Raftyard: a multi-raft storage engine with transactions, tables, watches, leases, locks and queues.
+//!
+//! This program has a whole server inside. It needs the feature `server`, which is on by default.
+//!
+//! ```no_run
+//! use raftyard::{Server, ServerConfig, Table};
+//!
+//! const STOCK: Table<String, u64> = Table::json("stock");
+//!
+//! # fn main() -> Result<(), raftyard::Error> {
+//! let server = Server::start(ServerConfig::single("data")).wait()?; // or .await
+//! let db = server.database(); // at other servers: raftyard::connect(["10.0.0.1:20160"]).wait()?
+//! db.transact(async |txn| Ok(STOCK.add(&txn, "tea", 12))).wait()?;
+//! println!("{:?}", STOCK.get(&db, "tea").wait()?); // Some(12)
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Begin with [`Database`], [`Table`] and [`Error::kind`]. A database comes from a [`Server`] inside the program, or
+//! from [`connect`]. `docs/database.md` is the guide.
+//!
+//! Raw keys, layers and the deterministic simulator in [`testing`] need a [`Store`]: the engine without a server. It
+//! gives the same `Database`, and `docs/embedding.md` is its guide.
 //!
 //! ```
 //! use std::sync::Arc;
 //! use raftyard::{Config, LocalNetwork, Store, StoreId, Table};
 //!
-//! const STOCK: Table<String, u64> = Table::json("stock");
-//!
+//! # const STOCK: Table<String, u64> = Table::json("stock");
 //! # fn main() -> Result<(), raftyard::Error> {
 //! # let directory = tempfile::tempdir().expect("a directory");
 //! # let (data, is_new) = (directory.path(), true);
 //! let config = Config::new(StoreId(1), data, Arc::new(LocalNetwork::new())).transactions().first_start(is_new);
-//! let db = Store::open(config)?.database(); // at servers: raftyard::connect(["10.0.0.1:20160"]).wait()?
-//! db.transact(async |txn| Ok(STOCK.add(&txn, "tea", 12))).wait()?; // or .await
+//! let db = Store::open(config)?.database();
+//! db.transact(async |txn| Ok(STOCK.add(&txn, "tea", 12))).wait()?;
 //! assert_eq!(STOCK.get(&db, "tea").wait()?, Some(12));
 //! # Ok(())
 //! # }
 //! ```
-//!
-//! Begin with [`Database`], [`Table`] and [`Error::kind`]. A database comes from a [`Store`] or a [`Server`] inside the
-//! program, or from [`connect`]. [`testing`] runs the same program from a seed. `docs/embedding.md` is the guide.
 //!
 //! Later versions may add variants to enums and fields to options: match with `_ =>`, and fill the rest from
 //! `..Default::default()`. The data of a release open in every later one. Only [`parts`] promises nothing.
