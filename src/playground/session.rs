@@ -205,7 +205,12 @@ impl Session {
     }
 
     fn execute(&mut self, command: PromptCommand, console: &mut Console) -> Result<(), PlaygroundError> {
-        info!(self.env.logger, "command"; "command" => ?command);
+        // The words of these two may have values and secrets.
+        match &command {
+            PromptCommand::Put { key, .. } => info!(self.env.logger, "command"; "command" => "Put", "key" => key),
+            PromptCommand::Ctl { .. } => info!(self.env.logger, "command"; "command" => "Ctl"),
+            command => info!(self.env.logger, "command"; "command" => ?command),
+        }
         // Before the notice of a wait, which would stand in the question.
         if matches!(command, PromptCommand::Put { .. } | PromptCommand::Split { .. }) {
             self.ask_for_kind()?;

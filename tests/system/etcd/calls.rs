@@ -142,6 +142,8 @@ impl Endpoint {
             "lease/leases" "/etcdserverpb.Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
             "maintenance/snapshot" "/etcdserverpb.Maintenance/Snapshot" StatusRequest HeaderResponse
             "maintenance/alarm" "/etcdserverpb.Maintenance/Alarm" AlarmRequest AlarmResponse
+            "auth/authenticate" "/etcdserverpb.Auth/Authenticate" AuthenticateRequest AuthenticateResponse
+            "auth/user/changepw" "/etcdserverpb.Auth/UserChangePassword" AuthUserChangePasswordRequest HeaderResponse
             "lock/lock" "/v3lockpb.Lock/Lock" LockRequest LockResponse
             "lock/unlock" "/v3lockpb.Lock/Unlock" UnlockRequest HeaderResponse
             "election/campaign" "/v3electionpb.Election/Campaign" CampaignRequest CampaignResponse

@@ -1,4 +1,4 @@
-//! Users and rights (J1 to J17), on servers with TLS. [`Guarded`] is the cluster of all these tests.
+//! Users and rights (J1 to J18), on servers with TLS. [`Guarded`] is the cluster of all these tests.
 
 mod bench;
 mod ctl;
@@ -7,7 +7,9 @@ mod database;
 mod etcd_changes;
 mod etcd_port;
 mod foreign;
+mod outsiders;
 mod policy;
+mod secrets;
 mod upgrade;
 mod walk;
 

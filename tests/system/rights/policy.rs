@@ -4,7 +4,6 @@ use std::fs;
 
 use bytes::Bytes;
 use client::admin::AdminClient;
-use client::http::{Method, request};
 use client::{ClientConfig, PdClient, PdConfig, RawClient};
 use proto::cluster::PolicyCopy;
 use proto::cluster::policies_client::PoliciesClient;
@@ -13,20 +12,16 @@ use proto::pdpb::pd_client::PdClient as PdStub;
 use rights::{Change, ChangeError, DENIED, MONITOR, Policy, ROOT, Right};
 use tonic::Code;
 
+use super::outsiders::page;
 use super::{ADMIN, Guarded, STORE, hashed, prefix, raw};
 use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape, run};
 
 /// Whether a store lets a certificate see its status. The store judges that alone. Waits for its first answer.
 async fn admits(guarded: &Guarded, store: usize, name: &str) -> bool {
-    let address = &guarded.cluster.stores[store].status_address;
-    let security = guarded.security(name);
-    let answer = until("the status port answers", async || {
-        request(address, Method::Get, "/status", None, TIMEOUT, &security).await.map_err(|error| error.to_string())
-    })
-    .await;
-    assert!([200, 403].contains(&answer.status), "{answer:?}");
-    answer.status == 200
+    let status = page(guarded, store, name, "/status").await;
+    assert!([200, 403].contains(&status), "{status}");
+    status == 200
 }
 
 async fn until_refused(guarded: &Guarded, store: usize, name: &str) {

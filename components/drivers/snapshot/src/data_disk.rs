@@ -1,8 +1,8 @@
 //! The real disk below a store's data directory.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use engine::{Disk, DiskSpace};
@@ -33,7 +33,8 @@ impl DataDisk {
     /// # Errors
     /// When it cannot be made.
     pub fn open(directory: &Path) -> Result<Self> {
-        fs::create_dir_all(directory).map_err(failed(".", "make the data directory"))?;
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        made.map_err(failed(".", "make the data directory"))?;
         Ok(Self { directory: directory.to_owned(), reserve: directory.join(NAME) })
     }
 }

@@ -1,8 +1,8 @@
 //! The folder of snapshots in a real directory.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ pub struct Directory(PathBuf);
 impl Directory {
     /// Opens the directory, which is made when it is missing.
     pub fn open(path: &Path) -> Result<Self> {
-        fs::create_dir_all(path).map_err(failed(".", "make the directory"))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed(".", "make the directory"))?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed(".", "make the directory"))?;
         }

@@ -1,8 +1,9 @@
 //! The `FORMAT` file of an engine's directory: whose directory it is and which version of our keys and records it
 //! holds. It is read before RocksDB touches anything, so that an older build changes nothing in a newer directory.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use engine::{EngineError, Result};
@@ -55,7 +56,9 @@ impl Engine {
 /// # Errors
 /// `Record` for a newer version or another engine's directory; `Io` for a database that is not ours.
 pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<u8> {
-    fs::create_dir_all(directory).map_err(|error| engine.file_error("open", directory, error))?;
+    // RocksDB's files are readable by all, and they hold the values and the users' secrets.
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    made.map_err(|error| engine.file_error("open", directory, error))?;
     let path = directory.join(FILE);
     match fs::read(&path) {
         Ok(bytes) => check(engine, &bytes),

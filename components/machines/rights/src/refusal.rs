@@ -23,6 +23,8 @@ pub enum Refusal {
     ReadOnly(String),
     /// The user lacks a right or a role. The sentence names the user, the need, and the way out.
     Lacks(String),
+    /// The server does not know the cluster's present policy. Unlike the others, this refusal is not final (J18).
+    UnknownPolicy,
 }
 
 impl Refusal {
@@ -57,7 +59,9 @@ impl Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(DENIED)?;
+        if *self != Self::UnknownPolicy {
+            f.write_str(DENIED)?;
+        }
         match self {
             Self::Anonymous => f.write_str("the caller has no allowed certificate and no token: show one"),
             Self::BadToken => f.write_str("the token is not valid: log in again"),
@@ -73,6 +77,9 @@ impl fmt::Display for Refusal {
                  use a certificate with a name in security.cert-allowed-cn"
             ),
             Self::Lacks(sentence) => f.write_str(sentence),
+            Self::UnknownPolicy => f.write_str(
+                "this server has not joined its cluster yet, or has left it, so it cannot check rights: ask another server",
+            ),
         }
     }
 }

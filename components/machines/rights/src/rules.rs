@@ -162,6 +162,10 @@ impl Rights {
     /// The rights of a store.
     pub const ALL: Self = Self { holder: Holder::Trusted, port: Port::Main, read_only: None };
 
+    /// The rights of a client at a server that does not know the policy (J18).
+    pub const UNKNOWN: Self =
+        Self { holder: Holder::Stranger(Refusal::UnknownPolicy), port: Port::Main, read_only: None };
+
     /// Whether every need is met.
     #[inline]
     pub fn is_root(&self) -> bool {

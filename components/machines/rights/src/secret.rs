@@ -1,12 +1,12 @@
 //! Passwords and tokens (J16, J17).
 
 use std::fmt;
-use std::hint::black_box;
 use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::pbkdf2::{PBKDF2_HMAC_SHA256, derive};
 use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
 
 /// Part of the record's format: another number needs a field in [`Password`].
 const ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).expect("it is not zero");
@@ -18,9 +18,7 @@ pub struct Secret(pub [u8; 32]);
 
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
-        let halves = self.0.as_chunks().0.iter().zip(other.0.as_chunks().0);
-        let differences = halves.map(|(one, other)| u128::from_ne_bytes(*one) ^ u128::from_ne_bytes(*other));
-        differences.fold(0, |all, difference| black_box(all | difference)) == 0
+        self.0.ct_eq(&other.0).into()
     }
 }
 

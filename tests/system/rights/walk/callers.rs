@@ -359,14 +359,17 @@ impl Scene {
         // The new store then has the policy in memory.
         store.logged(&["data directory cannot be written"]).await;
         let is_unserved = |reply: &Reply| reply.text().contains("the store is starting");
-        assert!(is_unserved(&self.peer(ADMIN, &store.address).http("GET", "/unlisted", "").await));
+        let is_sent_away = |reply: &Reply| reply.text().contains("has not joined its cluster yet");
+        assert!(is_unserved(&self.peer(STORE, &store.address).http("GET", "/unlisted", "").await));
+        assert!(is_sent_away(&self.peer(ADMIN, &store.address).http("GET", "/unlisted", "").await), "J18");
         assert!(self.peer(NO_CERTIFICATE, &store.address).is_shut_out().await);
         let steps = steps(Port::Main, |_| Some(Vec::new()));
         for name in ["stranger", "writer", MARKED, ADMIN] {
             let peer = self.peer(name, &store.address).with_header(CALLER, &naming(STORE));
             for step in steps.iter().filter(|step| !meets(name, step.rule)) {
                 let reply = step.send(&peer).await;
-                let is_closed = reply.is_refusal() || step.is_for_a_store() && is_unserved(&reply);
+                let is_closed =
+                    reply.is_refusal() || is_sent_away(&reply) || step.is_for_a_store() && is_unserved(&reply);
                 assert!(is_closed, "{name}, at the early port: {} {} gives {reply}", step.method, step.path);
             }
         }

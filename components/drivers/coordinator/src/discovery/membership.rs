@@ -79,6 +79,11 @@ impl MembershipList {
         self.stores.iter().filter(|(_, entry)| !entry.is_removed).map(|(store, entry)| (*store, entry))
     }
 
+    /// Whether a store is known to be removed.
+    pub fn has_removed(&self, store: StoreId) -> bool {
+        self.stores.get(&store).is_some_and(|entry| entry.is_removed)
+    }
+
     /// The address of a store, if it has one and was not removed.
     pub fn address_of(&self, store: StoreId) -> Option<&str> {
         self.stores.get(&store).map(|entry| entry.address.as_str()).filter(|address| !address.is_empty())

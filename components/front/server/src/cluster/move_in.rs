@@ -18,6 +18,7 @@ use coordinator::discovery::{Decision, deliver};
 use metadata::{Change, CoordinatorError, FirstRecords, Reply};
 use net::Security;
 use serde_json::json;
+use services::access::Judge;
 use slog::{Logger, info};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -69,13 +70,15 @@ impl MoveIn {
     }
 
     /// Waits until the coordinator is sealed, and sends its records to the first voters until one of them leads.
-    pub(crate) async fn deliver(self: Arc<Self>, executor: TokioExecutor) {
+    pub(crate) async fn deliver(self: Arc<Self>, executor: TokioExecutor, judge: Judge) {
         let sealed = loop {
             match self.coordinator.sealed() {
                 Some(sealed) => break sealed,
                 None => sleep(placement::TICK).await,
             }
         };
+        // Before the stores take over: they may get users, and would not tell this process (J18).
+        judge.set_member(false);
         info!(self.logger, "the coordinator is sealed, and moves into the stores"; "voters" => ?voter_addresses(&sealed));
         let decision = Decision::from(FirstRecords::clone(&sealed));
         let (leader, _) = deliver(&GrpcWire::new(self.security.clone()), &executor, &decision, &self.logger).await;

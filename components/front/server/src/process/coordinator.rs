@@ -175,7 +175,9 @@ async fn start(
     });
     let move_in = MoveIn::new(coordinator.clone(), security.clone(), logger.clone());
     let move_in_routes = move_in.routes(guard.clone());
-    runtime.spawn(Arc::clone(&move_in).deliver(TokioExecutor::new(runtime.handle().clone(), inside.clock.clone())));
+    judge.set_member(true);
+    let executor = TokioExecutor::new(runtime.handle().clone(), inside.clock.clone());
+    runtime.spawn(Arc::clone(&move_in).deliver(executor, judge.clone()));
     let services = PdServices::new(coordinator, member, inside).succeeded_by(move || move_in.successor());
     let routes = http::pd::routes(&services, Some(Arc::clone(&source)), guard).into_axum_router().merge(move_in_routes);
     let routes = access::guard(routes.into(), &judge);

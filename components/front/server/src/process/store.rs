@@ -335,6 +335,8 @@ async fn start(
     }
     local.set(&handle);
     hosted.attach(&handle);
+    // After the store has asked the others for the policy, and before its ports serve clients (J18).
+    judge.set_member(standing::is_member(&hosted, &handle));
     // Before the store works: the first snapshot may already take keys away from a region.
     let readiness = Readiness::new(handle.clone());
     let own = metapb::Store { id: ident.store.0, ..description.clone() };
@@ -386,6 +388,15 @@ async fn start(
             logger: &logger,
         })
     });
+    runtime.spawn(standing::follow_membership(hosted.clone(), judge.clone(), handle.clone(), {
+        let etcd = etcd.as_ref().map(|etcd| Arc::clone(&etcd.member));
+        let logger = logger.clone();
+        move || {
+            slog::warn!(logger, "the store is removed: it gives clients no keys, and has no etcd port until a restart");
+            // etcd's clients repeat no write after an error, but they avoid a closed port.
+            etcd.iter().for_each(|member| member.stop());
+        }
+    }));
     let front = etcd.as_ref().map(|etcd| etcd.member.front.clone());
     let page = page.merge(page::traffic_route(metrics, front.as_ref().map(|front| front.metrics().clone())));
     let collection =

@@ -1,14 +1,14 @@
-//! A server's copy of the policy.
+//! The authorizer: checks requests against a server's copy of the RBAC policy.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use axum::http::{Method, Uri};
 use net::Security;
 use parking_lot::Mutex;
-use rights::{Caller, Need, Policy, Refusal, Rules};
+use rights::{Caller, Need, Policy, Port, Refusal, Rights, Rules};
 use slog::Logger;
 use tokio::sync::watch;
 
@@ -23,6 +23,8 @@ struct Parts {
     rules: watch::Sender<Arc<Rules>>,
     /// Counts the policies, so that a request finds a new one without a lock.
     generation: AtomicU64,
+    /// Whether changes of the policy reach this process (J18).
+    is_member: AtomicBool,
     installed: Mutex<Instant>,
     security: Security,
     audit: Arc<Audit>,
@@ -33,11 +35,12 @@ struct Parts {
 struct Connected;
 
 impl Judge {
-    /// Rights are off until a policy is installed.
+    /// Rights are off until a policy is installed. Clients get no keys until [`set_member`](Self::set_member).
     pub fn new(security: Security, logger: Logger) -> Self {
         Self(Arc::new(Parts {
             rules: watch::Sender::default(),
             generation: AtomicU64::new(0),
+            is_member: AtomicBool::new(false),
             installed: Mutex::new(Instant::now()),
             security,
             audit: Audit::new(logger),
@@ -54,6 +57,17 @@ impl Judge {
             *rules = Arc::new(Rules::new(policy));
             self.0.generation.fetch_add(1, Ordering::Release);
         });
+    }
+
+    /// Says whether this process is in its cluster. Outside of it, the copy may be missing or outdated (J18).
+    /// Returns whether that is a change.
+    pub fn set_member(&self, is_member: bool) -> bool {
+        self.0.rules.send_if_modified(|_| {
+            let is_new = self.0.is_member.swap(is_member, Ordering::Relaxed) != is_member;
+            // Open streams are then judged again.
+            self.0.generation.fetch_add(is_new.into(), Ordering::Release);
+            is_new
+        })
     }
 
     /// The present policy.
@@ -91,7 +105,10 @@ impl Judge {
     /// Finds the caller's rights, and judges nothing yet.
     pub fn access(&self, caller: Caller, call: Uri) -> Access {
         let rules = self.0.rules.borrow();
-        let rights = rules.rights_of(&caller);
+        let can_judge = self.0.is_member.load(Ordering::Relaxed)
+            || caller.port != Port::Etcd && caller.identity.is_store()
+            || table::is_served_outside_cluster(caller.port, call.path());
+        let rights = if can_judge { rules.rights_of(&caller) } else { Rights::UNKNOWN };
         let admitted = Admitted { judge: self.clone(), caller, call, rights, generation: self.generation() };
         Access(Some(Arc::new(admitted)), None)
     }

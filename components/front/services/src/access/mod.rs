@@ -1,10 +1,11 @@
-//! Who may make which request, at all ports of a server (J3).
+//! Authorization: who may make which request, at all ports of a server (J3).
 //!
 //! The [`Judge`] has the server's copy of the policy. A port asks it to [admit](Judge::admit) each request by its path.
 //! That gives an [`Access`], which then judges the keys of each message.
 //!
 //! Invariants:
 //! - Only root may use a path that `table` does not list.
+//! - A server outside of its cluster gives clients no keys (J18).
 //! - Each refusal leaves a line in the audit.
 //! - Judging never waits, and never asks another process (J6).
 //!
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use axum::http::{Extensions, Method, Uri};
 use rights::{Caller, Need, Refusal, Rights, Secret};
 use ring::rand::{SystemRandom, generate};
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub use self::guard::guard;
 pub(crate) use self::guard::{CALLER, FORWARDED, caller_header};
@@ -141,7 +142,8 @@ impl Access {
 
 /// A refusal as the main port's gRPC tells it.
 pub fn denied(refusal: Refusal) -> Status {
-    Status::permission_denied(refusal.to_string())
+    let code = if refusal == Refusal::UnknownPolicy { Code::Unavailable } else { Code::PermissionDenied };
+    Status::new(code, refusal.to_string())
 }
 
 /// For salts and tokens.

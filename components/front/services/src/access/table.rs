@@ -30,6 +30,25 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     }
 }
 
+/// Whether a server that does not know the present policy may serve a path (J18). Such a path gives no value, and the
+/// server asks no other one with its own rights.
+#[rustfmt::skip]
+pub(super) fn is_served_outside_cluster(port: Port, path: &str) -> bool {
+    let first = path.split('/').nth(1).unwrap_or_default();
+    match port {
+        Port::Main => matches!(first,
+            // The coordinator's leader judges these again (J4).
+            "pd" | "pdpb.PD" | "raftyard.coordinator.Coordinator" | "keyspacepb.Keyspace" | "meta_storagepb.MetaStorage"
+            | "etcdserverpb.KV" | "etcdserverpb.Cluster"
+            // For `init`, joining and recovery. While rights are off, a store's certificate may have any name.
+            | "raftyard" | "status" | "raft" | "raftyard.cluster.Cluster" | "raftyard.cluster.Policies"
+            | "raftyard.coordinator.Witness" | "raftyard.transport.StoreTransport"
+            | "raftyard.transport.SnapshotTransport"),
+        Port::Status => matches!(first, "status" | "config" | "log-level" | "regions" | "region" | "snapshots"),
+        Port::Etcd => false,
+    }
+}
+
 #[rustfmt::skip]
 fn main_call(service: &str, call: &str) -> Need<'static> {
     match (service, call) {

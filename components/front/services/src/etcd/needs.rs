@@ -13,6 +13,8 @@ use crate::access::Access;
 pub(super) const NO_NAME: Error = auth_error(Code::InvalidArgument, "etcdserver: user name is empty");
 const BAD_TOKEN: Error = auth_error(Code::Unauthenticated, "etcdserver: invalid auth token");
 const LOG_IN: Error = auth_error(Code::Unavailable, "raftyard: the stream has no valid token: log in, and call again");
+/// Clients go to another server.
+const REMOVED: Error = auth_error(Code::Unavailable, "raftyard: this server has left its cluster: ask another server");
 
 pub(super) const fn auth_error(code: Code, text: &'static str) -> Error {
     Error::Auth { grpc_code: code as i32, text }
@@ -22,6 +24,7 @@ pub(super) fn of_refusal(refusal: Refusal) -> Error {
     match refusal {
         Refusal::Anonymous => NO_NAME,
         Refusal::BadToken => BAD_TOKEN,
+        Refusal::UnknownPolicy => REMOVED,
         Refusal::NoUser(_) | Refusal::ReadOnly(_) | Refusal::Lacks(_) => Error::PermissionDenied,
     }
 }
@@ -133,8 +136,11 @@ impl<'a> Check<'a> {
 impl WatchJudge for Access {
     fn has_new_policy(&mut self) -> Result<bool, Error> {
         let is_new = self.refresh();
-        if is_new && Check::new(self).need(Need::User).map_err(of_stream) == Err(LOG_IN) {
-            return Err(LOG_IN);
+        if is_new
+            && let Err(error) = Check::new(self).need(Need::User).map_err(of_stream)
+            && [LOG_IN, REMOVED].contains(&error)
+        {
+            return Err(error);
         }
         Ok(is_new)
     }

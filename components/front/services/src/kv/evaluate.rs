@@ -256,9 +256,12 @@ impl Evaluator {
     }
 }
 
-/// A lack of rights as the final error in an answer (J12).
+/// A lack of rights as the final error in an answer (J12). A removed store sends the client to another one (J18).
 pub(super) fn refused(refusal: rights::Refusal) -> RequestError {
-    RequestError::Invalid { reason: refusal.to_string() }
+    match refusal {
+        rights::Refusal::UnknownPolicy => RequestError::RegionNotFound { region: RegionId::default() },
+        refusal => RequestError::Invalid { reason: refusal.to_string() },
+    }
 }
 
 /// How long the client says that it waits.

@@ -2,10 +2,12 @@
 //!
 //! The library logs every message of an election, and five lines for each peer that starts. That is too much for a
 //! store with a thousand regions. The region logs the important events itself, such as "role changed".
+//!
+//! The library's lines below the level `info` never appear. They show whole entries, with values and secrets.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 
-/// A logger for the library: lines below the level `warning` appear only if the level `debug` is on.
+/// A logger for the library: lines of the level `info` appear only if the level `debug` is on.
 pub(super) fn library_logger(logger: &Logger) -> Logger {
     Logger::root(Quiet(logger.clone()), o!())
 }
@@ -21,8 +23,11 @@ impl Drain for Quiet {
     }
 
     fn is_enabled(&self, level: Level) -> bool {
-        (level.is_at_least(Level::Warning) || Drain::is_enabled(&self.0, Level::Debug))
-            && Drain::is_enabled(&self.0, level)
+        match level {
+            Level::Trace | Level::Debug => false,
+            Level::Info => Drain::is_enabled(&self.0, Level::Debug),
+            Level::Warning | Level::Error | Level::Critical => Drain::is_enabled(&self.0, level),
+        }
     }
 }
 
@@ -58,7 +63,8 @@ mod tests {
     fn said(least: Level) -> Vec<String> {
         let said = Arc::default();
         let logger = library_logger(&Logger::root(Kept { least, said: Arc::clone(&said) }, o!("region_id" => 1)));
-        slog::debug!(logger, "a detail");
+        slog::trace!(logger, "an entry");
+        slog::debug!(logger, "a message");
         slog::info!(logger, "a step");
         slog::warn!(logger, "a doubt");
         slog::error!(logger, "a fault");
@@ -67,9 +73,10 @@ mod tests {
     }
 
     #[test]
-    fn the_library_is_heard_in_full_or_when_something_is_wrong() {
+    fn no_level_shows_the_entries_of_the_library() {
         assert_eq!(said(Level::Info), ["a doubt", "a fault"]);
-        assert_eq!(said(Level::Debug), ["a detail", "a step", "a doubt", "a fault"]);
+        assert_eq!(said(Level::Debug), ["a step", "a doubt", "a fault"]);
+        assert_eq!(said(Level::Trace), said(Level::Debug));
         assert_eq!(said(Level::Error), ["a fault"]);
     }
 }

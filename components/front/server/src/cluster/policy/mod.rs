@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Only the coordinator's record makes a new policy. Of two copies, the one with the higher stamp wins.
 //! - A store judges by a newer copy at once, and confirms it only when it is on disk.
-//! - A member without a copy calls no other store.
+//! - A store without a copy asks for one too: it may have lost its file, or been removed before the first user came.
 
 mod changes;
 
@@ -49,6 +49,8 @@ pub(crate) struct PolicyKeeper {
     store_names: Vec<String>,
     /// Whether a port without TLS listens beyond loopback.
     is_exposed: bool,
+    /// Whether a policy would restrict any caller here, and other stores would share it with this one.
+    wants_policy: bool,
     /// The judge has the same policy whenever this lock is free.
     copy: Arc<Mutex<PolicyRecord>>,
     /// The stamp of the file. The lock is held during a write.
@@ -75,6 +77,8 @@ impl PolicyKeeper {
             data_dir,
             store_names: parts.config.security.cert_server_cn.clone(),
             is_exposed: !parts.security.is_encrypted() && !parts.is_loopback,
+            wants_policy: (parts.security.is_encrypted() || parts.config.etcd.is_on())
+                && parts.security.check_store_name().is_ok(),
             written: Arc::new(tokio::sync::Mutex::new(copy.stamp)),
             copy: Arc::new(Mutex::new(copy)),
             logger: parts.logger.clone(),
@@ -134,9 +138,8 @@ impl PolicyKeeper {
 
     /// A store that a recovery has banned may have a policy that the survivors have given up.
     fn hear(&self, other: &PolicyCopy) -> Result<(), Status> {
-        let membership = self.hosted.membership_list();
-        let entry = membership.as_ref().and_then(|membership| membership.stores.get(&StoreId(other.store_id)));
-        let policy = other.policy.clone().filter(|_| entry.is_none_or(|entry| !entry.is_removed));
+        let is_removed = self.hosted.membership_list().is_some_and(|list| list.has_removed(StoreId(other.store_id)));
+        let policy = other.policy.clone().filter(|_| !is_removed);
         policy.map_or(Ok(()), |bytes| self.take(PolicyRecord { stamp: stamp_of(other), bytes }))
     }
 
@@ -180,10 +183,11 @@ impl PolicyKeeper {
         self.hear(&theirs).map(|()| theirs)
     }
 
-    /// The other stores with their addresses, from behind this one on and round again. None without a policy.
+    /// The other stores with their addresses, from behind this one on and round again.
     fn partners(&self) -> Vec<(StoreId, String)> {
-        let Some(membership) = self.hosted.membership_list().filter(|_| self.has_policy()) else { return Vec::new() };
         let own = self.id();
+        let takes_part = self.has_policy() || self.wants_policy && own.is_some();
+        let Some(membership) = self.hosted.membership_list().filter(|_| takes_part) else { return Vec::new() };
         let others = membership.live().filter(|(store, _)| Some(*store) != own);
         let mut others = Vec::from_iter(others.map(|(store, entry)| (store, entry.address.clone())));
         others.sort_by_key(|(store, _)| Some(*store) < own);

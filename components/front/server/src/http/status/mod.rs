@@ -150,8 +150,10 @@ impl StatusPort {
 }
 
 fn forbidden(refusal: &Refusal, method: &Method) -> HttpError {
-    if *refusal != Refusal::Anonymous {
-        return refuse(StatusCode::FORBIDDEN, refusal);
+    match refusal {
+        Refusal::Anonymous => {}
+        Refusal::UnknownPolicy => return refuse(StatusCode::SERVICE_UNAVAILABLE, refusal),
+        _ => return refuse(StatusCode::FORBIDDEN, refusal),
     }
     let purpose = if method.is_safe() { "read this path" } else { "send commands" };
     let text =

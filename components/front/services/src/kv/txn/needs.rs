@@ -165,5 +165,9 @@ pub(super) fn refusal_for_tikv(access: &Access, request: &Request, refusal: Refu
         }
         _ => false,
     };
-    if may_be_committed && !matches!(refusal, Refusal::ReadOnly(_)) { IN_DOUBT } else { refused(refusal) }
+    if may_be_committed && !matches!(refusal, Refusal::ReadOnly(_) | Refusal::UnknownPolicy) {
+        IN_DOUBT
+    } else {
+        refused(refusal)
+    }
 }
