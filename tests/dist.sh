@@ -51,7 +51,7 @@ type_commands() {
     done
     said '"events":.*"value": ?"YmFy"'
     # The etcd port must demand the client's certificate.
-    if curl -s --cacert certs/ca.pem https://127.0.0.1:23791/v3/kv/range -d '{"key": "Zm9v"}' | grep -q YmFy; then exit 1; fi
+    if curl -s --cacert certs/ca.pem https://127.0.0.1:23791/v3/kv/range -d '{"key": "Zm9v"}' | grep YmFy; then exit 1; fi
     printf '\n$ raftyard ctl store\n'
     raftyard ctl store
     # shellcheck disable=SC2046
