@@ -80,6 +80,12 @@ impl<M> fmt::Debug for SendError<M> {
 /// closes the actors of the round, and under [`System::run`] the whole system, so that no sender waits for an answer
 /// for ever.
 pub trait Handler<A: Actor> {
+    /// By how much the next round may exceed the bounds of [`SystemConfig`], as a factor of at least 1. While
+    /// [`end`](Self::end) takes long, larger rounds keep a message from waiting for many ends.
+    fn round_factor(&self) -> usize {
+        1
+    }
+
     /// A round begins.
     fn begin(&mut self) {}
 
@@ -309,7 +315,7 @@ impl<A: Actor> System<A> {
     /// # Panics
     /// When `pick` names a place that is not there.
     pub fn poll_picking(&self, handler: &mut impl Handler<A>, mut pick: impl FnMut(usize) -> Option<usize>) -> bool {
-        let mut round = Round::new(self);
+        let mut round = Round::new(self, handler.round_factor());
         round.take(self.run_queue.lock(), &mut pick);
         round.drive(handler, &mut pick)
     }
@@ -318,7 +324,7 @@ impl<A: Actor> System<A> {
     pub fn run(&self, handler: &mut impl Handler<A>) {
         let _stop_on_panic = StopOnPanic(self);
         loop {
-            let mut round = Round::new(self);
+            let mut round = Round::new(self, handler.round_factor());
             let mut run_queue = self.run_queue.lock();
             while run_queue.waiting.is_empty() && !run_queue.stopped {
                 self.has_work.0.wait(&mut run_queue);
@@ -386,26 +392,30 @@ impl<A: Actor> System<A> {
 /// panic.
 struct Round<'a, A: Actor> {
     system: &'a System<A>,
+    most_actors: usize,
+    most_messages: usize,
     /// Each with the number of messages that its actor may still handle.
     mailboxes: Vec<(Arc<Mailbox<A>>, usize)>,
     actors: Vec<Box<A>>,
 }
 
 impl<'a, A: Actor> Round<'a, A> {
-    fn new(system: &'a System<A>) -> Self {
-        Self { system, mailboxes: Vec::new(), actors: Vec::new() }
+    fn new(system: &'a System<A>, factor: usize) -> Self {
+        let most_actors = system.config.actors_per_round.saturating_mul(factor);
+        let most_messages = system.config.messages_per_round.saturating_mul(factor);
+        Self { system, most_actors, most_messages, mailboxes: Vec::new(), actors: Vec::new() }
     }
 
     /// Takes actors off the run queue up to the bound.
     fn take(&mut self, mut run_queue: MutexGuard<'_, RunQueue<A>>, pick: &mut impl FnMut(usize) -> Option<usize>) {
         let mut closed = Vec::new();
-        while self.actors.len() < self.system.config.actors_per_round && !run_queue.waiting.is_empty() {
+        while self.actors.len() < self.most_actors && !run_queue.waiting.is_empty() {
             let Some(place) = pick(run_queue.waiting.len()) else { break };
             let mailbox = run_queue.waiting.remove(place).expect("pick names a place that is there");
             run_queue.waiting.get(MAILBOXES_AHEAD).into_iter().for_each(|later| prefetch::value(&**later));
             match mailbox.take() {
                 Some(actor) => {
-                    self.mailboxes.push((mailbox, self.system.config.messages_per_round));
+                    self.mailboxes.push((mailbox, self.most_messages));
                     self.actors.push(actor);
                 }
                 None => closed.push(mailbox),

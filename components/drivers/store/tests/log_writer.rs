@@ -1,5 +1,8 @@
 //! Several raft pollers share the threads that write the log (D19).
 
+use std::time::Duration;
+
+use engine::memory::{Fault, FaultPoint};
 use store::{Stepper, StoreConfig};
 use types::{Responder, WriteResult};
 
@@ -103,6 +106,25 @@ fn pollers_share_a_burst_and_its_fsync() {
     stepper.run_until_idle();
     assert!(all_succeeded(&answers));
     assert_eq!(syncs(&cluster) - before, 1);
+}
+
+/// P12. Without larger rounds, the last write of this burst would wait for 16 fsyncs.
+#[test]
+fn without_a_log_writer_a_slow_fsync_makes_the_next_round_larger() {
+    let mut cluster = start(1, 16, StoreConfig { regions_per_round: 2, messages_per_round: 1, ..Default::default() });
+    let mut syncs_of_a_burst_after = |millis| {
+        let clock = cluster.clock.clone();
+        let stall = Fault::Stall(Box::new(move || _ = clock.advance(Duration::from_millis(millis))));
+        cluster.nodes[0].disk.inject(FaultPoint::LogSync, 1, stall);
+        cluster.put_all(&pairs(1, "before"));
+        let before = syncs(&cluster);
+        let pairs = pairs(16, "burst");
+        let answers = Vec::from_iter(pairs.iter().chain(&pairs).map(|(key, value)| cluster.put(0, key, value)));
+        stepper(&mut cluster, 0).run_until_idle();
+        assert!(all_succeeded(&answers));
+        syncs(&cluster) - before
+    };
+    assert_eq!([100, 5].map(&mut syncs_of_a_burst_after), [1, 16]);
 }
 
 /// One store with four log writers. A further one begins for two writes.

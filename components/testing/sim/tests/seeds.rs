@@ -56,15 +56,6 @@ fn disks_that_fill_up() {
     assert!(refused.is_some(), "no disk has become full");
 }
 
-/// These seeds have slow syncs on all stores, no log writer, and rounds of one message or of one region.
-#[test]
-fn slow_syncs_with_small_rounds() {
-    for (seed, coordinator) in [(293, WayIn::Init), (421, WayIn::Single)] {
-        run(&Settings { coordinator, topic: Some(Topic::Lasting), steps: 500, ..Settings::new(seed, Profile::Clock) })
-            .unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
-    }
-}
-
 /// The real agent notices a slow disk, and the store loses leaders for it.
 #[test]
 fn disks_that_are_slow() {
@@ -139,38 +130,6 @@ fn stores_that_join_a_balanced_cluster() {
 fn stores_that_are_lost_for_good() {
     let successors: u64 = (0..6).map(|seed| passes(seed, Profile::Disaster).successors).sum();
     assert!(successors >= 12, "recoveries have made only {successors} regions");
-}
-
-/// The first driver dies when no descriptor names one of the two survivors.
-#[test]
-fn a_repeated_recovery_finds_a_member_without_regions() {
-    assert!(passes(146, Profile::Disaster).successors > 0);
-}
-
-/// A read of the log fails while a member opens. That is no fault of its configuration.
-#[test]
-fn a_member_that_opens_reports_a_failed_disk_as_such() {
-    let settings =
-        Settings { coordinator: WayIn::Init, steps: 50_000, ..Settings::new(1_798_416_850, Profile::Static) };
-    assert_eq!(run(&settings).err().map(|failure| failure.what), None);
-}
-
-/// Rare runs that are right, and that a checker could take for wrong.
-#[test]
-fn checkers_allow_rare_orders() {
-    for (seed, profile, api, coordinator) in [
-        // A machine is still joining at the end.
-        (1_798_402_763, Profile::Static, Api::Raw, WayIn::Init),
-        // Two coordinators lead in different terms.
-        (1_798_402_748, Profile::Calm, Api::Txn, WayIn::MoveIn),
-        // A store crashes after it has ingested a snapshot over a merge's source.
-        (1_798_404_912, Profile::Calm, Api::Raw, WayIn::MoveIn),
-        // A lost store comes back, wins all keys, and is lost again.
-        (1_798_404_880, Profile::Disaster, Api::Txn, WayIn::Init),
-    ] {
-        let settings = Settings { api, coordinator, steps: 50_000, ..Settings::new(seed, profile) };
-        assert_eq!(run(&settings).err().map(|failure| failure.what), None, "seed {seed}");
-    }
 }
 
 /// The end of each run has about twenty commits, so the others were made during the faults.

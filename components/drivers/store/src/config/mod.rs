@@ -26,6 +26,7 @@ pub struct StoreConfig {
     /// Threads that apply committed entries.
     pub apply_pollers: usize,
     /// Most regions that one round takes up. With threads for the log, all raft pollers share this number.
+    /// Without them, a slow fsync raises this bound and the next one for the following round (P12).
     pub regions_per_round: usize,
     /// Most messages that one region handles in one round.
     pub messages_per_round: usize,

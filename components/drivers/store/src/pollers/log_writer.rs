@@ -78,8 +78,8 @@ impl LogWriter {
     }
 
     /// Writes one batch with one fsync for all regions of the round, ordered by region as in the log engine's index.
-    /// Then the children of the round's splits start.
-    pub(super) fn write_synced(&self, round: RaftRound) -> Result<Vec<Written>, StoreError> {
+    /// Then the children of the round's splits start. Also returns how long the write took.
+    pub(super) fn write_synced(&self, round: RaftRound) -> Result<(Vec<Written>, Duration), StoreError> {
         let RaftRound { mut persists, charge, splits, split_answers } = round;
         // A stable sort: the writes of one region keep their order (D1).
         persists.sort_by_key(|persist| persist.region);
@@ -118,7 +118,7 @@ impl LogWriter {
         }
         // After the children have started: the client may send requests for them at once.
         split_answers.into_iter().for_each(Answer::deliver);
-        Ok(written)
+        Ok((written, took))
     }
 }
 
@@ -174,7 +174,7 @@ impl RoundWriter {
         let completion = |Written { region, generation, ready }| {
             (region.0, Input::Completed(generation, Completion::Persisted { ready }).into())
         };
-        self.router.raft().force_send_all(written.into_iter().flatten().map(completion));
+        self.router.raft().force_send_all(written.into_iter().flat_map(|(written, _)| written).map(completion));
         self.watched.set_busy(false);
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::polling::mark_poller;
 use region::{Answer, Completion, Effect, Finding, Input, RangeInput, Region, Request, StoreInput};
@@ -22,6 +23,12 @@ use crate::peer::{Ending, Next, RaftActor, RaftMessage, Router};
 use crate::reads::Reads;
 use crate::regions::Regions;
 use crate::snapshots::Snapshots;
+
+/// A round may be once more as large for each such time that the last write took (P12). The steps of a usual round take
+/// less CPU time than this, so the larger round still waits mostly for the disk.
+const TIME_PER_FACTOR: Duration = Duration::from_millis(10);
+/// A round that is still larger would count as stuck by its steps alone (P8).
+const MAX_ROUND_FACTOR: u128 = 64;
 
 /// One raft poller. It gives each group of effects to the part that carries the group out, so it holds most parts.
 pub(crate) struct RaftPoller {
@@ -43,6 +50,8 @@ pub(crate) struct RaftPoller {
     round: RaftRound,
     effects: Vec<Effect>,
     started: Instant,
+    /// How long this poller has waited for its last write. Zero beside log writers.
+    last_write: Duration,
     /// The region of the present step, for the message after a panic.
     current: RegionId,
 }
@@ -88,6 +97,7 @@ impl RaftPoller {
             round: RaftRound::default(),
             effects: Vec::new(),
             started: Instant::ORIGIN,
+            last_write: Duration::ZERO,
             current: RegionId(0),
         }
     }
@@ -291,7 +301,8 @@ impl RaftPoller {
         let key = |actor: &RaftActor| (actor.id(), actor.generation());
         let mut positions: BTreeMap<_, _> = actors.iter().enumerate().map(|(at, actor)| (key(actor), at)).collect();
         while !self.round.is_empty() {
-            let written = self.writer.write_synced(std::mem::take(&mut self.round))?;
+            let (written, took) = self.writer.write_synced(std::mem::take(&mut self.round))?;
+            self.last_write = took;
             runtime::wakes::together(|| -> Result<(), StoreError> {
                 // Every write comes from an actor of this round.
                 let places: Vec<usize> =
@@ -319,6 +330,10 @@ impl RaftPoller {
 }
 
 impl Handler<RaftActor> for RaftPoller {
+    fn round_factor(&self) -> usize {
+        (1 + self.last_write.as_millis() / TIME_PER_FACTOR.as_millis()).min(MAX_ROUND_FACTOR) as usize
+    }
+
     fn begin(&mut self) {
         self.watched.set_busy(true);
         self.started = self.env.clock.now();

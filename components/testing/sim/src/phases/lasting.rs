@@ -18,9 +18,6 @@ const LASTS: Duration = Duration::from_secs(60);
 /// A raw client gives a request up after about three of these.
 const SLOWEST_SYNC: Duration = Duration::from_millis(600);
 
-/// About so many messages wait for a region after a slow sync: a tick, a request, and the answers of members.
-const WAITING_MESSAGES: usize = 4;
-
 /// One run in so many has such a fault.
 const ONE_IN: u64 = 4;
 
@@ -82,21 +79,11 @@ fn draw(world: &World, dice: &mut Dice, node: usize, others: &[usize], is_large:
         2 | 3 => vec![Fault::Cut { left: node, right: *dice.pick(others), both: true, lasts }],
         _ => {
             // An election needs up to four syncs in a row (P10). The store that is away makes each vote count.
-            let by = (world.shape.election_timeout() * dice.within(60, 250) as u32 / 100).min(slowest_sync(world));
+            let by = (world.shape.election_timeout() * dice.within(60, 250) as u32 / 100).min(SLOWEST_SYNC);
             let by = world.static_cluster.as_ref().map_or(by, |members| by.min(members.timeout / 5));
             let slow = dice.one_in(2).then(|| *dice.pick(others));
             let away = Fault::CutOff { node, from_all: false, incoming: true, outgoing: true, lasts };
             vec![Fault::SlowSyncs { node: slow, by, lasts }, away]
         }
     }
-}
-
-/// Without a log writer, each round waits for its sync. If rounds are small, a message waits for several of them (P12).
-fn slowest_sync(world: &World) -> Duration {
-    let config = &world.shape.store;
-    if config.log_writer_thread {
-        return SLOWEST_SYNC;
-    }
-    let rounds_per_turn = world.led_regions().len().div_ceil(config.regions_per_round).max(1);
-    SLOWEST_SYNC / (rounds_per_turn * WAITING_MESSAGES.div_ceil(config.messages_per_round)) as u32
 }

@@ -162,6 +162,8 @@ fn split_by_hand(world: &mut World) -> Result<(), Wrong> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use engine::memory::{Fault as DiskFault, FaultPoint};
+
     use super::*;
     use crate::calm;
     use crate::chance::Dice;
@@ -194,6 +196,21 @@ mod tests {
         assert_eq!(open_replacement(&simulation.world).as_deref(), Some("store 4 has not joined"));
         settle(&mut simulation).unwrap();
         assert!(simulation.world.cluster().begun.contains(&StoreId(4)));
+    }
+
+    /// The start fails the run if the member blames its configuration.
+    #[test]
+    fn a_member_that_opens_reports_each_failed_read_as_an_error_of_the_disk() {
+        let _guard = runtime::clock::simulate();
+        let world = &mut joining(Duration::ZERO).world;
+        world.kill(0, false);
+        let reads = (1..1000).find(|nth| {
+            world.nodes[0].cell.expect_faults();
+            world.nodes[0].disk.inject(FaultPoint::LogRead, *nth, DiskFault::Io);
+            crate::process::starting::start(world, 0).unwrap();
+            !world.nodes[0].is_down()
+        });
+        assert!(reads > Some(5), "{reads:?}");
     }
 
     #[test]
