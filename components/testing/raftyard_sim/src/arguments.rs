@@ -20,8 +20,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_parser = parse_seeds)]
     pub(crate) seeds: Option<Range<u64>>,
 
-    /// Which faults there are: calm, network, crash, disk, clock, everything, idle, static, balance, or all of these in
-    /// turn.
+    /// Which faults there are: calm, network, crash, disk, clock, everything, idle, static, balance, disaster, or all
+    /// of these in turn.
     #[arg(long, default_value = "everything", value_parser = parse_profiles)]
     pub(crate) profile: Profiles,
 
@@ -51,9 +51,9 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 50_000)]
     pub(crate) steps: u64,
 
-    /// How many stores a cluster has.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
-    pub(crate) stores: u64,
+    /// How many stores a cluster has. By default 3; a soak takes 3, 5 and 7 in turn.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=7))]
+    pub(crate) stores: Option<u64>,
 
     /// How many regions a cluster has; in the profile `idle`, 15 times as many.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=1000))]
@@ -63,11 +63,15 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     pub(crate) jobs: u64,
 
-    /// Run seeds, from the first one named on, for so many minutes.
+    /// A soak of so many runs. Each run has the next seed, profile, workload and number of stores.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) runs: Option<u64>,
+
+    /// A soak of so many minutes.
     #[arg(long)]
     pub(crate) minutes: Option<u64>,
 
-    /// Stop at the first failure; without seeds or minutes, run until there is one.
+    /// A soak that stops at the first failure. Without seeds, runs or minutes it has no other end.
     #[arg(long)]
     pub(crate) until_failure: bool,
 
@@ -86,6 +90,13 @@ pub(crate) struct Arguments {
     /// Where the traces of failures are written; the system's directory for temporary files by default.
     #[arg(long)]
     pub(crate) traces: Option<PathBuf>,
+}
+
+impl Arguments {
+    /// Whether each run has a seed of its own.
+    pub(crate) fn is_soak(&self) -> bool {
+        self.runs.is_some() || self.minutes.is_some() || self.until_failure
+    }
 }
 
 /// Profiles to be run in turn.

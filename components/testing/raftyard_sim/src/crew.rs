@@ -9,9 +9,10 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use runtime::clock::{Clock, MonotonicClock};
 use runtime::spawn::{Spawner, Thread, ThreadSpawner};
-use sim::{Failure, Report, run};
+use sim::{Failure, Report, Settings, run};
 
 use crate::arguments::Arguments;
+use crate::coverage::Coverage;
 use crate::failure;
 use crate::seeds::Seeds;
 use crate::summary::{NEW_CHECKERS, Summary};
@@ -28,7 +29,12 @@ pub(crate) struct Crew {
     traces: Option<PathBuf>,
 }
 
-type Outcome = Result<Report, Box<Failure>>;
+/// A run that has ended.
+struct Outcome {
+    settings: Settings,
+    cpu: Duration,
+    verdict: Result<Report, Box<Failure>>,
+}
 
 impl Crew {
     pub(crate) fn new(arguments: &Arguments) -> Self {
@@ -46,11 +52,11 @@ impl Crew {
 ///
 /// # Errors
 /// The operating system's, when there is no room for a thread.
-pub(crate) fn run_all(crew: &Crew) -> io::Result<Summary> {
+pub(crate) fn run_all(crew: &Crew, coverage: &mut Coverage) -> io::Result<Summary> {
     let clock = MonotonicClock::new();
     let began = clock.now();
     let is_over = Arc::new(AtomicBool::new(false));
-    let (outcomes, ended) = bounded(crew.jobs as usize);
+    let (outcomes, ended) = bounded::<Outcome>(crew.jobs as usize);
     let mut threads = Vec::new();
     for number in 0..crew.jobs {
         let seeds = Arc::clone(&crew.seeds);
@@ -63,7 +69,9 @@ pub(crate) fn run_all(crew: &Crew) -> io::Result<Summary> {
     let mut summary = Summary::default();
     let mut told = began;
     loop {
-        match ended.recv_timeout(PROGRESS_INTERVAL) {
+        let outcome = ended.recv_timeout(PROGRESS_INTERVAL);
+        outcome.iter().for_each(|outcome| coverage.add(&outcome.settings, outcome.cpu));
+        match outcome.map(|outcome| outcome.verdict) {
             Ok(Ok(report)) => summary.add(&report),
             Ok(Err(failed)) => {
                 let severity = summary.add_failure(&failed, NEW_CHECKERS);
@@ -90,8 +98,18 @@ pub(crate) fn run_all(crew: &Crew) -> io::Result<Summary> {
 fn work(seeds: &Seeds, is_over: &AtomicBool, outcomes: &Sender<Outcome>) {
     while !is_over.load(Ordering::Relaxed) {
         let Some(settings) = seeds.next() else { return };
-        if outcomes.send(run(&settings)).is_err() {
+        let before = thread_cpu();
+        let verdict = run(&settings);
+        if outcomes.send(Outcome { settings, cpu: thread_cpu() - before, verdict }).is_err() {
             return;
         }
     }
+}
+
+/// The CPU time of the calling thread. Unlike wall time, it does not depend on other work on the machine.
+fn thread_cpu() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is valid during the call.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

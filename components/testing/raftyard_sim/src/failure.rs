@@ -5,6 +5,8 @@ use std::process::Command;
 
 use sim::{Failure, Settings};
 
+use crate::coverage::workload;
+
 /// What a failure means for the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Severity {
@@ -15,8 +17,8 @@ pub(crate) enum Severity {
 
 /// Writes the trace, and gives the line that says what failed and how to see it again.
 pub(crate) fn report(failure: &Failure, severity: Severity, traces: Option<&Path>) -> String {
-    let Settings { seed, profile, api, feature, steps, stores, regions, .. } = failure.settings;
-    let api = feature.map_or_else(|| api.to_string(), |feature| feature.to_string());
+    let Settings { seed, profile, steps, stores, regions, .. } = failure.settings;
+    let api = workload(&failure.settings);
     let directory = traces.map_or_else(std::env::temp_dir, PathBuf::from);
     let path = directory.join(format!("raftyard-sim-{profile}-{api}-{seed}.trace"));
     let written = std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(&path, &failure.trace));

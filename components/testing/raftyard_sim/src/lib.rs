@@ -6,9 +6,10 @@
 //! The program is the example `raftyard-sim`: `cargo install --git` then finds one program in this repository, the
 //! store's, and needs no name of a package.
 //!
-//! Reading order: `arguments`, `seeds`, `crew`, `summary`, `failure`, `groups`, `hunts`.
+//! Reading order: `arguments`, `seeds`, `crew`, `summary`, `coverage`, `failure`, `groups`, `hunts`.
 
 mod arguments;
+mod coverage;
 mod crew;
 mod failure;
 mod groups;
@@ -21,7 +22,11 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use arguments::Arguments;
+use coverage::Coverage;
 use crew::{Crew, run_all};
+
+/// The exit status of a soak that has missed a profile.
+const NO_VERDICT: u8 = 3;
 
 /// Runs what the arguments of the process ask for.
 pub fn main() -> ExitCode {
@@ -36,10 +41,22 @@ pub fn main() -> ExitCode {
     // A panic of the code under test is a failure like any other, told with its seed; here, in one line, is where it
     // was.
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
-    match run_all(&Crew::new(&arguments)) {
+    let mut coverage = Coverage::new(&arguments.profile.0);
+    match run_all(&Crew::new(&arguments), &mut coverage) {
         Ok(summary) => {
+            if arguments.is_soak() {
+                print!("{coverage}");
+            }
             println!("{}", summary.with_groups());
-            if summary.has_failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+            let missed = coverage.missed();
+            if summary.has_failed() {
+                ExitCode::FAILURE
+            } else if missed.is_empty() {
+                ExitCode::SUCCESS
+            } else {
+                println!("no verdict: the soak has missed {}; give it more runs or minutes", missed.join(", "));
+                ExitCode::from(NO_VERDICT)
+            }
         }
         Err(error) => {
             eprintln!("a thread could not be started: {error}; lower --jobs or raise the limit of processes");
