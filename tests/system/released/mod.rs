@@ -4,7 +4,7 @@
 //! reads all that they must hold, writes more, and reads everything again behind a restart. Raw data then get TTL
 //! turned on.
 
-mod archive;
+pub mod archive;
 mod embedded;
 mod features;
 mod hosted;

@@ -34,7 +34,7 @@ fn shell(directory: &Path, address: &str, text: &str) -> Command {
 }
 
 /// The same with the certificate of the servers.
-fn shell_at(guarded: &Guarded, text: &str) -> Command {
+pub(super) fn shell_at(guarded: &Guarded, text: &str) -> Command {
     let files = guarded.files(STORE);
     let mut shell = shell(guarded.dir.path(), guarded.address(0), text);
     shell.env("RAFTYARD_CA_PATH", files.ca).env("RAFTYARD_CERT_PATH", files.cert).env("RAFTYARD_KEY_PATH", files.key);
@@ -42,7 +42,7 @@ fn shell_at(guarded: &Guarded, text: &str) -> Command {
 }
 
 #[track_caller]
-fn ends_with(wanted: i32, command: Command, input: &str) -> String {
+pub(super) fn ends_with(wanted: i32, command: Command, input: &str) -> String {
     let shown = format!("{command:?}");
     let (status, said) = Program::run(command, input).end();
     assert_eq!(status.code(), Some(wanted), "{shown}\n{said}");

@@ -13,7 +13,7 @@ use crate::database::suite::{self, SECOND, next_delete};
 use crate::support::run;
 use crate::support::wait::until;
 
-async fn connect(guarded: &Guarded, name: &str, space: Option<&str>) -> Result<Database, TxnError> {
+pub(super) async fn connect(guarded: &Guarded, name: &str, space: Option<&str>) -> Result<Database, TxnError> {
     let security = guarded.security(name);
     let lease_space = space.map(str::to_owned);
     let options = ConnectOptions { security, lease_space, timeout: 60 * SECOND, ..Default::default() };

@@ -32,7 +32,7 @@ async fn fails(client: &Endpoint, path: &str, request: Value, error: &str) {
     assert_eq!(answer["error"], error, "{path} {request}: {answer}");
 }
 
-async fn next(answers: &mut Answers) -> Value {
+pub(super) async fn next(answers: &mut Answers) -> Value {
     tokio::time::timeout(TIMEOUT, answers.next()).await.unwrap().unwrap()
 }
 
@@ -53,7 +53,7 @@ fn login(name: &str, password: &str) -> Value {
     json!({ "name": name, "password": password })
 }
 
-async fn token(gateway: &Endpoint, name: &str, password: &str) -> String {
+pub(super) async fn token(gateway: &Endpoint, name: &str, password: &str) -> String {
     passes(gateway, "auth/authenticate", login(name, password)).await["token"].as_str().unwrap().to_owned()
 }
 

@@ -9,6 +9,7 @@ mod etcd_port;
 mod foreign;
 mod outsiders;
 mod policy;
+mod released;
 mod secrets;
 mod upgrade;
 mod walk;

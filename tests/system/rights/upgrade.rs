@@ -1,11 +1,11 @@
-//! A cluster of a release without rights is upgraded and gets rights (J5, J8), while client-go works and judges its
-//! history.
+//! A cluster of a release is upgraded and gets rights (J5, J8), while client-go works and judges its history.
 
 use std::path::Path;
 use std::process::Command;
 
 use rights::{DENIED, Right, Scope};
 
+use super::outsiders::page;
 use super::{ADMIN, Guarded, STORE, raw, transactional};
 use crate::client_go::program::Program;
 use crate::support::process::this_version;
@@ -19,10 +19,7 @@ const USER: &str = "shop";
 #[ignore = "make upgrade runs it"]
 fn a_released_version_gets_rights_under_load() {
     let Some(released) = release_with_etcd_port() else { return };
-    if Command::new(&released).args(["ctl", "auth", "--help"]).output().unwrap().status.success() {
-        println!("skipped: this test begins with a version without rights");
-        return;
-    }
+    let has_rights = Command::new(&released).args(["ctl", "auth", "--help"]).output().unwrap().status.success();
     let Some(client) = Program::build() else { return };
     for (shape, mode) in [(transactional(3), "disturbed"), (raw(3), "raw-disturbed")] {
         let shape = ClusterShape { split_keys: ["account/08", "list/"].map(String::from).to_vec(), ..shape };
@@ -31,14 +28,38 @@ fn a_released_version_gets_rights_under_load() {
             let mut load = client.command(&guarded.cluster.endpoints(), mode);
             foreign::secure(&mut load, &guarded.files(USER));
             foreign::under_load(load, async {
-                upgrade(&mut guarded, &released).await;
-                turn_on(&mut guarded, &released).await;
+                if has_rights {
+                    turn_on_and_upgrade(&mut guarded).await;
+                } else {
+                    upgrade(&mut guarded, &released).await;
+                    turn_on(&mut guarded, &released).await;
+                }
             })
             .await;
             let logs = guarded.logs();
             assert_eq!(logs.lines().find(|line| line.contains("audit: refused") && line.contains(USER)), None);
             guarded.cluster.assert_no_panic();
         });
+    }
+}
+
+/// Rights begin in a mixed cluster, and leaders of both versions change them.
+async fn turn_on_and_upgrade(guarded: &mut Guarded) {
+    for store in 0..3 {
+        guarded.cluster.stores[store].stop_in_order().await;
+        guarded.cluster.stores[store].start_as(&this_version()).await;
+        guarded.cluster.lead_coordinator(1).await;
+        if store == 0 {
+            guarded.user_with(USER, &[(Right::ReadWrite, Scope::All)]).await;
+            guarded.enable().await;
+        }
+        let monitor = format!("eye-{store}");
+        guarded.add_user(&monitor, &[rights::MONITOR], None).await;
+        for asked in 0..3 {
+            assert_eq!(page(guarded, asked, &monitor, "/traffic").await, 200);
+            assert_eq!(page(guarded, asked, "stranger", "/traffic").await, 403);
+        }
+        guarded.cluster.leaders_known().await;
     }
 }
 
