@@ -119,22 +119,28 @@ impl Service {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn hosted(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        Self::host(false, directory, runtime)
+        Self::host(false, &[], directory, runtime)
     }
 
     /// The same with a port for etcd's clients at each store.
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub fn as_etcd(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let mut service = Self::host(true, directory, runtime)?;
+    pub fn as_etcd(has_local_reads: bool, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
+        let local_reads = if has_local_reads { "true" } else { "false" };
+        let mut service = Self::host(true, &[("ETCD__LOCAL_READS", local_reads)], directory, runtime)?;
         let clients = service.etcd_clients(1, runtime)?;
         service.await_service(|_| clients.iter().all(|client| etcd_client::is_served(client, runtime)))?;
         Ok(service)
     }
 
-    fn host(serves_etcd: bool, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let settings = &[("STORAGE__API", "txn")];
+    fn host(
+        serves_etcd: bool,
+        settings: &[(&'static str, &str)],
+        directory: &Path,
+        runtime: &Runtime,
+    ) -> Result<Self, String> {
+        let settings = &[&[("STORAGE__API", "txn")], settings].concat();
         let launch = Launch { is_transactional: true, settings, ..Launch::raw(this_build(), 1) };
         let mut service = Self::plan(&launch, directory);
         service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();

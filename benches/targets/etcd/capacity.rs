@@ -8,7 +8,7 @@ use tonic::Code;
 use types::KeyRange;
 
 use super::objects::{self, BATCH};
-use super::{Cluster, Servers, words};
+use super::{Cluster, Layout, Servers, words};
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
@@ -32,7 +32,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     println!("  etcd: {}", outcome.err().unwrap_or_else(|| "no refusal".to_owned()));
     add("GB that etcd takes with its default quota", gigabytes(taken));
 
-    let ours = Cluster::ours(options)?;
+    let ours = Cluster::ours(Layout::Default, options)?;
     let began = Instant::now();
     let (taken, outcome) = fill(&ours, objects);
     outcome?;

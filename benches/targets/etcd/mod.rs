@@ -1,13 +1,16 @@
 //! ETCD: the same clients at our port for etcd's protocol, and at etcd.
 //!
-//! Each side is three processes on this machine, started afresh for each turn with default settings. A client sends
+//! Each side is three processes on this machine, started afresh for each turn. A client sends
 //! each call to the next process.
 
 mod capacity;
 mod events;
+mod leases;
 mod objects;
 mod reads;
 mod writes;
+
+use std::process::Command;
 
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -21,7 +24,8 @@ use crate::harness::sample::Sample;
 use crate::sides::children::Process;
 use crate::sides::etcd::{self, Etcd};
 use crate::sides::etcd_client::EtcdClient;
-use crate::sides::service::Service;
+use crate::sides::first_key;
+use crate::sides::service::{Service, this_build};
 
 /// Connections to each process.
 const CONNECTIONS: usize = 2;
@@ -33,8 +37,8 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         return Ok(());
     };
     println!(" against {version}");
-    let parts: [(&str, Part); 9] = [
-        ("ETCD-put", writes::puts),
+    let parts: [(&str, Part); 17] = [
+        ("ETCD-put", |options, report| writes::puts(Layout::Default, options, report)),
         ("ETCD-hot", writes::hot_puts),
         ("ETCD-update", writes::updates),
         ("ETCD-fan", writes::fan_out),
@@ -42,9 +46,27 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         ("ETCD-list", reads::lists),
         ("ETCD-count", reads::counts),
         ("ETCD-event", events::delays),
+        ("ETCD-txn", |options, report| writes::transactions(Layout::Default, options, report)),
+        ("ETCD-renew", leases::renewals),
+        ("ETCD-grant", leases::grants),
+        ("ETCD-mutex", |options, report| leases::mutex(Layout::Default, options, report)),
+        ("ETCD-serializable", reads::serializable_gets),
+        ("ETCD-split-put", |options, report| writes::puts(Layout::Split, options, report)),
+        ("ETCD-split-txn", |options, report| writes::transactions(Layout::Split, options, report)),
+        ("ETCD-split-mutex", |options, report| leases::mutex(Layout::Split, options, report)),
         ("ETCD-capacity", capacity::measure),
     ];
     measure_parts(&parts, options, report)
+}
+
+/// How our side is set up. etcd always has its default settings.
+#[derive(Clone, Copy, PartialEq)]
+enum Layout {
+    Default,
+    /// With `etcd.local-reads`.
+    LocalReads,
+    /// Four regions, each with a quarter of the keys of the puts. The records of leases lie in the last one.
+    Split,
 }
 
 enum Servers {
@@ -61,10 +83,13 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn ours(options: &Options) -> Result<Self, String> {
+    fn ours(layout: Layout, options: &Options) -> Result<Self, String> {
         let directory = directory(options)?;
         let runtime = clients::runtime()?;
-        let service = Service::as_etcd(directory.path(), &runtime)?;
+        let service = Service::as_etcd(layout == Layout::LocalReads, directory.path(), &runtime)?;
+        if layout == Layout::Split {
+            split(&service)?;
+        }
         let clients = service.etcd_clients(CONNECTIONS, &runtime)?;
         Ok(Self { clients, runtime, servers: Servers::Ours(service), _directory: directory })
     }
@@ -90,24 +115,45 @@ impl Cluster {
     }
 }
 
+fn split(service: &Service) -> Result<(), String> {
+    let borders = [4, 8, 12].map(|region| format!("etcd/k/{}", String::from_utf8_lossy(&first_key(region))));
+    let mut ctl = Command::new(this_build());
+    ctl.args(["ctl", "--pd", service.address(0), "split"]).args(borders);
+    let output = ctl.output().map_err(|error| format!("ctl does not start: {error}"))?;
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+}
+
 /// The samples of both sides.
 struct Turns {
+    layout: Layout,
     ours: Vec<Sample>,
     etcd: Vec<Sample>,
 }
 
 impl Turns {
     fn take(options: &Options, turn: impl Fn(&Cluster) -> Result<Sample, String>) -> Result<Self, String> {
+        Self::take_with(Layout::Default, options, turn)
+    }
+
+    fn take_with(
+        layout: Layout,
+        options: &Options,
+        turn: impl Fn(&Cluster) -> Result<Sample, String>,
+    ) -> Result<Self, String> {
         let contenders = &mut [
-            Contender::new("raftyard", || turn(&Cluster::ours(options)?)),
+            Contender::new("raftyard", || turn(&Cluster::ours(layout, options)?)),
             Contender::new("etcd", || turn(&Cluster::etcd(options)?)),
         ];
         let mut samples = take_turns(options, contenders)?;
-        Ok(Self { etcd: samples.remove(1), ours: samples.remove(0) })
+        Ok(Self { layout, etcd: samples.remove(1), ours: samples.remove(0) })
     }
 
-    /// Reports the ratio of a figure, and our own figure.
+    /// Reports the ratio of a figure, and our own figure. The goals are for one region.
     fn report(&self, what: &str, figure: fn(&Sample) -> f64, goal: Goal, report: &mut Report) {
+        let (what, goal) = match self.layout {
+            Layout::Split => (format!("{what} in four regions"), Goal::None),
+            Layout::Default | Layout::LocalReads => (what.to_owned(), goal),
+        };
         report.add("ETCD", format!("{what} ÷ etcd"), Spread::of_ratio(&self.ours, &self.etcd, figure), goal);
         report.add("", what, Spread::of(figures(&self.ours, figure)), Goal::None);
     }

@@ -1,10 +1,10 @@
-//! Linearizable gets, lists in pages, and counts.
+//! Gets, lists in pages, and counts.
 
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
 
 use super::objects::{self, BATCH};
-use super::{Cluster, Turns, words};
+use super::{Cluster, Layout, Turns, words};
 use crate::harness::clients::{self, Client};
 use crate::harness::load::Load;
 use crate::harness::options::Options;
@@ -17,8 +17,14 @@ const OBJECTS: u64 = 10_000;
 const VALUE_BYTES: usize = 1024;
 
 pub fn gets(options: &Options, report: &mut Report) -> Result<(), String> {
-    let turns = Turns::take(options, |cluster| read(cluster, Getter, 64, options))?;
+    let turns = Turns::take(options, |cluster| read(cluster, Getter::<false>, 64, options))?;
     turns.report("gets/s", Sample::rate, Goal::AtLeast(1.0), report);
+    Ok(())
+}
+
+pub fn serializable_gets(options: &Options, report: &mut Report) -> Result<(), String> {
+    let turns = Turns::take_with(Layout::LocalReads, options, |cluster| read(cluster, Getter::<true>, 64, options))?;
+    turns.report("serializable gets/s", Sample::rate, Goal::AtLeast(0.9), report);
     Ok(())
 }
 
@@ -50,12 +56,16 @@ fn read<C: Client>(
 }
 
 #[derive(Clone)]
-struct Getter(EtcdClient);
+struct Getter<const IS_SERIALIZABLE: bool>(EtcdClient);
 
-impl Client for Getter {
+impl<const IS_SERIALIZABLE: bool> Client for Getter<IS_SERIALIZABLE> {
     async fn request(&self, drawn: Bytes, _: Bytes) -> bool {
         let (_, number) = region_and_number(&drawn);
-        let request = RangeRequest { key: objects::key(number % OBJECTS), ..RangeRequest::default() };
+        let request = RangeRequest {
+            key: objects::key(number % OBJECTS),
+            serializable: IS_SERIALIZABLE,
+            ..RangeRequest::default()
+        };
         self.0.range(request).await.is_ok_and(|answer| answer.kvs.len() == 1)
     }
 }

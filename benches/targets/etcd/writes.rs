@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use types::KeyRange;
 
-use super::{Cluster, Turns, words};
+use super::{Cluster, Layout, Turns, words};
 use crate::harness::clients::{self, Client};
 use crate::harness::load::{Load, TIMEOUT};
 use crate::harness::options::Options;
@@ -15,7 +15,7 @@ use crate::harness::report::{Goal, Report};
 use crate::harness::sample::Sample;
 use crate::harness::wait;
 use crate::sides::etcd_client::{self, EtcdClient};
-use crate::sides::region_and_number;
+use crate::sides::{key, region_and_number};
 
 const PUTS: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None };
 /// kube-apiserver has one watch for each resource, such as pods.
@@ -23,9 +23,9 @@ const WATCHERS: usize = 100;
 /// The "regions" of this load are the resources.
 const UPDATES: Load = Load { writers: 64, regions: WATCHERS, value_bytes: 1024, rate: None };
 
-pub fn puts(options: &Options, report: &mut Report) -> Result<(), String> {
+pub(super) fn puts(layout: Layout, options: &Options, report: &mut Report) -> Result<(), String> {
     let turn = |cluster: &Cluster| clients::run(&cluster.runtime, &cluster.clients, cluster.processes(), PUTS, options);
-    Turns::take(options, turn)?.report("puts/s", Sample::rate, Goal::AtLeast(1.3), report);
+    Turns::take_with(layout, options, turn)?.report("puts/s", Sample::rate, Goal::AtLeast(1.3), report);
     Ok(())
 }
 
@@ -44,6 +44,27 @@ struct HotWriter(EtcdClient);
 impl Client for HotWriter {
     async fn request(&self, _: Bytes, value: Bytes) -> bool {
         self.0.request("hot".into(), value).await
+    }
+}
+
+pub(super) fn transactions(layout: Layout, options: &Options, report: &mut Report) -> Result<(), String> {
+    let turn = |cluster: &Cluster| {
+        let writers = Vec::from_iter(cluster.clients.iter().cloned().map(TxnWriter));
+        clients::run(&cluster.runtime, &writers, cluster.processes(), PUTS, options)
+    };
+    Turns::take_with(layout, options, turn)?.report("Txns/s of five keys", Sample::rate, Goal::AtLeast(1.3), report);
+    Ok(())
+}
+
+/// Puts five keys, which lie in all quarters of the key space.
+#[derive(Clone)]
+struct TxnWriter(EtcdClient);
+
+impl Client for TxnWriter {
+    async fn request(&self, drawn: Bytes, value: Bytes) -> bool {
+        let (first, number) = region_and_number(&drawn);
+        let pairs = (0..5).map(|nth| (key((first + 3 * nth) % PUTS.regions, number), value.clone()));
+        self.0.put_all(Vec::from_iter(pairs)).await.is_ok()
     }
 }
 

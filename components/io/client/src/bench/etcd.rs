@@ -73,7 +73,8 @@ impl EtcdClient {
         Ok(grpc)
     }
 
-    async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Status>
+    /// Any unary call, by its path in gRPC.
+    pub async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
