@@ -28,7 +28,7 @@ function answers(markup) {
       period_ms: 10_000, total: load("", 10_000), missing,
       clients: [load("billing", 8000), load(markup, 2000)],
       prefixes: [load("etcd /app/", 6000, "etcd/k//app/"), load("orders/", 2500), load("table stock", 1000, "\x02stock\0"), load(markup, 300), load("(no prefix)", 200, "")],
-      keys: [load("orders/7", 900), load(long, 50), load(markup, 10)],
+      keys: [load("orders/7", 900), load(long, 500), load(markup, 100), load("by/chance", 99)],
     },
     "/slow": { threshold_ms: 500, missing, requests: [slow, { ...slow, client: markup, key: markup, error: markup, blocked_at: "orders/8" }, { ...slow, key: long, phases: {} }] },
     "/du": {

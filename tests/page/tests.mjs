@@ -144,6 +144,7 @@ test("slow requests, names of rows, and missing rights", async t => {
   for (const column of ["Request", "Client", "Key"]) await browser.shows(`#slow td[data-name=${column}]`, HOSTILE[0]);
   await browser.shows("#slow", "blocked at orders/8");
   await browser.shows("#top-clients", /billing\s+800\/s · 80 %/);
+  assert.doesNotMatch(String(await browser.texts("#top-keys")), /by\/chance/, "a key below 1 % is hidden");
   await browser.shows("#peak", "etcd /app/, orders/ (keys a to o)");
   await browser.shows("#keys", "table stock");
   assert.ok(!mock.asked.has("/du"), "only a click measures the disk");
