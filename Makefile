@@ -26,9 +26,9 @@ BUILT :=
 RELEASE :=
 CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
-LAST_RELEASE := 35304b86
+LAST_RELEASE := 6c2749cc
 
-.PHONY: help run dashboards build test test-all s3 clients page picture chaos balance kubernetes etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
+.PHONY: help run dashboards build test test-long test-all release-check s3 clients page picture chaos balance kubernetes etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
 
 # Builds what the flags in $(2) select, and prints the path of the executable $(1).
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
@@ -40,18 +40,20 @@ ONLY_PROGRAM := --package raftyard --bin raftyard --no-default-features --featur
 PROGRAM = program=$$($(call executable,raftyard,$(ONLY_PROGRAM) --package raftyard-features --package raftyard-tools --example run-tests))
 RELEASE_PROGRAM = program=$(if $(BUILT),"$(BUILT)",$$(PGO=$(PGO) scripts/release $(CARGO_FLAGS) $(FEATURES) $(ONLY_PROGRAM) --features s3))
 ARCHIVE = $(RELEASE_PROGRAM); archive=$$(scripts/archive "$$program" "$(DIST_DIR)")
+# Suites wait for each other.
+ALONE = scripts/alone 'make $@'
 # Tools and tests select the whole workspace. Their crates then have the same features, and are built once.
-SIMULATOR = simulator=$$($(call executable,raftyard-sim,--workspace --example raftyard-sim)); "$$simulator"
+SIMULATOR = simulator=$$($(call executable,raftyard-sim,--workspace --example raftyard-sim))
 RUNNER = runner=$$($(call executable,run-tests,--workspace --example run-tests))
 BUILD = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --lib --bins --tests --examples --bench '*'
 # Runs the tests with one of these parts in their names, or of those in ARGS: one after the other, the ignored ones too.
-# $(2) is a command that starts the runner.
-long_tests = $(RUNNER); $(2) "$$runner" --long --show-output $(filter --%,$(ARGS)) $(or $(filter-out --%,$(ARGS)),$(1)) \
+# $(2) is a command that starts the runner, and $(3) has flags for it.
+long_tests = $(RUNNER); $(2) $(ALONE) "$$runner" --long --show-output $(3) $(filter --%,$(ARGS)) $(or $(filter-out --%,$(ARGS)),$(1)) \
   -- $(CARGO_FLAGS) $(FEATURES) --workspace
 
 help: ## show this list
 	@echo 'usage: make TARGET [ARGS="…"]'
-	@sed -nE 's/^([a-z0-9-]+):[^#]*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
+	@sed -nE 's/^([a-z0-9-]+):[^#]*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 17
 
 run: LOAD := --load 100000
 run: ARGS ?= --api txn --example-ports
@@ -80,10 +82,14 @@ endif
 endif
 
 test: $(if $(CRATE),setup,build) ## run the tests that CI runs, or those of CRATE=region; ARGS has parts of tests' names, --show-output, --list or --no-run
-	@$(RUNNER); "$$runner" $(ARGS) -- $(CARGO_FLAGS) $(FEATURES) $(if $(CRATE),$(SELECTION),--workspace)
+	@$(RUNNER); $(if $(filter --list --no-run,$(ARGS)),,$(ALONE)) "$$runner" $(ARGS) -- $(CARGO_FLAGS) $(FEATURES) $(if $(CRATE),$(SELECTION),--workspace)
 
-test-all: ## run all suites, or those in PARTS="chaos upgrade", go on after a failure, and print one table; takes hours, as root
-	@scripts/test-all $(PARTS)
+TEST_ALL = $(if $(filter none,$(PARTS)),,$(ALONE)) scripts/test-all
+test-all: ## run all usual suites, or PARTS="chaos upgrade", PARTS=failed or PARTS=none, and print each one's last result; as root
+	@$(TEST_ALL) $(PARTS)
+
+release-check: ## the same for what only a release needs: upgrades of older versions, installs, the archive, Kubernetes, balance
+	@$(TEST_ALL) --release $(PARTS)
 
 s3: setup ## lint and test the folders in S3, against a server on loopback; only builds for production have them
 	$(CARGO) clippy $(CARGO_FLAGS) --package raftyard-folders --features s3 --all-targets -- -D warnings
@@ -98,7 +104,7 @@ clients: setup ## run all programs of docs/clients.md: curl, Python, Go, Java an
 
 page picture: export WANTED := $(if $(CHROMIUM),,chromium) $(if $(shell command -v node),,nodejs)
 page: setup ## test the status page in Chromium, or in the browser at CHROMIUM; leaves pictures in target/page
-	@$(PROGRAM); RAFTYARD="$$program" node $(ARGS) tests/page/tests.mjs
+	@$(PROGRAM); RAFTYARD="$$program" $(ALONE) node $(ARGS) tests/page/tests.mjs
 
 picture: MINUTES = 8
 picture: export WANTED += pngquant
@@ -106,13 +112,19 @@ picture: setup ## make the README's picture of the status page anew, from MINUTE
 	@$(RELEASE_PROGRAM); mkdir -p target; MINUTES=$(MINUTES) RAFTYARD="$$program" node tests/page/picture.mjs target/status-page.png
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
-# Stores come and go, and the other tests with a seed or a large load run once.
-BESIDE_CHAOS := $(addprefix system::,moves:: hosted:: backups:: embedding:: bank:: diagnosis:: jobs:: overload:: recovery:: rights::bench:: rights::policy:: rights::ctl:: rights::etcd_changes:: rights::walk::random::) regions_split_and_move \
-  while_stores_are_killed a_transaction_of_100_mb $(addprefix library::,recovery:: backups:: log_backups::) thirty_members
-chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
+chaos test-long upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
 chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh seeds; CHAOS_SEED and CHAOS_NETWORK choose what exactly
-	@$(call long_tests,system::chaos:: $(if $(CHAOS_NETWORK),,$(BESIDE_CHAOS)),CHAOS_MINUTES=$(MINUTES))
+	@$(call long_tests,system::chaos:: $(if $(CHAOS_NETWORK),,system::moves::three_stores_become_five),CHAOS_MINUTES=$(MINUTES))
+
+# The clients of these tests never pause, so each test needs the machine.
+FULL_LOAD := $(addprefix system::,moves:: hosted::clients:: backups:: embedding:: bank:: jobs:: overload:: recovery::two_of_three rights::bench::) \
+  regions_split_and_move while_stores_are_killed a_transaction_of_100_mb thirty_members
+# These mostly wait, or only compute.
+LIGHT := $(addprefix system::,diagnosis:: recovery::manual:: recovery::a_ recovery::three_of_five rights::policy:: rights::ctl:: rights::etcd_changes:: \
+  rights::walk::random::) $(addprefix library::,recovery:: backups:: log_backups::)
+test-long: setup ## run the tests that are too long for CI, and the long forms of others, once with a fresh CHAOS_SEED
+	@$(call long_tests,$(FULL_LOAD) $(LIGHT),CHAOS_MINUTES=0,$(LIGHT:%=--light=%))
 
 balance: setup ## watch clusters of real processes balance themselves with default settings, for about 20 minutes; ARGS goes to the tests
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
@@ -153,17 +165,17 @@ protocol: setup ## generate the code of proto/*.proto anew, after a change there
 sim: SEED ?= 0
 sim: PROFILE ?= everything
 sim: setup ## run one simulated cluster: SEED=0 PROFILE=everything; ARGS goes to raftyard-sim, see ARGS=--help
-	@$(SIMULATOR) --seed $(SEED) --profile $(PROFILE) $(ARGS)
+	@$(SIMULATOR); "$$simulator" --seed $(SEED) --profile $(PROFILE) $(ARGS)
 
-sim-soak: MINUTES ?= 10
+sim-soak: MINUTES ?= $(if $(RUNS),,10)
 sim-soak: JOBS ?= 2
 sim-soak: SEED ?= $(shell date +%s)
-sim-soak: setup ## run simulated clusters under every profile for MINUTES=10, JOBS=2 at a time, from SEED on (now)
-	@$(SIMULATOR) --minutes $(MINUTES) --jobs $(JOBS) --seed $(SEED) --profile all $(ARGS)
+sim-soak: setup ## run RUNS simulated clusters, or for MINUTES=10, JOBS=2 at a time, each with its own seed from SEED on (now)
+	@$(SIMULATOR); $(ALONE) "$$simulator" $(MINUTES:%=--minutes %) $(RUNS:%=--runs %) --jobs $(JOBS) --seed $(SEED) --profile all $(ARGS)
 
 hunts: HUNTS := components/testing/sim/tests/hunts.txt
 hunts: setup ## choose anew the seeds that find the planted bugs, after a change of the order of events
-	@$(SIMULATOR) --hunts "$(HUNTS)" --jobs $$(nproc)
+	@$(SIMULATOR); $(ALONE) "$$simulator" --hunts "$(HUNTS)" --jobs $$(nproc)
 
 lint: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
 lint: setup ## check formatting and lints, in the build of the tests; changes nothing
@@ -194,7 +206,7 @@ bench: setup ## measure, beside the last release or the program RAFTYARD_BENCH_B
 	@$(if $(filter --list,$(ARGS)),,export RAFTYARD_BENCH_BEFORE=$${RAFTYARD_BENCH_BEFORE-$$(scripts/released $(LAST_RELEASE) $(FEATURES) \
 	  || echo 'the bench goes on without the last release' >&2)}; \
 	  $(if $(NEEDS_ETCD),if etcd=$$(scripts/etcd); then PATH=$$etcd:$$PATH; else echo 'the bench goes on with the etcd on PATH' >&2; fi;)) \
-	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile measure --workspace --bench '*' -- $(ARGS)
+	$(if $(filter --list,$(ARGS)),,$(ALONE)) $(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile measure --workspace --bench '*' -- $(ARGS)
 
 # For `.ci/run`, with ARGS=--check or ARGS=--record. The bench is that of `make build`, so nothing is built again.
 # BENCH=rights runs another target in that build.

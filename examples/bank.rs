@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "takes half a minute; `make chaos` runs it"]
+    #[ignore = "takes half a minute; `make test-long` runs it"]
     fn the_bank_grows_to_thirty_members_and_back() {
         grow_and_shrink(&[3, 12, 21, 30], 50_000);
     }

@@ -54,7 +54,7 @@ type load struct {
 // newLoad makes a load. Others may take part in its course: as many as said, beside its own workers.
 func newLoad(client *rawkv.Client, others int) *load {
 	load := &load{client: client, course: newCourse(writers + tallies*(workersPerTally+1) + keepers + others)}
-	// Without a pause the quick workers take most of two cores, and the test takes twice as long. `make chaos` has that
+	// Without a pause the quick workers take most of two cores, and the test takes twice as long. A long suite has that
 	// time.
 	if os.Getenv("CHAOS_SEED") == "" {
 		load.course.pause = 200 * time.Millisecond

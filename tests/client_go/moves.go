@@ -78,7 +78,7 @@ func newMover(ctx context.Context, endpoints []string) (*mover, error) {
 		client.Close()
 		return nil, err
 	}
-	// Only `make chaos` chooses another seed.
+	// Only a long suite chooses another seed.
 	seed, err := strconv.ParseInt(os.Getenv("CHAOS_SEED"), 10, 64)
 	if err != nil {
 		seed = 1

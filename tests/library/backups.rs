@@ -145,7 +145,7 @@ fn five_or_one(seed: u64) -> Scenario {
     if seed.is_multiple_of(2) { Scenario::new(seed).stores(1) } else { Scenario::new(seed).stores(5).replicas(3) }
 }
 
-/// `make chaos` names a fresh first seed, and then there are more of them.
+/// `make test-long` names a fresh first seed, and then there are more of them.
 fn seeds() -> std::ops::Range<u64> {
     std::env::var("CHAOS_SEED").map_or(1..2, |first| first.parse().map(|first: u64| first..first + 30).unwrap())
 }

@@ -98,7 +98,7 @@ fn check(store: &Store, value: &str) {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn fixed_members_are_recovered_and_replaced_in_one_process() {
     fixed_members(&Yard::new(None, Some(LocalNetwork::new())));
 }
@@ -114,7 +114,7 @@ fn members_with_replicas_are_recovered_and_joined_in_one_process() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn members_with_replicas_are_recovered_and_joined_over_tcp() {
     members_with_replicas(&Yard::new(Some(3), None));
 }

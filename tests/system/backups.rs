@@ -1,7 +1,7 @@
 //! `raftyard ctl backup`, `restore`, `import` and `export` against real stores.
 //!
-//! `make chaos` also restores into five stores. `BACKUP_PLACE` names another place for the folders, such as a prefix in
-//! S3.
+//! `make test-long` also restores into five stores. `BACKUP_PLACE` names another place for the folders, such as a
+//! prefix in S3.
 
 use std::fs;
 use std::path::Path;

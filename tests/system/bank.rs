@@ -1,6 +1,6 @@
 //! The members of `examples/bank.rs`, each a process, grow from three to five under payments, and shrink to three
-//! again; in `make chaos` they grow to nine. Each member gets about its share of the regions. The founders leave, and
-//! one member is killed. No audit finds a breach, no acknowledged payment is lost, and write skew is refused.
+//! again; in `make test-long` they grow to nine. Each member gets about its share of the regions. The founders leave,
+//! and one member is killed. No audit finds a breach, no acknowledged payment is lost, and write skew is refused.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -34,7 +34,7 @@ const STEPS: usize = 6;
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn each_job_is_done_once_while_servers_and_workers_die() {
     match env::var(CHILD) {
         Ok(order) => run(child(&order)),

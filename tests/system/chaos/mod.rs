@@ -35,7 +35,7 @@ mod sockets;
 mod transactions;
 
 use std::env;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use disturber::Disturber;
 use namespaces::Namespaces;
@@ -55,7 +55,7 @@ use crate::support::ledger::Ledger;
 use crate::support::load::Load;
 use crate::support::placement::Placement;
 use crate::support::process::{Process, start_spawner};
-use crate::support::settings::{minutes, seed};
+use crate::support::settings::{minutes, seeds_for};
 use crate::support::timestamps::Timestamps;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, disks, run_within};
@@ -96,7 +96,6 @@ fn transactions_in_namespaces() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
 fn etcd_behind_proxies() {
     let Some(program) = etcd::program() else { return };
     rounds("proxies", proxies, async |seed, network| etcd::round(&program, seed, network).await);
@@ -161,7 +160,7 @@ fn on_own_thread(test: impl FnOnce() + Send + 'static) {
     assert!(inside.join().is_ok(), "the thread of the test has panicked");
 }
 
-/// For how long a test in this network may begin rounds. `None` if another network is wanted.
+/// How long the rounds of a test in this network may take. `None` if another network is wanted.
 fn share_of_time(network: &str) -> Option<Duration> {
     // Raw requests, transactions and etcd's client run in each network. The three other kinds run only behind
     // proxies. Unless a network is named, the exchange of stores takes four more shares.
@@ -177,16 +176,14 @@ fn share_of_time(network: &str) -> Option<Duration> {
     Some(Duration::from_secs(minutes() * 60 / shares))
 }
 
-/// One round, or as many as begin before the time that was asked for is over, each in a fresh network.
+/// One round, or as many as fit into the time that was asked for, each in a fresh network.
 fn rounds(
     name: &str,
     network: impl Fn() -> Result<Box<dyn Network>, String>,
     round: impl AsyncFn(u64, Box<dyn Network>),
 ) {
     let Some(length) = share_of_time(name) else { return };
-    let first = seed();
-    let begin = Instant::now();
-    for seed in first.. {
+    for seed in seeds_for(length) {
         let network = match network() {
             Ok(network) => network,
             Err(reason) if env::var_os("CHAOS_NETWORK").is_some() => panic!("{reason}"),
@@ -194,9 +191,6 @@ fn rounds(
         };
         println!("CHAOS_SEED={seed} CHAOS_NETWORK={name}");
         run_within(ROUND_BOUND, round(seed, network));
-        if begin.elapsed() >= length {
-            break;
-        }
     }
 }
 

@@ -23,7 +23,6 @@ const LARGE_GROWTH_BYTES: u64 = 100_000_000;
 
 /// Every raw request, and then a load during which the store that leads the coordinator is killed and comes back.
 #[test]
-#[ignore = "make clients runs it"]
 fn raw_requests_over_the_kill_of_a_store() {
     let Some(program) = Program::build() else { return };
     support::run(async { check(&program, "raw", &mut Cluster::start(cut_evenly().hosted()).await).await });
@@ -52,7 +51,7 @@ fn timestamps_over_the_kill_of_the_coordinator() {
 
 /// Splits and moves in every way that clients and people have, under a load, over the kill of one of four stores.
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn regions_split_and_move_over_the_kill_of_a_store() {
     let Some(program) = Program::build() else { return };
     support::run(async {
@@ -110,7 +109,7 @@ fn followers_serve_transactions() {
 
 /// No store holds a whole transaction in its memory.
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_transaction_of_100_mb_commits_with_bounded_memory() {
     let Some(program) = Program::build() else { return };
     support::run(async {

@@ -136,7 +136,7 @@ fn du_explains_a_raw_store() {
 }
 
 #[test]
-#[ignore = "a cluster of three stores: `make chaos` runs it"]
+#[ignore = "a cluster of three stores: `make test-long` runs it"]
 fn du_counts_a_key_once_and_names_a_missing_store() {
     run(async {
         let mut cluster = Cluster::start(shape("txn", 3)).await;

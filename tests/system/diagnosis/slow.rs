@@ -127,7 +127,7 @@ fn a_slow_sync_a_held_lock_and_a_large_scan_name_their_phases() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts; `make chaos` runs it"]
+#[ignore = "waits for several timeouts; `make test-long` runs it"]
 fn a_silent_coordinator_is_named_also_when_the_client_gives_up() {
     run(async {
         let fronts = Fronts::start(ClusterShape::default(), &[]).await;

@@ -1,6 +1,6 @@
 //! The loads of TiKV's three clients while each server is killed or paused in turn. `make test` runs the raw load of
-//! tikv-client; `chaos` has client-go's transactions on such a cluster. `make chaos` runs all loads, with and without
-//! TLS.
+//! tikv-client; `chaos` has client-go's transactions on such a cluster. `make test-long` runs all loads, with and
+//! without TLS.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ fn under_both_faults(shape: &ClusterShape, load: impl AsyncFn(&mut Cluster, Faul
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn raw_requests_of_tikv_client() {
     under_both_faults(&ClusterShape::default(), async |cluster, fault| {
         let ours = cluster.raw_client_that_writes_once().await;
@@ -54,7 +54,7 @@ fn raw_requests_of_tikv_client() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn transactions_of_tikv_client() {
     under_both_faults(&ClusterShape::default().transactional(), async |cluster, fault| {
         let (mut tellers, is_over) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
@@ -137,7 +137,7 @@ fn loads_of_a_program(command: impl Fn(&[String], &str) -> Command) {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn both_loads_of_client_go() {
     if let Some(program) = client_go::program::Program::build() {
         loads_of_a_program(|endpoints, mode| program.command(endpoints, mode));
@@ -145,7 +145,7 @@ fn both_loads_of_client_go() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn both_loads_of_client_java() {
     if let Some(program) = client_java::program::Program::build() {
         loads_of_a_program(|endpoints, mode| program.command(endpoints, mode));

@@ -16,7 +16,7 @@ const KEYS: [&str; 6] = ["a?", "e?", "i?", "n?", "s?", "x?"];
 /// connections, which takes seconds with TLS on a busy machine.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a server stays away in `make chaos`: longer than the deadlines of the clients.
+/// How long a server stays away in `make test-long`: longer than the deadlines of the clients.
 const LONG_ABSENCE: Duration = Duration::from_secs(4);
 
 /// How a server goes away.

@@ -21,11 +21,11 @@ mod upgrade;
 mod upgrade_hosted;
 mod wiped;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::client_go::program::Program;
 use crate::support::settings::{
-    first_release, later_release, minutes, release_with_etcd_port, released, seed, short_or_long,
+    first_release, later_release, minutes, release_with_etcd_port, released, seed, seeds_for, short_or_long,
 };
 use crate::support::{ClusterShape, run_within};
 
@@ -33,42 +33,34 @@ use crate::support::{ClusterShape, run_within};
 const BOUND: Duration = Duration::from_secs(480);
 
 #[test]
-#[ignore = "make chaos runs it"]
 fn three_stores_become_five_and_then_three_others() {
-    let first = seed();
     let length = Duration::from_secs(minutes() * 60 / 3);
     // With time at hand, all of the first three leave.
     let exchanges = if length.is_zero() { 1 } else { 2 };
-    let begin = Instant::now();
-    for seed in first.. {
+    for seed in seeds_for(length) {
         println!("CHAOS_SEED={seed}");
         run_within(BOUND, exchange::stores(seed, exchanges));
-        if begin.elapsed() >= length {
-            break;
-        }
     }
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
 fn one_region_becomes_many() {
     run_within(BOUND, growth::of_one_region());
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_hundred_regions_become_a_few() {
     run_within(BOUND, shrinking::of_deleted_regions());
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
 fn a_queue_has_a_bounded_number_of_regions() {
     run_within(BOUND, shrinking::of_a_queue());
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_wiped_store_is_replaced_and_comes_back_as_another() {
     run_within(BOUND, wiped::store());
 }

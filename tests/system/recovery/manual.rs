@@ -185,7 +185,7 @@ fn a_follower_whose_first_base_keeps_failing_is_reported() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_backup_is_reported_until_it_is_stopped_for_good() {
     run(async {
         let Site { fronts, follower, folder, _directory, .. } = Site::start(1).await;
@@ -202,7 +202,7 @@ fn a_backup_is_reported_until_it_is_stopped_for_good() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_disk_is_replaced_and_a_lost_quorum_returns() {
     run(async {
         let mut site = Site::start(3).await;
@@ -225,7 +225,7 @@ fn a_disk_is_replaced_and_a_lost_quorum_returns() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn the_backup_returns_what_a_recovery_has_lost() {
     run(async {
         let mut site = Site::start(3).await;

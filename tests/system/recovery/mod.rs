@@ -1,7 +1,7 @@
 //! `raftyard ctl recover` against real stores that have lost their quorum.
 //!
-//! `make test` runs the first test. Each test waits ten seconds for the silence of the failed stores, so `make chaos`
-//! runs the others.
+//! `make test` runs the first test. Each test waits ten seconds for the silence of the failed stores, so
+//! `make test-long` runs the others.
 //!
 //! Reading order: this file, [`disaster`], then [`two_of_three`], [`three_of_five`], [`interrupted`], [`late_disk`],
 //! [`manual`] and [`released`].
@@ -23,49 +23,49 @@ fn two_of_three_stores_are_lost_with_the_coordinator() {
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn two_of_three_stores_are_lost_under_a_single_coordinator() {
     run(two_of_three::raw(ClusterShape::default()));
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn two_of_three_stores_of_a_bank_are_lost() {
     run(two_of_three::transactional());
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_recovery_ends_cursors_and_holds() {
     run(two_of_three::watched());
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn three_of_five_hosting_stores_are_lost() {
     run(three_of_five::stores(ClusterShape::default().hosted()));
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn three_of_five_stores_are_lost_under_a_single_coordinator() {
     run(three_of_five::stores(ClusterShape::default()));
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_recovery_goes_on_after_its_command_was_killed() {
     run(interrupted::at_each_step(interrupted::Victim::Command));
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_recovery_goes_on_after_its_survivor_was_killed() {
     run(interrupted::at_each_step(interrupted::Victim::Survivor));
 }
 
 #[test]
-#[ignore = "make chaos runs it"]
+#[ignore = "make test-long runs it"]
 fn a_banned_disk_is_recovered_alone_and_backed_up() {
     run(late_disk::gives_its_writes_back());
 }

@@ -117,7 +117,7 @@ fn a_bench_deletes_its_own_keys_and_no_others() {
 }
 
 #[test]
-#[ignore = "runs 15 loads of a second: make chaos"]
+#[ignore = "runs 15 loads of a second: make test-long"]
 fn a_bench_runs_all_loads_in_all_apis() {
     run(with_each_api(|user| user.runs_all_loads()));
 }

@@ -1,32 +1,39 @@
-//! What `make chaos` sets through the environment. Without it, every run of a test has the same seed and one round.
+//! What the long suites set through the environment. Without it, every run of a test has the same seed and one round.
 
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The seed of a test's first round.
 pub fn seed() -> u64 {
     number("CHAOS_SEED").unwrap_or(1)
 }
 
-/// For how long further rounds begin.
+/// The seeds of a test's rounds. After the first round, a round begins only if it is likely to end within `length`.
+pub fn seeds_for(length: Duration) -> impl Iterator<Item = u64> {
+    let begin = Instant::now();
+    let fits = move |ended: &u32| *ended == 0 || begin.elapsed() / *ended * (ended + 1) <= length;
+    (0..).take_while(fits).map(|round| seed() + u64::from(round))
+}
+
+/// How long all tests of `make chaos` shall take together.
 pub fn minutes() -> u64 {
     number("CHAOS_MINUTES").unwrap_or(0)
 }
 
-/// Whether `make chaos` runs the tests.
+/// Whether `make chaos` or `make test-long` runs the tests.
 pub fn is_long() -> bool {
     number("CHAOS_MINUTES").is_some()
 }
 
-/// The first figure for `make test`, and the second one for `make chaos`.
+/// The first figure for `make test`, and the second one for the long suites.
 pub fn short_or_long<T>(short: T, long: T) -> T {
     if is_long() { long } else { short }
 }
 
 /// The pause between two requests of a client that works beside moves. Without it the clients take most of two cores,
-/// and the moves take twice as long. `make chaos` has that time.
+/// and the moves take twice as long. The long suites have that time.
 pub fn pause() -> Duration {
     if number("CHAOS_SEED").is_some() { Duration::ZERO } else { Duration::from_millis(20) }
 }

@@ -13,3 +13,4 @@ mod programs;
 mod protocol;
 mod scenarios;
 mod simulator;
+mod suites;

@@ -41,18 +41,14 @@ pub(super) struct Counts {
 }
 
 impl Job {
-    /// The same test in the lane of long tests. It runs even if it has the attribute `ignore`.
-    pub(super) fn into_long(mut self) -> Self {
-        self.command.push("--include-ignored".to_owned());
-        Self { lane: Lane::Long, ..self }
-    }
-
     pub(super) fn run(self) -> Outcome {
         let began = Instant::now();
         let (verdict, output, cpu) = match self.execute() {
             Ok((status, output, cpu)) => (verdict(status, &output), output, cpu),
             Err(error) => (Err(format!("cannot be run: {error}")), String::new(), Duration::ZERO),
         };
+        // Other work on the machine makes tests miss their deadlines.
+        let verdict = verdict.map_err(|why| format!("{why}, at a load average of {}", load_average()));
         Outcome { name: self.name, lane: self.lane, verdict, output, elapsed: began.elapsed(), cpu }
     }
 
@@ -82,6 +78,12 @@ impl Job {
         let command = ["sh", "-c", script].map(str::to_owned).into();
         Self { name: script.to_owned(), lane, command, directory: ".".into() }
     }
+}
+
+/// Over the last minute.
+fn load_average() -> String {
+    let all = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    all.split_whitespace().next().unwrap_or("?").to_owned()
 }
 
 /// Waits for a process, and tells the CPU time that it used.
@@ -141,7 +143,7 @@ mod tests {
         let summary = "echo 'test result: ok. 2 passed; 0 failed; 1 ignored; 0 measured; 7 filtered out'";
         assert_eq!(run(&format!("{summary}; {summary}")), Ok(Counts { passed: 4, skipped: 2 }));
         assert!(run("exit 0").unwrap_err().contains("before the test harness"));
-        assert!(run(&format!("{summary}; exit 1")).unwrap_err().contains("exit status: 1"));
+        assert!(run(&format!("{summary}; exit 1")).unwrap_err().contains("exit status: 1, at a load average of "));
         assert!(run(&format!("{summary}; kill -9 $$")).is_err());
     }
 }

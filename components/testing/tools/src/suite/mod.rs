@@ -18,8 +18,8 @@ use std::sync::mpsc::channel;
 use job::Job;
 use report::Report;
 
-const USAGE: &str =
-    "usage: run-tests [--no-run | --list] [--long] [--show-output] [PART_OF_A_NAME]… -- FLAGS_OF_CARGO_TEST…";
+const USAGE: &str = "usage: run-tests [--no-run | --list] [--long [--light=PART_OF_A_NAME]…] [--show-output] \
+    [PART_OF_A_NAME]… -- FLAGS_OF_CARGO_TEST…";
 
 /// Tests of one lane share the lane's workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +30,7 @@ enum Lane {
     Threads,
     /// Tests that no delay can disturb. They have a low priority, and take the time that the other lanes leave.
     Computing,
-    /// The tests of `make chaos` and its like. Each has the machine to itself, and bounds its own time.
+    /// Tests with a full load, after the other lanes. Each has the machine to itself, and bounds its own time.
     Long,
 }
 
@@ -58,7 +58,10 @@ impl Lane {
 struct Options {
     no_run: bool,
     list: bool,
+    /// Whether ignored tests run too, and all go into the lane of long tests.
     long: bool,
+    /// A test whose name contains one of these keeps its usual lane.
+    light: Vec<String>,
     show_output: bool,
     /// A test runs when its name contains one of these, or when there are none.
     filters: Vec<String>,
@@ -69,6 +72,10 @@ impl Options {
     fn parse(mut arguments: impl Iterator<Item = String>) -> io::Result<Self> {
         let mut options = Self::default();
         for argument in arguments.by_ref().take_while(|argument| argument != "--") {
+            if let Some(part) = argument.strip_prefix("--light=") {
+                options.light.push(part.to_owned());
+                continue;
+            }
             match argument.as_str() {
                 "--no-run" => options.no_run = true,
                 "--long" => options.long = true,
@@ -108,7 +115,12 @@ fn test(options: &Options) -> io::Result<bool> {
         return Err(io::Error::other(format!("no test has {part:?} in its name; --list shows the names")));
     }
     if options.long {
-        jobs = jobs.into_iter().map(Job::into_long).collect();
+        for job in &mut jobs {
+            job.command.push("--include-ignored".to_owned());
+            if !options.light.iter().any(|part| job.name.contains(part)) {
+                job.lane = Lane::Long;
+            }
+        }
     }
     if options.list {
         jobs.iter().for_each(|job| println!("{}", job.name));
@@ -122,6 +134,14 @@ fn test(options: &Options) -> io::Result<bool> {
 }
 
 fn run(jobs: Vec<Job>, show_output: bool) -> Report {
+    let mut report = Report::new(show_output);
+    let (long, usual) = jobs.into_iter().partition(|job| job.lane == Lane::Long);
+    run_lanes(usual, &mut report);
+    run_lanes(long, &mut report);
+    report
+}
+
+fn run_lanes(jobs: Vec<Job>, report: &mut Report) {
     let mut lanes: BTreeMap<Lane, Vec<Job>> = BTreeMap::new();
     for job in jobs {
         lanes.entry(job.lane).or_default().push(job);
@@ -129,7 +149,6 @@ fn run(jobs: Vec<Job>, show_output: bool) -> Report {
     let queues: Vec<_> = lanes.into_iter().map(|(lane, jobs)| (lane, Mutex::new(jobs.into_iter()))).collect();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let (sender, outcomes) = channel();
-    let mut report = Report::new(show_output);
     std::thread::scope(|scope| {
         for (lane, queue) in &queues {
             for worker in 0..lane.workers(cores) {
@@ -148,7 +167,6 @@ fn run(jobs: Vec<Job>, show_output: bool) -> Report {
             print!("{}", report.add(outcome));
         }
     });
-    report
 }
 
 #[cfg(test)]
