@@ -78,10 +78,19 @@ impl Forecast {
         system.or_else(|| self.cluster.regions.get_mut(&region).map(|region| &mut region.report))
     }
 
-    /// One tick. `swings` judges its moves.
-    pub(super) fn tick(&mut self) -> Result<(), Wrong> {
-        self.input(|placement, now, ids, commands| placement.tick(now, ids, commands));
-        self.swings.look(&self.placement)
+    /// Ticks at the real pace, until there is an operator, or each store has had a tick. `swings` judges the moves.
+    ///
+    /// One tick has the budget for a few sources. After a long pause, it would always ask the same ones.
+    pub(super) fn search(&mut self) -> Result<(), Wrong> {
+        for _ in 0..self.placement.cluster().stores().count() {
+            self.input(|placement, now, ids, commands| placement.tick(now, ids, commands));
+            self.swings.look(&self.placement)?;
+            if self.placement.operators().len() > 0 {
+                break;
+            }
+            self.now = self.now + placement::TICK;
+        }
+        Ok(())
     }
 
     /// Carries out all steps of the operators that are under way.

@@ -20,7 +20,7 @@ const REST: Duration = Duration::from_secs(2 * 60 * 60);
 /// The time between two reports of a region.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// The time between two ticks: after a tick without an operator, and after one with an operator.
+/// The time between two searches: after one without an operator, and after one with an operator.
 const IDLE_TICK: Duration = Duration::from_secs(60);
 
 const BUSY_TICK: Duration = Duration::from_secs(2);
@@ -63,7 +63,7 @@ fn catch_up(forecast: &mut Forecast) -> Result<(), Wrong> {
             report_at = forecast.now + REPORT_INTERVAL;
             forecast.report_all()?;
         }
-        forecast.tick()?;
+        forecast.search()?;
         pause = if forecast.placement.operators().len() == 0 { IDLE_TICK } else { BUSY_TICK };
         forecast.finish_operators()?;
     }
@@ -85,7 +85,7 @@ fn stay_at_rest(forecast: &mut Forecast) -> Result<(), Wrong> {
             jitter(forecast);
             forecast.report_all()?;
         }
-        forecast.tick()?;
+        forecast.search()?;
         if let Some(operator) = forecast.placement.operators().next() {
             let region = operator.region();
             let name = operator.name();
@@ -115,6 +115,10 @@ fn jitter(forecast: &mut Forecast) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
+    use std::sync::Arc;
+
+    use types::{KeyRange, Peer};
 
     use super::*;
     use crate::WayIn;
@@ -154,6 +158,42 @@ mod tests {
         );
         settle(&mut simulation).unwrap();
         assert_ne!(simulation.world.coordinator_node(), node);
+    }
+
+    /// The stores 1 to 4 have the most leaders, and no move. Three of them use up the budget of a tick. Only the stores
+    /// 5 and 6 share regions with store 7, which has too few leaders.
+    fn with_a_move_behind_fuller_stores(leader_schedule_limit: usize) -> Forecast {
+        let mut shape = calm::shape(1);
+        (shape.stores, shape.machines) = (7, 7);
+        let simulation = calm::settled(shape, WayIn::Single);
+        let (mut placement, now) =
+            simulation.world.ask_coordinator(|view| (view.placement().clone(), view.now())).unwrap();
+        placement.set_config(PlacementConfig { merge_schedule_limit: 0, leader_schedule_limit, ..Default::default() });
+        let mut cluster = simulation.balance.steady(&simulation.world, &simulation.directives).unwrap();
+        let (_, model) = cluster.regions.pop_first().unwrap();
+        // The stores of some regions, the leader first.
+        let fuller = [[1, 2, 3], [2, 3, 4], [3, 4, 1], [4, 1, 2]].repeat(64);
+        let all = [fuller, [[5, 6, 7], [6, 5, 7]].repeat(63), [[7, 5, 6]].repeat(54)].concat();
+        let border = |at: usize| if at.is_multiple_of(all.len()) { String::new() } else { format!("{at:03}") };
+        for (at, stores) in all.iter().enumerate() {
+            let id = 10_000 + 10 * at as u64;
+            let mut region = model.clone();
+            let descriptor = Arc::make_mut(&mut region.report.descriptor);
+            descriptor.id = id.into();
+            descriptor.range = KeyRange::new(border(at), border(at + 1));
+            descriptor.epoch.version += 1;
+            descriptor.peers = stores.map(|store: u64| Peer::voter((id + store).into(), store.into())).into();
+            region.report.leader = descriptor.peers[0];
+            cluster.regions.insert(id.into(), region);
+        }
+        Forecast::new(placement, cluster, now, Default::default())
+    }
+
+    #[test]
+    fn a_move_may_need_several_ticks_but_must_come() {
+        let _guard = runtime::clock::simulate();
+        assert_eq!(catch_up(&mut with_a_move_behind_fuller_stores(4)), Ok(()));
+        calm::assert_fails(catch_up(&mut with_a_move_behind_fuller_stores(0)), "to store 7 is allowed");
     }
 
     #[test]
