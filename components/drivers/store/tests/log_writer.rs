@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use engine::memory::{Fault, FaultPoint};
 use store::{Stepper, StoreConfig};
 use types::{Responder, WriteResult};
 
@@ -113,9 +112,7 @@ fn pollers_share_a_burst_and_its_fsync() {
 fn without_a_log_writer_a_slow_fsync_makes_the_next_round_larger() {
     let mut cluster = start(1, 16, StoreConfig { regions_per_round: 2, messages_per_round: 1, ..Default::default() });
     let mut syncs_of_a_burst_after = |millis| {
-        let clock = cluster.clock.clone();
-        let stall = Fault::Stall(Box::new(move || _ = clock.advance(Duration::from_millis(millis))));
-        cluster.nodes[0].disk.inject(FaultPoint::LogSync, 1, stall);
+        cluster.stall_next_sync(0, Duration::from_millis(millis));
         cluster.put_all(&pairs(1, "before"));
         let before = syncs(&cluster);
         let pairs = pairs(16, "burst");

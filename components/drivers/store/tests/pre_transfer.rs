@@ -1,6 +1,7 @@
 //! A peer gets and keeps a leadership only when its store can serve (B7, P8).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::memory::CrashPoint;
 use region::Role;
@@ -110,4 +111,29 @@ fn clients_do_not_keep_the_leaders_of_a_store_that_hangs() {
         let leads = |at| cluster.handle(at).region(region).unwrap().role == Role::Leader;
         assert!(leads(1) || leads(2), "writes: {is_write}");
     }
+}
+
+/// P12. A tick has 50 ms.
+#[test]
+fn a_store_with_slow_syncs_is_heard_until_it_hangs() {
+    let ticks_until_silent = |slow_syncs| {
+        let mut cluster = Cluster::with_config(3, 1, StoreConfig { raft_pollers: 2, ..StoreConfig::default() });
+        cluster.network.carry_liveness(None);
+        cluster.elect_all();
+        pass(&mut cluster, 20);
+        let leader = cluster.leader(cluster.regions[0].id).unwrap();
+        for _ in 0..slow_syncs {
+            cluster.stall_next_sync(leader, Duration::from_millis(600));
+            cluster.put(leader, "key", "value");
+            cluster.settle();
+        }
+        cluster.nodes[leader].stepper.as_mut().unwrap().set_raft_busy(1, true);
+        let is_silent = |_: &u32| {
+            cluster.tick();
+            !cluster.handle((leader + 1) % 3).silent_neighbours().is_empty()
+        };
+        (1..100).find(is_silent).unwrap()
+    };
+    let [quick, stalled_once, slow] = [0, 1, 2].map(ticks_until_silent);
+    assert_eq!((stalled_once, slow), (quick, quick + (1200 - 300) / 50));
 }

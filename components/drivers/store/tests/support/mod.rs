@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::memory::{CrashPoint, MemDisk};
+use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
 use engine::{Family, IterRange, RegionSnapshot, StateEngine, StateRead, StoreIdent};
 use observe::{Registry, StoreMetrics};
 use region::{RegionMessage, Role};
@@ -506,6 +506,12 @@ impl Cluster {
     pub fn elect_all(&mut self) {
         let ids: Vec<RegionId> = self.regions.iter().map(|region| region.id).collect();
         self.tick_until("a leader of every region", |cluster| ids.iter().all(|id| cluster.leader(*id).is_some()));
+    }
+
+    /// The next sync of a store's log moves the clock.
+    pub fn stall_next_sync(&self, at: usize, by: Duration) {
+        let clock = self.clock.clone();
+        self.nodes[at].disk.inject(FaultPoint::LogSync, 1, Fault::Stall(Box::new(move || _ = clock.advance(by))));
     }
 
     pub fn region_of(&self, key: &str) -> &RegionDescriptor {
