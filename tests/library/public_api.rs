@@ -245,6 +245,7 @@ fn every_crate_behind_the_api_is_exported() {
         "serde",
         "serde_json",
         "slog-async",
+        "subtle",
         "thiserror",
         "tokio",
         "tonic",
