@@ -113,27 +113,30 @@ fn clients_do_not_keep_the_leaders_of_a_store_that_hangs() {
     }
 }
 
-/// P12. A tick has 50 ms.
+/// P12. Quick stores must take the leaders of a slow one as soon as ever.
 #[test]
-fn a_store_with_slow_syncs_is_heard_until_it_hangs() {
-    let ticks_until_silent = |slow_syncs| {
+fn only_a_store_with_slow_syncs_bears_with_a_gap_in_heartbeats() {
+    let ticks_until_silent = |slow_syncs: &[usize]| {
         let mut cluster = Cluster::with_config(3, 1, StoreConfig { raft_pollers: 2, ..StoreConfig::default() });
         cluster.network.carry_liveness(None);
         cluster.elect_all();
+        let region = cluster.regions[0].id;
         pass(&mut cluster, 20);
-        let leader = cluster.leader(cluster.regions[0].id).unwrap();
-        for _ in 0..slow_syncs {
-            cluster.stall_next_sync(leader, Duration::from_millis(600));
-            cluster.put(leader, "key", "value");
+        lead(&mut cluster, region, 0);
+        for store in slow_syncs {
+            cluster.stall_next_sync(*store, Duration::from_millis(510));
+            cluster.put(0, "key", "value");
             cluster.settle();
         }
-        cluster.nodes[leader].stepper.as_mut().unwrap().set_raft_busy(1, true);
+        cluster.nodes[0].stepper.as_mut().unwrap().set_raft_busy(1, true);
         let is_silent = |_: &u32| {
             cluster.tick();
-            !cluster.handle((leader + 1) % 3).silent_neighbours().is_empty()
+            !cluster.handle(1).silent_neighbours().is_empty()
         };
         (1..100).find(is_silent).unwrap()
     };
-    let [quick, stalled_once, slow] = [0, 1, 2].map(ticks_until_silent);
-    assert_eq!((stalled_once, slow), (quick, quick + (1200 - 300) / 50));
+    let usual = ticks_until_silent(&[]);
+    assert_eq!(ticks_until_silent(&[0, 0]), usual, "only the silent store is slow");
+    assert_eq!(ticks_until_silent(&[1]), usual, "one stall makes no disk slow");
+    assert_eq!(ticks_until_silent(&[1, 1]), usual + 20, "two syncs take 20 ticks");
 }

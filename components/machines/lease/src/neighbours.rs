@@ -68,6 +68,8 @@ struct Neighbour {
     silent_ticks: u32,
     /// Ticks for which the neighbour still counts as heard (P9).
     heard_for: u32,
+    /// Ticks that still pass before its silence counts (P12).
+    excused_for: u32,
     /// The age of this process at the last heartbeat.
     heard_at: Option<u64>,
     needs_us: bool,
@@ -163,6 +165,10 @@ impl Neighbours {
     /// Counts a tick, and ends the promises whose time is over (P1). Returns whether heartbeats are due.
     pub fn tick(&self) -> bool {
         for neighbour in self.stores.lock().values_mut() {
+            if neighbour.excused_for > 0 {
+                neighbour.excused_for -= 1;
+                continue;
+            }
             neighbour.silent_ticks = neighbour.silent_ticks.saturating_add(1);
             neighbour.heard_for = neighbour.heard_for.saturating_sub(1);
             if neighbour.silent_ticks <= self.timing.promise_ticks() {
@@ -224,6 +230,8 @@ impl Neighbours {
             return None;
         }
         neighbour.silent_ticks = 0;
+        // The neighbour's disk may be as slow as ours, and then each sync leaves a gap in its heartbeats (P8, P12).
+        neighbour.excused_for = (self.grace_ticks() / 2).min(2 * self.timing.promise_ticks());
         let number = promise.number;
         let lasts = self.timing.promise();
         Some(LivenessResponse {

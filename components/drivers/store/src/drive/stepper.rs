@@ -319,6 +319,10 @@ struct Pausing<'a, F> {
 }
 
 impl<F: FnMut()> Handler<RaftActor> for Pausing<'_, F> {
+    fn round_factor(&self) -> usize {
+        self.poller.round_factor()
+    }
+
     fn begin(&mut self) {
         self.poller.begin();
     }

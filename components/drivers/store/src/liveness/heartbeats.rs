@@ -26,11 +26,9 @@ impl Liveness {
         self.router.set_hangs(round_ticks > HANG_PROMISES * neighbours.timing().promise_ticks());
         let is_stuck = round_ticks > neighbours.timing().stuck_ticks();
         planted!("stuck-store-beats", is_stuck = false);
-        // With a gap in each sync, equally slow stores would take each other for silent, and lose their leases (P12).
-        let is_only_slow = || neighbours.grace_ticks() > 0 && round_ticks <= self.mute_ticks();
         // A stuck store counts the tick too: its promises must end on time (P1).
         let are_due = neighbours.tick();
-        if are_due && (!is_stuck || is_only_slow()) {
+        if are_due && !is_stuck {
             // The sweep first: its questions leave with these heartbeats (Q4).
             self.sweep();
             self.send_heartbeats();
