@@ -7,6 +7,8 @@ use proto::feed::WatchRequest;
 use proto::feed::feed_client::FeedClient;
 use proto::kvrpcpb::{GetRequest, UnsafeDestroyRangeRequest};
 use proto::tikvpb::tikv_client::TikvClient;
+use proto::txn::LayerRequest;
+use proto::txn::layers_client::LayersClient;
 use testkit::ports::free_address;
 use tokio::net::TcpStream;
 use tonic::Code;
@@ -50,10 +52,13 @@ fn a_removed_server_sends_its_clients_to_the_others() {
         let id = guarded.cluster.store_id(1).await.to_string();
         until("the drain begins", async || guarded.ctl(STORE, &["store", "remove", &id, "--yes"])).await;
         let end = until("the open watch ends", async || earlier.message().await.err().ok_or("it goes on".into())).await;
-        assert!(end.code() == Code::Unavailable && end.message().contains("has left"), "{end}");
+        assert_eq!(end.code(), Code::Unavailable, "{end}");
+        // The members may have ended the watch before the server has learned of its removal.
+        until_page(&guarded, "/top", 503).await;
         guarded.enable().await;
 
-        assert_eq!(watch().await.unwrap_err().code(), Code::Unavailable);
+        let refusal = watch().await.unwrap_err();
+        assert!(refusal.code() == Code::Unavailable && refusal.message().contains("has left"), "{refusal}");
         let mut kv = TikvClient::new(shop.clone());
         let answer = kv.kv_get(GetRequest::default()).await.unwrap().into_inner();
         assert!(answer.region_error.unwrap().region_not_found.is_some(), "a client with an old route must try again");
@@ -67,6 +72,14 @@ fn a_removed_server_sends_its_clients_to_the_others() {
             TcpStream::connect(&guarded.etcd[1]).await.err().ok_or("open".into())
         })
         .await;
+        // A member refuses the removed store, which might not know of its removal.
+        let ask_as = async |from_store_id| {
+            let mut member = LayersClient::new(guarded.channel(STORE, guarded.address(0)));
+            let answer = member.call(LayerRequest { from_store_id, ..Default::default() }).await.unwrap();
+            answer.into_inner().region_error.map(|error| error.message).ok_or("it reads the request".to_owned())
+        };
+        assert!(until("the member refuses", async || ask_as(id.parse().unwrap()).await).await.contains("is removed"));
+        ask_as(guarded.cluster.store_id(0).await).await.unwrap_err();
         // The paths that it still serves follow the policy that it fetches.
         until_page(&guarded, "/status", 403).await;
     });
@@ -101,12 +114,18 @@ fn a_server_without_a_copy_does_not_take_rights_for_off() {
         let data_dir = guarded.cluster.stores[1].data_dir.clone();
         guarded.cluster.stores[1].stop_in_order().await;
         fs::remove_file(data_dir.join("POLICY")).unwrap();
+        guarded.cluster.stores[0].pause();
         guarded.cluster.stores[1].start();
+        guarded.cluster.store_id(1).await;
+        assert_eq!(page(&guarded, 1, "shop", "/du").await, 503, "it has opened, and no store has answered");
+        assert_eq!(page(&guarded, 1, "shop", "/regions").await, 403);
+        guarded.cluster.stores[0].resume();
         let first = until("the server has started", async || match page(&guarded, 1, "shop", "/overview").await {
             503 => Err("it does not know the policy".to_owned()),
             status => Ok(status),
         });
         assert_eq!(first.await, 403);
+        assert_eq!(page(&guarded, 1, ADMIN, "/du").await, 200);
 
         // A replacement waits to join while its cluster does not answer.
         guarded.cluster.stores[1].kill();

@@ -57,7 +57,7 @@ struct Cluster {
 
 /// The service of a store.
 pub fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>) -> NoticesServer {
-    let links = GrpcLinks::new(pd.clone(), clock);
+    let links = GrpcLinks::new(pd.clone(), clock).of_store(store.ident().store);
     let raw = RawClient::new(pd.clone(), ClientConfig::default());
     let cluster = Arc::new(Cluster { store, pd, links, raw });
     NoticesServer::new(NoticesService { cluster, streams: Arc::new(Semaphore::new(MAX_STREAMS)) })

@@ -42,6 +42,9 @@ pub struct LayerRequest {
     /// On a stream, the call comes from a client, and not from a store.
     #[prost(bool, tag = "5")]
     pub is_from_client: bool,
+    /// The store that calls with its own rights, or zero. A removed store is refused.
+    #[prost(uint64, tag = "6")]
+    pub from_store_id: u64,
 }
 /// One of the fields is set.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,5 +1,4 @@
-//! What a store does when it learns that it is removed, or is a copy. It ends if it has opened without its cluster
-//! (C7). Otherwise it only stops serving clients (J18).
+//! Ends a store that has opened without its cluster (C7), and then learns that it must not run.
 
 use std::future::pending;
 use std::time::Duration;
@@ -8,14 +7,12 @@ use client::PdClient;
 use coordinator::discovery::Hosted;
 use node::agent::Membership;
 use proto::metapb::StoreState;
-use services::access::Judge;
-use store::StoreHandle;
 use tokio::time::sleep;
 use types::StoreId;
 
 use crate::error::NodeError;
 
-/// The pause between two looks at the membership list, or two questions to a coordinator that does not answer.
+/// The pause between two questions to a coordinator that does not answer.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits for a reason to end the store. A store that is removed while it runs goes on, and shows the state `removed`.
@@ -39,28 +36,6 @@ pub(crate) fn objection(
         tokio::select! {
             error = copy => error.into(),
             () = removal => NodeError::Removed { store },
-        }
-    }
-}
-
-/// Whether changes of the policy wait for a store that has joined. The membership list counts before the answers to
-/// heartbeats, which may come from a lost coordinator (U11).
-pub(crate) fn is_member(hosted: &Hosted, store: &StoreHandle) -> bool {
-    !hosted.membership_list().map_or_else(|| store.is_removed(), |list| list.has_removed(store.ident().store))
-}
-
-/// Tells the judge of a removal, and of a recovery that takes the store back. Never ends.
-pub(crate) async fn follow_membership(hosted: Hosted, judge: Judge, store: StoreHandle, on_removal: impl Fn()) {
-    loop {
-        let is_member = is_member(&hosted, &store);
-        let has_changed = judge.set_member(is_member);
-        if has_changed && !is_member {
-            on_removal();
-        }
-        sleep(PAUSE).await;
-        // The leader sends its list to no store that was removed right after it joined.
-        if hosted.awaits_membership_list() {
-            hosted.search();
         }
     }
 }

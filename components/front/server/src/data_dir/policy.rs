@@ -7,6 +7,8 @@ use metadata::{PolicyRecord, Record};
 use rights::Policy;
 
 const FILE: &str = "POLICY";
+/// An empty file, which tells a lost copy from a cluster without users.
+const MARK: &str = "HAD_POLICY";
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -17,9 +19,13 @@ pub struct PolicyFileError {
 }
 
 /// `None` at a store that never had a policy. A damaged file is an error, because it must not turn rights off.
+/// In place of a lost file stands a policy with rights on and no user, which each real one replaces (J18).
 pub(crate) fn read(dir: &Path) -> Result<Option<(PolicyRecord, Policy)>, PolicyFileError> {
     let bytes = match fs::read(dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let is_lost = dir.join(MARK).try_exists().map_err(|error| unusable(dir, error))?;
+            return Ok(is_lost.then(|| (PolicyRecord::default(), Policy { enabled: true, ..Policy::default() })));
+        }
         bytes => bytes.map_err(|error| unusable(dir, error))?,
     };
     if let Ok(Record::Policy(record)) = Record::decode(&Record::Policy(PolicyRecord::default()).key(), &bytes)
@@ -31,11 +37,18 @@ pub(crate) fn read(dir: &Path) -> Result<Option<(PolicyRecord, Policy)>, PolicyF
 }
 
 pub(crate) fn write(dir: &Path, record: PolicyRecord) -> io::Result<()> {
-    super::replace(dir, &dir.join(FILE), &Record::Policy(record).encode())
+    super::replace(dir, &dir.join(FILE), &Record::Policy(record).encode())?;
+    // After the copy, so that a crash between the two loses nothing.
+    mark(dir)
+}
+
+pub(crate) fn mark(dir: &Path) -> io::Result<()> {
+    if dir.join(MARK).exists() { Ok(()) } else { super::replace(dir, &dir.join(MARK), &[]) }
 }
 
 pub(crate) fn remove(dir: &Path) -> Result<(), PolicyFileError> {
-    let removed = fs::remove_file(dir.join(FILE)).and_then(|()| fs::File::open(dir)?.sync_all());
+    let mut files = [MARK, FILE].map(|name| dir.join(name)).into_iter().filter(|path| path.exists());
+    let removed = files.try_for_each(fs::remove_file).and_then(|()| fs::File::open(dir)?.sync_all());
     removed.map_err(|error| unusable(dir, error))
 }
 

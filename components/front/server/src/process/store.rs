@@ -336,7 +336,7 @@ async fn start(
     local.set(&handle);
     hosted.attach(&handle);
     // After the store has asked the others for the policy, and before its ports serve clients (J18).
-    judge.set_member(standing::is_member(&hosted, &handle));
+    policy.note_membership(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.
     let readiness = Readiness::new(handle.clone());
     let own = metapb::Store { id: ident.store.0, ..description.clone() };
@@ -388,11 +388,11 @@ async fn start(
             logger: &logger,
         })
     });
-    runtime.spawn(standing::follow_membership(hosted.clone(), judge.clone(), handle.clone(), {
+    runtime.spawn(policy.follow_membership(handle.clone(), {
         let etcd = etcd.as_ref().map(|etcd| Arc::clone(&etcd.member));
         let logger = logger.clone();
         move || {
-            slog::warn!(logger, "the store is removed: it gives clients no keys, and has no etcd port until a restart");
+            slog::warn!(logger, "the store is removed: its etcd port closes, and ports with TLS refuse clients");
             // etcd's clients repeat no write after an error, but they avoid a closed port.
             etcd.iter().for_each(|member| member.stop());
         }

@@ -59,7 +59,7 @@ impl Attachment<'_> {
         let executor = Arc::new(Supervised { tokio, observer: self.observer });
         let dependencies = TxnDependencies {
             executor: executor.clone(),
-            links: links_of_transactions(GrpcLinks::multiplexed(pd.clone(), self.clock)),
+            links: links_of_transactions(GrpcLinks::multiplexed(pd.clone(), self.clock).of_store(store.ident().store)),
             oracle: Arc::new(pd.clone()),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
             lock_bounds: self.lock_bounds,

@@ -334,6 +334,7 @@ async fn calls_of_our_own_pass_the_same_checks() {
     test.put("k", "v").await;
     let mut layers = LayersClient::new(test.store.channel().await);
     let call = |get: GetRequest| LayerRequest {
+        from_store_id: 0,
         is_from_client: false,
         context: get.context.clone(),
         layer: "txn".to_owned(),

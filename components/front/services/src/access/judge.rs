@@ -1,16 +1,17 @@
 //! The authorizer: checks requests against a server's copy of the RBAC policy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use axum::http::{Method, Uri};
 use net::Security;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rights::{Caller, Need, Policy, Port, Refusal, Rights, Rules};
 use slog::Logger;
 use tokio::sync::watch;
+use types::StoreId;
 
 use super::audit::Audit;
 use super::{Access, Admitted, table};
@@ -25,6 +26,7 @@ struct Parts {
     generation: AtomicU64,
     /// Whether changes of the policy reach this process (J18).
     is_member: AtomicBool,
+    removed_stores: RwLock<BTreeSet<StoreId>>,
     installed: Mutex<Instant>,
     security: Security,
     audit: Arc<Audit>,
@@ -41,6 +43,7 @@ impl Judge {
             rules: watch::Sender::default(),
             generation: AtomicU64::new(0),
             is_member: AtomicBool::new(false),
+            removed_stores: RwLock::default(),
             installed: Mutex::new(Instant::now()),
             security,
             audit: Audit::new(logger),
@@ -68,6 +71,15 @@ impl Judge {
             self.0.generation.fetch_add(is_new.into(), Ordering::Release);
             is_new
         })
+    }
+
+    /// Names the stores whose calls are refused, although they have a store's certificate (J18).
+    pub fn set_removed(&self, stores: BTreeSet<StoreId>) {
+        *self.0.removed_stores.write() = stores;
+    }
+
+    pub(crate) fn is_removed(&self, store: StoreId) -> bool {
+        store != StoreId(0) && self.0.removed_stores.read().contains(&store)
     }
 
     /// The present policy.

@@ -6,7 +6,7 @@
 //! Invariants:
 //! - Only root may use a path that `table` does not list.
 //! - A server outside of its cluster gives clients no keys (J18).
-//! - Each refusal leaves a line in the audit.
+//! - Each refusal for a lack of rights leaves a line in the audit.
 //! - Judging never waits, and never asks another process (J6).
 //!
 //! Reading order: this file, `judge`, `table`, `guard`, `audit`, `origin`.
@@ -79,7 +79,12 @@ impl Access {
     /// Why the need is not met. The audit has it too.
     #[inline]
     pub fn judge(&self, need: Need<'_>) -> Result<(), Refusal> {
-        self.rights().judge(need).inspect_err(|refusal| self.audit_refusal(refusal))
+        self.rights().judge(need).inspect_err(|refusal| {
+            // That is the server's lack, and says nothing about the caller.
+            if *refusal != Refusal::UnknownPolicy {
+                self.audit_refusal(refusal);
+            }
+        })
     }
 
     /// Takes the newest policy, and says whether that is another one. A stream calls it before each message (J7).

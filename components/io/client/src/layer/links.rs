@@ -44,6 +44,8 @@ pub struct GrpcLinks {
     stores: Arc<Stores>,
     pub(crate) clock: Arc<dyn Clock>,
     is_client: bool,
+    /// Zero for a tool or a program.
+    from: StoreId,
 }
 
 impl GrpcLinks {
@@ -63,12 +65,17 @@ impl GrpcLinks {
 
     fn with_config(pd: PdClient, clock: Arc<dyn Clock>, config: ClientConfig) -> Self {
         let stores = Arc::new(Stores::new(pd.clone(), Arc::new(config)));
-        Self { pd, stores, clock, is_client: false }
+        Self { pd, stores, clock, is_client: false, from: StoreId(0) }
     }
 
     /// The same links for a program, whose calls the stores count as traffic of clients.
     pub(crate) fn of_client(self) -> Self {
         Self { is_client: true, ..self }
+    }
+
+    /// The same links for a store. The others refuse its calls as soon as they know of its removal (J18).
+    pub fn of_store(self, from: StoreId) -> Self {
+        Self { from, ..self }
     }
 
     /// The first answer of any store; `None` if those that answer are of a release without this call.
@@ -142,6 +149,7 @@ impl GrpcLinks {
         let clock = Arc::clone(&self.clock);
         let cluster = self.pd.cluster_id();
         let is_from_client = self.is_client;
+        let from_store_id = self.from.0;
         Box::pin(async move {
             let Call { header, deadline, is_background, request } = call;
             // The caller tries another peer then.
@@ -169,6 +177,7 @@ impl GrpcLinks {
                 request,
                 is_background,
                 is_from_client,
+                from_store_id,
             };
             let (status, error) = match exchange(&store, request).await {
                 Ok(response) => return wire::outcome(header.region_id, response),

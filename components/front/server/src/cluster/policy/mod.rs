@@ -19,7 +19,8 @@ use parking_lot::Mutex;
 use proto::cluster::PolicyCopy;
 use rights::Policy;
 use services::access::Judge;
-use slog::{Logger, info};
+use slog::{Logger, info, warn};
+use store::StoreHandle;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -68,6 +69,14 @@ impl PolicyKeeper {
             file::remove(&data_dir)?;
             parts.judge.install(Policy::default());
             copy = None;
+        }
+        match &copy {
+            Some(copy) if copy.stamp.revision == 0 => {
+                warn!(parts.logger, "the file POLICY is lost: the store refuses clients until it has a new copy");
+            }
+            // Release 0.4 has made no mark. A full disk must not keep the store from starting.
+            Some(_) => drop(file::mark(&data_dir)),
+            None => {}
         }
         let copy = copy.unwrap_or_default();
         Ok(Self {
@@ -203,6 +212,33 @@ impl PolicyKeeper {
                 let _the_next_turn_repeats_it = timeout(TIMEOUT, self.compare_with(*store, address)).await;
             }
             let _the_next_turn_repeats_it = timeout(TIMEOUT, self.persist()).await;
+        }
+    }
+
+    /// Tells the judge which stores are removed, and whether this one knows the policy (J18). Returns whether this one
+    /// has just been removed.
+    pub(crate) fn note_membership(&self, store: &StoreHandle) -> bool {
+        let list = self.hosted.membership_list();
+        let stores = list.iter().flat_map(|list| &list.stores);
+        self.judge.set_removed(stores.filter(|(_, entry)| entry.is_removed).map(|(store, _)| *store).collect());
+        // The list comes first, because a lost coordinator may still answer heartbeats (U11).
+        let is_removed = list.map_or_else(|| store.is_removed(), |list| list.has_removed(store.ident().store));
+        let has_lost_copy = matches!(self.judge.rules().policy(), Policy { enabled: true, revision: 0, .. });
+        let has_changed = self.judge.set_member(!is_removed && !has_lost_copy);
+        has_changed && is_removed
+    }
+
+    /// Repeats [`note_membership`](Self::note_membership), because a recovery may take a store back. Never ends.
+    pub(crate) async fn follow_membership(self, store: StoreHandle, on_removal: impl Fn()) {
+        loop {
+            sleep(INTERVAL).await;
+            // The leader sends its list to no store that was removed right after it joined.
+            if self.hosted.awaits_membership_list() {
+                self.hosted.search();
+            }
+            if self.note_membership(&store) {
+                on_removal();
+            }
         }
     }
 

@@ -73,6 +73,12 @@ impl Evaluator {
         deliver: impl FnOnce(LayerResponse, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         let mut conditions = self.conditions(request.context.as_ref(), left)?;
+        // That store may not know of its removal yet, and has then admitted a client by an outdated policy (J18).
+        if access.issuer().is_some_and(|judge| judge.is_removed(request.from_store_id.into())) {
+            let reason = "the calling server is removed from its cluster: ask another server";
+            deliver(wire::response(Err(RequestError::ServerIsBusy { reason })), None);
+            return Ok(());
+        }
         conditions.is_background = request.is_background;
         if !request.is_from_client && access.is_store() {
             conditions.source = Source::Inner;
