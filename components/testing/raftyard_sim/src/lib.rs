@@ -54,7 +54,7 @@ pub fn main() -> ExitCode {
             } else if missed.is_empty() {
                 ExitCode::SUCCESS
             } else {
-                println!("no verdict: the soak has missed {}; give it more runs or minutes", missed.join(", "));
+                println!("no verdict: the soak has missed {}; give it more seeds, runs or minutes", missed.join(", "));
                 ExitCode::from(NO_VERDICT)
             }
         }

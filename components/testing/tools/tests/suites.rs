@@ -16,7 +16,7 @@ fn shell(directory: &Path, script: &str) -> Command {
     let mut command = Command::new("bash");
     command.args(["-c", script]).current_dir(directory).env("RAFTYARD_SUITE_LOCK", directory.join("lock"));
     command.env("SCRIPTS", Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scripts"));
-    command.env_remove("RAFTYARD_SUITE").env_remove("CARGO_TARGET_DIR").env_remove("MAKEFLAGS");
+    command.env_remove("RAFTYARD_SUITE").env_remove("CARGO_TARGET_DIR").env_remove("MAKEFLAGS").env_remove("ARGS");
     command
 }
 
@@ -46,6 +46,7 @@ fn a_result_outlasts_an_edit_and_names_its_commit() {
     assert!(table.contains(&format!("verify ok {commit} ")) && !table.contains("not run"), "{table}");
     assert_eq!(run("cat target/ran").1, "chaos");
 
+    assert!(!run("ARGS=one_test scripts/test-all chaos").0, "one test must not count as the part");
     assert!(!run("scripts/test-all --release none").0, "the parts of a release have not run");
     assert!(run("scripts/test-all --release").0);
     let (has_passed, table) = run(
