@@ -305,3 +305,33 @@ fn a_look_up_waits_for_its_route_but_not_for_ever() {
     bench.pass(ROUTE_TIMEOUT);
     assert_eq!(silent(), Some(false));
 }
+
+#[test]
+fn only_a_look_up_passes_a_slow_confirmation_and_only_soon_after_a_good_one() {
+    let bench = Bench::serving();
+    bench.pass(TICK);
+    bench.lease(None);
+    let passes = || {
+        let timestamp = bench.timestamp();
+        let (sender, answers) = std::sync::mpsc::channel();
+        let other = sender.clone();
+        bench.coordinator.query(move |_| other.send("query").unwrap_or_default());
+        bench.coordinator.query_when(
+            ROUTE_TIMEOUT,
+            |_| true,
+            move |view| {
+                sender.send(view.map_or("refusal", |_| "look-up")).unwrap_or_default();
+            },
+        );
+        bench.run_tasks();
+        assert!(timestamp.lock().unwrap().is_empty());
+        answers.try_iter().collect::<String>()
+    };
+    assert_eq!(passes(), "look-up");
+    bench.store.clock.advance(Duration::from_secs(2));
+    assert_eq!(passes(), "", "a coordinator that hangs must lose its clients");
+    bench.answer_read_index(Ok(()));
+    assert_eq!(passes(), "look-up");
+    bench.answer_read_index(Err(RequestError::StaleCommand { region: 1.into() }));
+    assert_eq!(passes(), "");
+}

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use metadata::{CoordinatorError, FirstRecords, Input, Machine, Request, View};
 use runtime::clock::Clock;
@@ -10,12 +11,17 @@ use types::{Instant, Term};
 /// Most requests and queries in the mailbox; ends of writes and loads, and one tick, are always accepted.
 pub const MAILBOX_CAPACITY: usize = 16 << 10;
 
+/// How long a confirmation also holds for look-ups that arrive after it (C5).
+const LOOK_UP_GRACE: Duration = Duration::from_secs(2);
+
 pub(super) type Query = Box<dyn FnOnce(Result<View<'_>, CoordinatorError>) + Send>;
 
 /// An input that can lead to an answer or an order, and so needs a confirmed leadership (C5, C12).
 pub(super) enum Question {
     Request(Request),
     Query(Query),
+    /// A query whose answer may be stale, such as a route.
+    LookUp(Query),
     Tick,
 }
 
@@ -27,7 +33,7 @@ impl Question {
     pub(super) fn refuse(self, error: CoordinatorError) {
         match self {
             Self::Request(request) => request.refuse(error).deliver(),
-            Self::Query(look) => look(Err(error)),
+            Self::Query(look) | Self::LookUp(look) => look(Err(error)),
             Self::Tick => {}
         }
     }
@@ -38,7 +44,7 @@ impl Question {
 pub(super) enum Pass {
     /// The single coordinator has no successor.
     Free,
-    /// The store has led in this term after the question arrived.
+    /// The store has led in this term after the question arrived, or shortly before a look-up.
     Confirmed(Term),
     Refused,
 }
@@ -99,6 +105,8 @@ pub(super) struct Mailbox {
     /// When the write or the load under way began.
     pub(super) task_began: Option<Instant>,
     confirmation_began: Option<Instant>,
+    /// The term and the end of the last confirmation, unless it has failed.
+    confirmed: Option<(Term, Instant)>,
     pub(super) sealed: Option<Arc<FirstRecords>>,
 }
 
@@ -124,12 +132,18 @@ impl Mailbox {
         }
     }
 
-    pub(super) fn ask(&mut self, question: Question, needs_confirmation: bool) {
-        if needs_confirmation {
-            self.queues.unconfirmed.push(question);
-        } else {
-            self.queues.letters.push_back(Letter::Question(question, Pass::Free));
-        }
+    pub(super) fn ask(&mut self, question: Question, needs_confirmation: bool, clock: &dyn Clock) {
+        let pass = match (&question, self.confirmed) {
+            _ if !needs_confirmation => Pass::Free,
+            // It would wait for two confirmations, and on slow disks each one takes several syncs.
+            (Question::LookUp(_), Some((term, at)))
+                if self.confirmation_began.is_some() && clock.now() < at + LOOK_UP_GRACE =>
+            {
+                Pass::Confirmed(term)
+            }
+            _ => return self.queues.unconfirmed.push(question),
+        };
+        self.queues.letters.push_back(Letter::Question(question, pass));
     }
 
     pub(super) fn task_ended(&mut self, end: Input) {
@@ -137,8 +151,9 @@ impl Mailbox {
         self.queues.letters.push_back(Letter::Input(end));
     }
 
-    pub(super) fn confirmation_ended(&mut self, pass: Pass) {
+    pub(super) fn confirmation_ended(&mut self, pass: Pass, now: Instant) {
         self.confirmation_began = None;
+        self.confirmed = if let Pass::Confirmed(term) = pass { Some((term, now)) } else { None };
         let Queues { confirming, timestamps, letters, .. } = &mut self.queues;
         for question in confirming.drain(..) {
             let queue = if question.is_for_timestamps() { &mut *timestamps } else { &mut *letters };

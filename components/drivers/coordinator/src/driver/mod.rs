@@ -177,8 +177,13 @@ impl Coordinator {
         self.ask(Question::Query(Box::new(look)));
     }
 
-    /// A [`query`](Self::query) that a hosted coordinator holds until `is_found`, but no longer than `timeout`. A new
-    /// leader has no routes until the regions report (C9). The single coordinator does not wait.
+    /// A [`query`](Self::query) for what may be stale, such as a route. It need not wait for a slow quorum (C5).
+    pub fn look_up(&self, look: impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static) {
+        self.ask(Question::LookUp(Box::new(look)));
+    }
+
+    /// A [`look_up`](Self::look_up) that a hosted coordinator holds until `is_found`, but no longer than `timeout`. A
+    /// new leader has no routes until the regions report (C9). The single coordinator does not wait.
     pub fn query_when(
         &self,
         timeout: Duration,
@@ -192,7 +197,7 @@ impl Coordinator {
         let Some(hosted) = &self.0.hosted else { return self.ask(Question::Query(look)) };
         let me = self.downgrade();
         let executor = Arc::clone(&hosted.hosting.executor);
-        self.query(move |view| match view {
+        self.look_up(move |view| match view {
             Ok(view) if view.now() < deadline && !is_found(view) => {
                 let pause = executor.sleep_until(executor.now() + QUERY_PAUSE);
                 executor.spawn(Box::pin(async move {
@@ -237,7 +242,7 @@ impl Coordinator {
         } else if mailbox.is_full() && !matches!(question, Question::Tick) {
             Some(CoordinatorError::Busy { queue: "the mailbox" })
         } else {
-            mailbox.ask(question, is_hosted);
+            mailbox.ask(question, is_hosted, &*self.0.env.clock);
             return self.0.run(mailbox);
         };
         // A reply calls its caller, also when it is dropped, and the caller may ask again.

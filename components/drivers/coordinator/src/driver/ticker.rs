@@ -42,7 +42,7 @@ pub(super) async fn lead(me: Weak<DriverState>, executor: Arc<dyn Executor>, ter
             driver.elect(mailbox, term);
         } else if !mailbox.is_lost && !mailbox.has_tick {
             mailbox.has_tick = true;
-            mailbox.ask(Question::Tick, true);
+            mailbox.ask(Question::Tick, true, &*driver.env.clock);
             driver.wake(mailbox);
         }
     }

@@ -208,7 +208,8 @@ impl Turn<'_> {
         let term = self.machine.as_ref().expect("it is given back with the last letter").leadership();
         let me = self.driver.me.clone();
         let life = self.life;
-        let end = move |pass| DriverState::answered(&me, life, |mailbox| mailbox.confirmation_ended(pass));
+        let clock = self.driver.env.clock.clone();
+        let end = move |pass| DriverState::answered(&me, life, |mailbox| mailbox.confirmation_ended(pass, clock.now()));
         let Some(term) = term else { return end(Pass::Refused) };
         let done = ConfirmDone::new(move |result| end(result.map_or(Pass::Refused, |()| Pass::Confirmed(term))));
         hosted.journal.confirm(term, done);
@@ -227,7 +228,7 @@ impl Turn<'_> {
                 question.refuse(CoordinatorError::NotLeader);
             }
             Letter::Question(Question::Request(request), _) => machine.step(Input::Request { at, request }, effects),
-            Letter::Question(Question::Query(look), _) => look(machine.view(at)),
+            Letter::Question(Question::Query(look) | Question::LookUp(look), _) => look(machine.view(at)),
             Letter::Question(Question::Tick, _) => {
                 machine.step(Input::Tick { at }, effects);
                 if let (Some(watcher), Ok(view)) = (driver.after_ticks.get(), machine.view(at)) {

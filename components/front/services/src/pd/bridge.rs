@@ -147,6 +147,16 @@ impl Bridge {
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
     }
 
+    /// A [`query`](Self::query) for what may be stale, such as a route (C5).
+    pub(crate) async fn look_up<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
+    ) -> Result<T, CoordinatorError> {
+        let (tell, told) = oneshot::channel();
+        self.coordinator()?.look_up(move |view| drop(tell.send(view.and_then(query))));
+        self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
+    }
+
     /// Delays the refusal of a single coordinator that has just been sealed. A store forwards the request instead.
     async fn delay_refusal<T>(&self, outcome: Result<T, CoordinatorError>) -> Result<T, CoordinatorError> {
         if matches!(outcome, Err(CoordinatorError::NotLeader)) && self.relay().is_none() {

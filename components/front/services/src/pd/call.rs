@@ -122,7 +122,9 @@ impl Bridge {
     }
 
     async fn admit(&self, request: &impl RequestMessage) -> Result<ClusterId, Status> {
-        let cluster = self.cluster().await.map_err(|error| super::refusal::status(&error))?;
+        // The id never changes. What the request does next has its own confirmation.
+        let cluster =
+            self.look_up(|view| Ok(view.cluster_id())).await.map_err(|error| super::refusal::status(&error))?;
         check_cluster(request, cluster)?;
         Ok(cluster)
     }

@@ -30,7 +30,7 @@ async fn find(
         view.check_bootstrapped()?;
         Ok(find(view).cloned())
     };
-    let found = bridge.query(query).await?;
+    let found = bridge.look_up(query).await?;
     // A miss is an answer too: the client asks again after the next heartbeats.
     Ok(found.map(|info| convert::region_answer(&info)).unwrap_or_default())
 }
@@ -170,7 +170,7 @@ async fn query(bridge: &Bridge, request: QueryRegionRequest) -> Result<QueryRegi
         let regions: Vec<RegionInfo> = found.regions.into_values().cloned().collect();
         Ok((found.by_key, found.by_previous_key, regions))
     };
-    let (by_key, by_previous_key, regions) = bridge.query(query).await?;
+    let (by_key, by_previous_key, regions) = bridge.look_up(query).await?;
     let numbers = |ids: Vec<Option<RegionId>>| ids.into_iter().map(|id| id.map_or(0, RegionId::get)).collect();
     let by_id = |info: &RegionInfo| (info.descriptor().id.0, convert::region_by_id(info));
     Ok(QueryRegionResponse {
