@@ -13,17 +13,19 @@ impl Shape {
         let mut draw = |low, high, usual: usize| if dice.one_in(2) { dice.within(low, high) as usize } else { usual };
         // A takeover has a deadline, so the bounds on waking and asking grow with the number of regions.
         let share = self.regions.div_ceil(2) as u64;
+        // A candidate must be able to ask all voters, and a peer to answer those of a configuration that it does not
+        // know. During moves, a region has two more members.
+        let others = self.stores.max(3) as u64 + 1;
         // Without `..`, so that a new bound needs a draw.
         self.store.region.capacities = Capacities {
             range_changes: draw(1, 3, usual.range_changes),
             ended_regions: draw(1, 4, usual.ended_regions),
             removed_peers: draw(1, 2, usual.removed_peers),
-            // A peer must be able to answer all voters of a configuration that it does not know.
-            contacts: draw(4, 6, usual.contacts),
+            contacts: draw(others, others + 2, usual.contacts),
             read_questions: draw(1, 3, usual.read_questions),
             unwritten_readies: draw(1, 4, usual.unwritten_readies),
             unrecorded_commits: draw(1, 4, usual.unrecorded_commits as usize) as u64,
-            held_messages: draw(4, 16, usual.held_messages),
+            held_messages: draw(others, others + 12, usual.held_messages),
             merge_lag: draw(1, 8, usual.merge_lag as usize) as u64,
             transfer_lag: draw(4, 16, usual.transfer_lag as usize) as u64,
             promotion_lag: draw(4, 16, usual.promotion_lag as usize) as u64,
@@ -48,5 +50,22 @@ impl Shape {
             region.max_apply_bytes = region.max_apply_bytes.max(64 << 10);
         }
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The bound drops the same requests in each term, so a smaller one would prevent an election for good.
+    #[test]
+    fn the_smallest_bounds_hold_one_message_for_each_other_voter() {
+        let drawn = (0..200).map(|seed| {
+            let mut shape = crate::calm::shape(1);
+            shape.stores = 7;
+            shape.with_small_capacities(None, &mut Dice::fork(seed, "test", 0)).store.region.capacities
+        });
+        assert_eq!(drawn.clone().map(|bounds| bounds.held_messages).min(), Some(8));
+        assert_eq!(drawn.map(|bounds| bounds.contacts).min(), Some(8));
     }
 }
