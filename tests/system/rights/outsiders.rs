@@ -118,7 +118,8 @@ fn a_server_without_a_copy_does_not_take_rights_for_off() {
         guarded.cluster.stores[1].start();
         guarded.cluster.store_id(1).await;
         assert_eq!(page(&guarded, 1, "shop", "/du").await, 503, "it has opened, and no store has answered");
-        assert_eq!(page(&guarded, 1, "shop", "/regions").await, 403);
+        assert_eq!(page(&guarded, 1, ADMIN, "/regions").await, 503, "a user must not hear that it is unknown");
+        assert_eq!(page(&guarded, 1, STORE, "/regions").await, 200);
         guarded.cluster.stores[0].resume();
         let first = until("the server has started", async || match page(&guarded, 1, "shop", "/overview").await {
             503 => Err("it does not know the policy".to_owned()),

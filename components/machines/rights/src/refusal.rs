@@ -78,8 +78,8 @@ impl fmt::Display for Refusal {
             ),
             Self::Lacks(sentence) => f.write_str(sentence),
             Self::UnknownPolicy => f.write_str(
-                "this server has not joined its cluster yet, or has left it, so it cannot check rights: ask another server; \
-                 a new cluster needs `raftyard ctl init`, and `raftyard ctl health` says more",
+                "this server has not joined its cluster yet, has left it, or has lost its file POLICY, so it cannot \
+                 check rights: ask another server; a new cluster needs `raftyard ctl init`, and `raftyard ctl health` says more",
             ),
         }
     }

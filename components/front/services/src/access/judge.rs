@@ -117,9 +117,11 @@ impl Judge {
     /// Finds the caller's rights, and judges nothing yet.
     pub fn access(&self, caller: Caller, call: Uri) -> Access {
         let rules = self.0.rules.borrow();
-        let can_judge = self.0.is_member.load(Ordering::Relaxed)
-            || caller.port != Port::Etcd && caller.identity.is_store()
-            || table::is_served_outside_cluster(caller.port, call.path());
+        // Such a policy stands in for a lost copy. Its refusals would be final, and false.
+        let is_lost = matches!(rules.policy(), Policy { enabled: true, revision: 0, .. });
+        let is_served =
+            self.0.is_member.load(Ordering::Relaxed) || table::is_served_outside_cluster(caller.port, call.path());
+        let can_judge = is_served && !is_lost || caller.port != Port::Etcd && caller.identity.is_store();
         let rights = if can_judge { rules.rights_of(&caller) } else { Rights::UNKNOWN };
         let admitted = Admitted { judge: self.clone(), caller, call, rights, generation: self.generation() };
         Access(Some(Arc::new(admitted)), None)

@@ -14,7 +14,10 @@ pub(super) const NO_NAME: Error = auth_error(Code::InvalidArgument, "etcdserver:
 const BAD_TOKEN: Error = auth_error(Code::Unauthenticated, "etcdserver: invalid auth token");
 const LOG_IN: Error = auth_error(Code::Unavailable, "raftyard: the stream has no valid token: log in, and call again");
 /// Clients go to another server.
-const REMOVED: Error = auth_error(Code::Unavailable, "raftyard: this server has left its cluster: ask another server");
+const REMOVED: Error = auth_error(
+    Code::Unavailable,
+    "raftyard: this server has left its cluster, or has lost its file POLICY: ask another server",
+);
 
 pub(super) const fn auth_error(code: Code, text: &'static str) -> Error {
     Error::Auth { grpc_code: code as i32, text }

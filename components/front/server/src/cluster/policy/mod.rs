@@ -215,16 +215,14 @@ impl PolicyKeeper {
         }
     }
 
-    /// Tells the judge which stores are removed, and whether this one knows the policy (J18). Returns whether this one
-    /// has just been removed.
+    /// Tells the judge which stores are removed (J18). Returns whether this one has just been removed.
     pub(crate) fn note_membership(&self, store: &StoreHandle) -> bool {
         let list = self.hosted.membership_list();
         let stores = list.iter().flat_map(|list| &list.stores);
         self.judge.set_removed(stores.filter(|(_, entry)| entry.is_removed).map(|(store, _)| *store).collect());
         // The list comes first, because a lost coordinator may still answer heartbeats (U11).
         let is_removed = list.map_or_else(|| store.is_removed(), |list| list.has_removed(store.ident().store));
-        let has_lost_copy = matches!(self.judge.rules().policy(), Policy { enabled: true, revision: 0, .. });
-        let has_changed = self.judge.set_member(!is_removed && !has_lost_copy);
+        let has_changed = self.judge.set_member(!is_removed);
         has_changed && is_removed
     }
 
