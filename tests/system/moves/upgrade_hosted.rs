@@ -89,7 +89,7 @@ pub async fn transactional(seed: u64, released: &Path, client: &Program) {
     let load = client.command(&cluster.endpoints(), "disturbed");
     // A store that is down must not hide the release of the others.
     cluster.stores[0].stop_in_order().await;
-    check_connect_is_refused(&cluster).await;
+    check_connect(&cluster, released).await;
     cluster.stores[0].start_as(released).await;
     let mut db = None;
     let after_step = async |cluster: &Cluster, step: u64| {
@@ -107,9 +107,9 @@ pub async fn transactional(seed: u64, released: &Path, client: &Program) {
             other => Err(format!("{other:?}")),
         })
         .await;
-        if old == cluster.stores.len() {
+        if old == cluster.stores.len() && is_of_level_0(released) {
             // No server reaps now, so this counter expires in the next step.
-            return check_connect_is_refused(cluster).await;
+            return check_connect(cluster, released).await;
         }
         until("the counters expire", async || match db.range(VISITS).all().await {
             Ok(left) if left.is_empty() => Ok(()),
@@ -122,9 +122,16 @@ pub async fn transactional(seed: u64, released: &Path, client: &Program) {
     check_logs(&cluster);
 }
 
-async fn check_connect_is_refused(cluster: &Cluster) {
-    let refusal = raftyard::connect(cluster.endpoints()).await.unwrap_err().to_string();
-    assert!(refusal.contains("earlier release"), "{refusal}");
+fn is_of_level_0(released: &Path) -> bool {
+    is_of_version(released, "0.2") || is_of_version(released, "0.3")
+}
+
+/// All servers run the release. A program can connect only from level 1 on.
+async fn check_connect(cluster: &Cluster, released: &Path) {
+    match raftyard::connect(cluster.endpoints()).await {
+        Ok(_) => assert!(!is_of_level_0(released)),
+        Err(error) => assert!(is_of_level_0(released) && error.to_string().contains("earlier release"), "{error}"),
+    }
 }
 
 /// Puts a counter for a time, and adds to it in another transaction. False if it has expired in between.
@@ -183,6 +190,7 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
     let fit = |process: Process, _| process.of_version(released);
     let Fronts { mut cluster, addresses } =
         Fronts::start_placed(ClusterShape::default(), &["key/3", "key/6"], fit).await;
+    let raises_level = is_of_level_0(released);
     let mut load = client.bare_command();
     load.args(["-endpoints", &addresses.join(","), "-seed", &seed.to_string()]);
     foreign::under_load(load, async {
@@ -190,7 +198,8 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
         let placement = Placement::of(&cluster).await;
         let mut rng = Rng::new(seed);
         for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new)] {
-            cluster.ctl(&["upgrade", "finish"]).expect_err("a store runs the release");
+            let finished = cluster.ctl(&["upgrade", "finish"]);
+            assert_eq!(finished.is_err(), raises_level, "a store runs the release: {finished:?}");
             replace(&mut cluster.stores[store], program).await;
             // Together longer than a front avoids commands after an old leader's refusal.
             for _ in 0..4 {
@@ -200,12 +209,17 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
             }
         }
         let reminds = || cluster.ctl(&["health"]).unwrap_or_else(|said| said).contains("ctl upgrade finish");
-        assert!(reminds());
+        assert_eq!(reminds(), raises_level);
         println!("{}", cluster.ctl(&["upgrade", "finish"]).unwrap());
         assert!(!reminds());
     })
     .await;
     check_logs(&cluster);
+    if !raises_level {
+        replace(&mut cluster.stores[2], released).await;
+        cluster.healthy().await;
+        return;
+    }
     let mut last = cluster.stores.pop().unwrap().of_version(released);
     last.kill();
     last.start();
