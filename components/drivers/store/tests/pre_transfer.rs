@@ -116,15 +116,17 @@ fn clients_do_not_keep_the_leaders_of_a_store_that_hangs() {
 /// P12. Quick stores must take the leaders of a slow one as soon as ever.
 #[test]
 fn only_a_store_with_slow_syncs_bears_with_a_gap_in_heartbeats() {
-    let ticks_until_silent = |slow_syncs: &[usize]| {
+    let ticks_until_silent = |slow_stores: &[usize], syncs: usize| {
         let mut cluster = Cluster::with_config(3, 1, StoreConfig { raft_pollers: 2, ..StoreConfig::default() });
         cluster.network.carry_liveness(None);
         cluster.elect_all();
         let region = cluster.regions[0].id;
         pass(&mut cluster, 20);
         lead(&mut cluster, region, 0);
-        for store in slow_syncs {
-            cluster.stall_next_sync(*store, Duration::from_millis(510));
+        for _ in 0..syncs {
+            for store in slow_stores {
+                cluster.stall_next_sync(*store, Duration::from_millis(510));
+            }
             cluster.put(0, "key", "value");
             cluster.settle();
         }
@@ -135,8 +137,9 @@ fn only_a_store_with_slow_syncs_bears_with_a_gap_in_heartbeats() {
         };
         (1..100).find(is_silent).unwrap()
     };
-    let usual = ticks_until_silent(&[]);
-    assert_eq!(ticks_until_silent(&[0, 0]), usual, "only the silent store is slow");
-    assert_eq!(ticks_until_silent(&[1]), usual, "one stall makes no disk slow");
-    assert_eq!(ticks_until_silent(&[1, 1]), usual + 20, "two syncs take 20 ticks");
+    let usual = ticks_until_silent(&[], 0);
+    assert_eq!(ticks_until_silent(&[0], 2), usual, "only the silent store is slow");
+    assert_eq!(ticks_until_silent(&[1], 1), usual, "one stall makes no disk slow");
+    assert_eq!(ticks_until_silent(&[1], 2), usual + 20, "two syncs take 20 ticks");
+    assert_eq!(ticks_until_silent(&[0, 1], 2), usual + 20 + 18, "heartbeats end after 1.2 s, and not after 300 ms");
 }

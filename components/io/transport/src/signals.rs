@@ -34,7 +34,7 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
                 lacks_coordinator,
             });
         }
-        SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness }) => {
+        SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness, is_slow }) => {
             let encode =
                 |Denial { region, term, still_leads }| wire::Denial { region_id: region.0, term: term.0, still_leads };
             let lasts_nanos = lasts.as_nanos() as u64;
@@ -49,6 +49,7 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
                 denials,
                 wall_ms,
                 is_ttl_on,
+                is_slow,
             });
         }
     }
@@ -81,7 +82,7 @@ fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
 }
 
 fn decode_response(echo: wire::Echo) -> Option<SignalKind> {
-    let wire::Echo { life, sent, number, lasts_nanos, denials, wall_ms, is_ttl_on } = echo;
+    let wire::Echo { life, sent, number, lasts_nanos, denials, wall_ms, is_ttl_on, is_slow } = echo;
     let decode = |wire::Denial { region_id, term, still_leads }| Denial {
         region: region_id.into(),
         term: term.into(),
@@ -98,6 +99,7 @@ fn decode_response(echo: wire::Echo) -> Option<SignalKind> {
         lasts,
         denials,
         readiness,
+        is_slow,
     }))
 }
 
@@ -133,7 +135,15 @@ mod tests {
                 needs_you: rng.one_in(2),
                 questions,
             }),
-            SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness }),
+            SignalKind::Response(LivenessResponse {
+                life,
+                sent,
+                number,
+                lasts,
+                denials,
+                readiness,
+                is_slow: rng.one_in(2),
+            }),
         ]
     }
 

@@ -73,6 +73,8 @@ struct Neighbour {
     /// The age of this process at the last heartbeat.
     heard_at: Option<u64>,
     needs_us: bool,
+    /// What its last response has said of its syncs (P12).
+    is_slow: bool,
     takes_no_heartbeats: bool,
     /// The newest support, with the time of the heartbeat that renewed it last.
     support: Option<(Arc<Support>, Uptime)>,
@@ -184,6 +186,16 @@ impl Neighbours {
 
     /// The heartbeats to send now. `needed` are the other stores on which the regions of this store have members.
     pub fn heartbeats(&self, needed: &BTreeSet<StoreId>, now: Uptime) -> Vec<(StoreId, LivenessHeartbeat)> {
+        self.heartbeats_for(false, needed, now)
+    }
+
+    /// The same, but with `only_slow` none for a neighbour with a quick disk (P12).
+    pub fn heartbeats_for(
+        &self,
+        only_slow: bool,
+        needed: &BTreeSet<StoreId>,
+        now: Uptime,
+    ) -> Vec<(StoreId, LivenessHeartbeat)> {
         let mut stores = self.stores.lock();
         stores.retain(|store, neighbour| {
             needed.contains(store) || neighbour.heard_for > 0 || neighbour.promise.is_some()
@@ -200,7 +212,7 @@ impl Neighbours {
                 LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions, reach: self.reach() };
             (needs_you || neighbour.needs_us).then_some((*store, heartbeat))
         };
-        stores.iter_mut().filter_map(heartbeat).collect()
+        stores.iter_mut().filter(|(_, neighbour)| neighbour.is_slow || !only_slow).filter_map(heartbeat).collect()
     }
 
     /// Notes whether heartbeats can reach a store at all. An earlier release takes no heartbeats, so its silence means
@@ -230,7 +242,7 @@ impl Neighbours {
             return None;
         }
         neighbour.silent_ticks = 0;
-        // The neighbour's disk may be as slow as ours, and then each sync leaves a gap in its heartbeats (P8, P12).
+        // The neighbour's disk may be as slow as ours, and its heartbeats have gaps until it knows of ours (P12).
         neighbour.excused_for = (self.grace_ticks() / 2).min(2 * self.timing.promise_ticks());
         let number = promise.number;
         let lasts = self.timing.promise();
@@ -241,6 +253,7 @@ impl Neighbours {
             lasts,
             denials: Vec::new(),
             readiness: None,
+            is_slow: self.grace_ticks() > 0,
         })
     }
 
@@ -252,6 +265,7 @@ impl Neighbours {
         }
         let mut stores = self.stores.lock();
         let Some(neighbour) = stores.get_mut(&from) else { return };
+        neighbour.is_slow = response.is_slow;
         let begin = response.sent;
         planted!("lease-from-answer", begin = now);
         let end = begin + response.lasts.min(self.timing.promise()) / 3 * 2;

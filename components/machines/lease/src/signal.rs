@@ -62,6 +62,8 @@ pub struct LivenessResponse {
     pub denials: Vec<Denial>,
     /// Only from a store that is ready for keys that expire (X7).
     pub readiness: Option<Readiness>,
+    /// Whether each sync of the answering store is slow (P12).
+    pub is_slow: bool,
 }
 
 /// What a store says that is ready for keys that expire.

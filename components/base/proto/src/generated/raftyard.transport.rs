@@ -117,6 +117,9 @@ pub struct Echo {
     /// Whether the sender knows that all stores are ready.
     #[prost(bool, tag = "7")]
     pub is_ttl_on: bool,
+    /// Each sync of the answering store is slow.
+    #[prost(bool, tag = "8")]
+    pub is_slow: bool,
 }
 /// Does the receiver's peer still lead the region in this term, and is the asker a member?
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -31,7 +31,10 @@ impl Liveness {
         if are_due && !is_stuck {
             // The sweep first: its questions leave with these heartbeats (Q4).
             self.sweep();
-            self.send_heartbeats();
+            self.send_heartbeats(false);
+        } else if are_due && neighbours.grace_ticks() > 0 && round_ticks <= self.mute_ticks() {
+            // Otherwise the leases would lapse in each sync. A store with a quick disk shall take the leaders (P12).
+            self.send_heartbeats(true);
         }
         for (store, presence) in neighbours.take_changed() {
             let regions = self.regions.table().with_member_on(store);
@@ -42,13 +45,13 @@ impl Liveness {
         !is_stuck
     }
 
-    fn send_heartbeats(&self) {
+    fn send_heartbeats(&self, only_slow: bool) {
         let from = self.env.ident.store;
         let mut needed = self.regions.table().hosts();
         needed.extend(self.expiry.switch.missing());
         needed.remove(&from);
         // The clock is read before any heartbeat leaves (P3).
-        for (to, heartbeat) in self.neighbours.heartbeats(&needed, self.env.clock.uptime()) {
+        for (to, heartbeat) in self.neighbours.heartbeats_for(only_slow, &needed, self.env.clock.uptime()) {
             let knows_liveness = self.env.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(heartbeat) });
             self.neighbours.set_knows_liveness(to, knows_liveness);
         }
