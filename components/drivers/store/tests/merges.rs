@@ -281,6 +281,49 @@ fn the_peers_of_merged_regions_go_with_their_heirs() {
     });
 }
 
+/// The third store has a whole replica, and the fourth one a learner that still waits for its snapshot.
+#[test]
+fn a_removed_peer_goes_although_all_members_that_it_knows_have_left_before_the_merge() {
+    let mut cluster = cluster_of_neighbours(2, 2);
+    let (source, target) = (cluster.region_of(RIGHT).id, cluster.region_of(LEFT).id);
+    [source, target].into_iter().for_each(|region| lead(&mut cluster, region, 0));
+    let ask_all = |cluster: &mut Cluster| {
+        for at in [2, 3] {
+            cluster.handle(at).tell_unknown(source, (1..=5).map(StoreId).collect());
+        }
+        (0..10).for_each(|_| cluster.tick());
+    };
+    let peers = |cluster: &mut Cluster| [2, 3].map(|at| inspect(cluster, at, source).is_some());
+    cluster.network.hold_shipments(true);
+    change(&mut cluster, source, &[MemberChange::learn(PeerId(100), StoreId(4))]);
+    cluster.tick_until("the learner", |cluster| peers(cluster) == [true; 2]);
+    ask_all(&mut cluster);
+    assert_eq!(peers(&mut cluster), [true; 2], "the region lives");
+
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.network.hold_shipments(false);
+    for (key, id) in [(RIGHT, PeerId(101)), (LEFT, PeerId(102))] {
+        let before = cluster.region_of(key).clone();
+        change(&mut cluster, before.id, &[MemberChange::learn(id, StoreId(5))]);
+        change(&mut cluster, before.id, &[MemberChange::vote(id, StoreId(5))]);
+        // A peer that has just started takes no part in elections (D8).
+        (0..30).for_each(|_| cluster.tick());
+        lead(&mut cluster, before.id, 4);
+        for peer in before.peers.iter().rev() {
+            change(&mut cluster, before.id, &[MemberChange::remove(peer.id, peer.store_id)]);
+        }
+    }
+    merge(&mut cluster, RIGHT, LEFT);
+    cluster.open(2).unwrap();
+    cluster.open(3).unwrap();
+    (0..100).for_each(|_| cluster.tick());
+    assert_eq!(peers(&mut cluster), [true; 2], "no store that they know has seen the merge");
+    ask_all(&mut cluster);
+    assert_eq!(peers(&mut cluster), [false; 2]);
+    check_values(&mut cluster, "before");
+}
+
 /// Three regions become one while a store is away, the last two through each other.
 #[test]
 fn a_snapshot_ends_those_that_ended_in_others() {

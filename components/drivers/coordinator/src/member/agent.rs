@@ -11,6 +11,7 @@ use futures::{FutureExt, StreamExt};
 use layer::{Pauses, Retry};
 use node::agent::{Agent, Answer, Call, CallError, CallErrorKind, Input, Outcome, Output};
 use placement::RegionCommand;
+use proto::metapb::StoreState;
 use proto::remote::request::Kind as Request;
 use proto::remote::response::Kind as Response;
 use proto::{pdpb, remote};
@@ -93,6 +94,7 @@ fn call(link: &Link, call: Call) -> BoxFuture<'static, Outcome> {
         Call::GetRegionById(region) => (Request::RegionById(region.0), |response| {
             Ok(Answer::Region(regions(response)?.pop().map(|(region, _)| region)))
         }),
+        Call::GetStores => (Request::Stores(remote::Nothing {}), stores),
         Call::AskSplit { region, count, .. } => {
             (Request::AskSplit(remote::AskSplit { region: Some((&region).into()), count }), split_ids)
         }
@@ -104,6 +106,12 @@ fn call(link: &Link, call: Call) -> BoxFuture<'static, Outcome> {
         }
     };
     Box::pin(link.call(request).map(move |response| response.and_then(read)))
+}
+
+fn stores(response: Response) -> Outcome {
+    let Response::Stores(remote::Stores { stores }) = response else { return Err(unexpected_response()) };
+    let live = stores.iter().filter(|store| store.state() != StoreState::Tombstone);
+    Ok(Answer::Stores(live.map(|store| store.id.into()).collect()))
 }
 
 fn split_ids(response: Response) -> Outcome {

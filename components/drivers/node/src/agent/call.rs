@@ -46,6 +46,8 @@ pub enum Call {
     GetRegion(Bytes),
     /// Asks for a region. Gives [`Answer::Region`].
     GetRegionById(RegionId),
+    /// Asks for the stores that are not tombstones. Gives [`Answer::Stores`].
+    GetStores,
     /// Takes the ids for a split. Gives [`Answer::SplitIds`].
     AskSplit {
         /// The region that splits.
@@ -84,6 +86,8 @@ pub enum Answer {
     StoreHeartbeat(Box<StoreHeartbeatResponse>),
     /// A region, if the coordinator knows it.
     Region(Option<RegionDescriptor>),
+    /// The stores of the cluster.
+    Stores(Vec<StoreId>),
     /// The ids of each new region.
     SplitIds(Vec<NewRegionIds>),
 }

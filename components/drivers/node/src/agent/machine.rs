@@ -133,7 +133,7 @@ impl Agent {
             Caller::Registration => self.registration.answered(now, outcome, &env.logger),
             Caller::Kind => self.kind.answered(now, env, outcome, out),
             Caller::StoreReports => self.store_reports.answered(env, outcome, out),
-            Caller::Orphans(region) => self.orphans.answered(env, region, outcome),
+            Caller::Orphans(region) => self.orphans.answered(env, region, outcome, out),
             Caller::Operators(region) => self.operators.answered(env, region, outcome, out),
             Caller::SplitIds(number) => self.id_calls.answered(env, number, outcome),
         }

@@ -1,5 +1,5 @@
 //! Peers that miss their leader. The coordinator may know their regions' members, and a removed peer learns so of its
-//! removal.
+//! removal. If the region was merged meanwhile, only stores know that, and the coordinator names the stores (D13).
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl Orphans {
         }
     }
 
-    pub(super) fn answered(&mut self, env: &AgentEnv, region: RegionId, outcome: Outcome) {
+    pub(super) fn answered(&mut self, env: &AgentEnv, region: RegionId, outcome: Outcome, out: &mut Vec<Output>) {
         self.is_asking = false;
         let logger = &env.logger;
         match outcome {
@@ -42,10 +42,13 @@ impl Orphans {
                     "region_id" => region.0, "conf_ver" => known.epoch.conf_ver, "members" => ?known.peers);
                 env.store.tell_members(region, known.epoch, known.peers);
             }
-            // The region may have been merged, or be about to report: the peer stays.
+            // The region may have been merged, or be about to report: the peer stays until a store proves the merge.
             Ok(Answer::Region(None)) => {
                 debug!(logger, "the coordinator does not know a region without a leader"; "region_id" => region.0);
+                self.is_asking = true;
+                out.push(Output::call(Caller::Orphans(region), Call::GetStores));
             }
+            Ok(Answer::Stores(stores)) => env.store.tell_unknown(region, stores),
             Ok(other) => other.unexpected(),
             Err(error) => {
                 debug!(logger, "cannot ask about a region without a leader"; "region_id" => region.0, "reason" => %error);

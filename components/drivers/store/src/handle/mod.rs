@@ -299,6 +299,12 @@ impl StoreHandle {
         self.parts.router.ask(region, Input::Members { epoch, members });
     }
 
+    /// Tells a peer without a leader that the coordinator does not know its region. The peer asks these stores whether
+    /// the region was merged.
+    pub fn tell_unknown(&self, region: RegionId, stores: Vec<StoreId>) {
+        self.parts.router.ask(region, Input::Range(RangeInput::Unknown(stores)));
+    }
+
     /// Tells a region's peer that a client did not find the leader. The peer asks whether its leader still leads, and
     /// an election of this region comes before those of unused regions (Q5).
     pub fn miss_leader(&self, region: RegionId) {

@@ -41,6 +41,9 @@ pub(crate) async fn call(pd: &PdClient, call: Call) -> Outcome {
         }
         Call::GetRegion(key) => pd.get_region(&key).await.map(region),
         Call::GetRegionById(id) => pd.get_region_by_id(id).await.map(region),
+        Call::GetStores => {
+            pd.get_all_stores().await.map(|stores| Answer::Stores(stores.iter().map(|store| store.id.into()).collect()))
+        }
         Call::AskSplit { region, count, reason } => {
             pd.ask_batch_split(&region, count, reason).await.map(Answer::SplitIds)
         }

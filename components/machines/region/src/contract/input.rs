@@ -153,6 +153,8 @@ pub enum RangeInput {
     SourceGone,
     /// This peer of another region claims this peer's keys for that region.
     Contested(Peer),
+    /// The coordinator does not know the region. One of these stores may know that the region was merged (D13).
+    Unknown(Vec<StoreId>),
     /// The answer to an [`Effect::HandOver`](crate::Effect::HandOver): the layer's writes are applied, or have failed.
     HandedOver(Tenure),
     /// Compare the replicas. Ignored if the peer does not lead; ask again later.

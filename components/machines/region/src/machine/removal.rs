@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use slog::info;
-use types::{End, EndedRegion, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId, planted};
+use types::{End, EndedRegion, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId, StoreId, planted};
 
 use super::Region;
 use crate::contract::{Destroy, Effect, MembersEffect, Note, RangeEffect, RegionError, RegionMessage, Yielded};
@@ -50,6 +50,15 @@ impl Region {
     pub(super) fn on_members(&mut self, epoch: RegionEpoch, members: &[Peer], effects: &mut Vec<Effect>) {
         let leader = self.leader.as_ref().map(|leader| &leader.members);
         self.members.on_members(&self.core, leader, epoch, members, effects);
+    }
+
+    /// Asks stores whether the region was merged. All members that this peer knows may have left before the merge.
+    pub(super) fn ask_for_end(&self, stores: &[StoreId], effects: &mut Vec<Effect>) {
+        let own = self.core.peer();
+        for &store_id in stores.iter().filter(|store| **store != own.store_id) {
+            // No peer there has this id. So only the store itself answers, and only for an ended region.
+            self.core.send_note(Peer { store_id, ..own }, Note::WhoAreMembers, effects);
+        }
     }
 
     /// A leader has removed this peer, and the members no longer need it.

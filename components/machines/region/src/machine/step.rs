@@ -171,6 +171,7 @@ impl Region {
             RangeInput::Drained { source, is_quarantined } => self.on_drained(source, is_quarantined, effects)?,
             RangeInput::SourceGone => self.on_source_gone(effects),
             RangeInput::Contested(by) => self.members.on_contested(&self.core, by),
+            RangeInput::Unknown(stores) => self.ask_for_end(&stores, effects),
             RangeInput::HandedOver(tenure) => self.on_handed_over(&tenure, effects)?,
             RangeInput::CheckConsistency => self.on_check_consistency()?,
             RangeInput::Quarantine => self.inherit_quarantine(effects),

@@ -11,7 +11,8 @@
 //! - A peer that knows of its removal, or that has keys which another region claims, asks sooner.
 //! - A peer that receives a message for a peer with a larger id on the same store asks at once.
 //! - A leader answers `Gc` to every message of a peer that is not a member.
-//! - If all members that the peer knows are gone, the coordinator can help, if there is one.
+//! - If all members that the peer knows are gone, the coordinator can help, if there is one. It names the members,
+//!   or the stores that may know of a merge.
 
 use std::sync::Arc;
 

@@ -51,6 +51,11 @@ fn dispatch(coordinator: &Coordinator, call: Call, done: Done) {
                 Ok(Answer::Region(view.route_at(&key).map(|info| info.descriptor().clone())))
             });
         }
+        Call::GetStores => {
+            return query(coordinator, done, |view| {
+                Ok(Answer::Stores(view.stores(true).map(|store| store.record.description.id).collect()))
+            });
+        }
         Call::GetRegionById(region) => {
             return query(coordinator, done, move |view| {
                 Ok(Answer::Region(view.region(region).map(|info| info.descriptor().clone())))

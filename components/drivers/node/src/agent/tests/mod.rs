@@ -11,6 +11,7 @@ use std::time::Duration;
 use engine::StoreIdent;
 use engine::memory::MemDisk;
 use observe::{Registry, ServerMetrics, StoreMetrics};
+use parking_lot::Mutex;
 use proto::coordinator::Bounds;
 use proto::pdpb::{RegionHeartbeatRequest, StoreHeartbeatResponse};
 use region::{RegionMessage, Role};
@@ -26,10 +27,13 @@ use super::*;
 const TICK: Duration = Duration::from_millis(50);
 const START_UNIX_MS: u64 = 1_800_000_000_000;
 
-struct NoNetwork;
+/// Delivers nothing, and keeps what it gets.
+#[derive(Default)]
+struct NoNetwork(Mutex<Vec<RegionMessage>>);
 
 impl Outbox for NoNetwork {
-    fn send(&self, _: RegionMessage) -> bool {
+    fn send(&self, message: RegionMessage) -> bool {
+        self.0.lock().push(message);
         false
     }
 
@@ -58,6 +62,7 @@ struct Bench {
     /// How often the store has asked for the ids of a split.
     splits_asked: usize,
     disk: MemDisk,
+    network: Arc<NoNetwork>,
 }
 
 impl Bench {
@@ -88,8 +93,9 @@ impl Bench {
             split: config.split,
             started_unix_s: START_UNIX_MS / 1000,
         };
+        let network = Arc::new(NoNetwork::default());
         let outside = store::StoreEnv {
-            outbox: Arc::new(NoNetwork),
+            outbox: Arc::clone(&network) as _,
             observer: Arc::new(inbox.clone()),
             carrier: Arc::new(NoCarrier),
             clock: Arc::new(clock.clone()),
@@ -121,6 +127,7 @@ impl Bench {
             questions: Vec::new(),
             splits_asked: 0,
             disk,
+            network,
         };
         bench.settle(Input::Wake);
         bench.pass(10, 0);
@@ -172,6 +179,10 @@ impl Bench {
             }
             Output::Call(id, Call::DecideKind(wish)) => self.questions.push((id, wish)),
             Output::Call(_, Call::AskSplit { .. }) => self.splits_asked += 1,
+            Output::Call(id, Call::GetRegionById(_)) => return Some(Input::Answer(id, Ok(Answer::Region(None)))),
+            Output::Call(id, Call::GetStores) => {
+                return Some(Input::Answer(id, Ok(Answer::Stores((1..=3).map(StoreId).collect()))));
+            }
             Output::Call(_, call) => panic!("{call:?}"),
         }
         None
@@ -314,4 +325,14 @@ fn pd_server_gets_only_the_regular_heartbeats() {
     assert_eq!(bench.samples(), []);
     bench.split(bench.regions[0], "f", 2000);
     assert_eq!(bench.samples()[0].0, 800);
+}
+
+#[test]
+fn a_peer_whose_region_the_coordinator_does_not_know_asks_all_other_stores() {
+    let mut bench = Bench::ours();
+    let [first, second] = bench.regions;
+    bench.regions.into_iter().for_each(|region| store::StoreObserver::leader_missing(&bench.inbox, region));
+    bench.settle(Input::Wake);
+    let asked = Vec::from_iter(bench.network.0.lock().iter().map(|message| (message.region, message.to.store_id.0)));
+    assert_eq!(asked, [(first, 2), (first, 3), (second, 2), (second, 3)]);
 }
