@@ -2,9 +2,11 @@
 //!
 //! Meanwhile a store may be dead, a disk may be nearly full or full, and all first stores may be slow.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use metadata::{Change, Reply};
+use types::{RegionId, StoreId};
 
 use super::settle::{self, SETTLE_BOUND};
 use crate::chance::Dice;
@@ -84,14 +86,19 @@ pub(super) fn play_scene(simulation: &mut Simulation) -> Result<(), Wrong> {
         losses::buy(&mut simulation.world, Duration::ZERO);
     }
     simulation.pass(NEWS)?;
+    let mut stages = vec![before.replicas()];
     if let Some(at) = scene.dead {
+        // So far the balancers have worked for a cluster without this store. Its return may rightly undo those moves.
+        let regions = simulation.world.led_regions();
+        let replicas = regions.iter().flat_map(|region| region.peers.iter().map(|peer| (region.id, peer.store_id)));
+        stages.push(replicas.collect());
         simulation.world.nodes[at].is_away = false;
         simulation.world.plan_start(Duration::ZERO, at);
     }
     phases::start_again(simulation)?;
 
-    let moved = await_balance(simulation)?.replicas().difference(&before.replicas()).count() as u64;
-    check_copies(simulation.balance.swings.lock().copies - copies, moved)?;
+    stages.push(await_balance(simulation)?.replicas());
+    check_copies(simulation.balance.swings.lock().copies - copies, moved(&stages))?;
     simulation.balance.check_rest(&simulation.world, &simulation.directives)?;
     settle::settle(simulation)
 }
@@ -158,6 +165,14 @@ fn await_balance(simulation: &mut Simulation) -> Result<Steady, Wrong> {
     }
 }
 
+/// The replicas that are on another store than in the stage before. A stage lacks the regions without a leader.
+fn moved(stages: &[BTreeSet<(RegionId, StoreId)>]) -> u64 {
+    let arrivals = stages.windows(2).flat_map(|pair| {
+        pair[1].difference(&pair[0]).filter(|(region, _)| pair[0].iter().any(|(known, _)| known == region))
+    });
+    arrivals.count() as u64
+}
+
 /// The copies stay below 1.5 times the replicas that end on another store.
 fn check_copies(copies: u64, moved: u64) -> Result<(), Wrong> {
     if copies <= moved + moved / 2 + SPARE_COPIES {
@@ -177,6 +192,14 @@ mod tests {
     fn too_many_copies_in_vain_are_seen() {
         assert_eq!(check_copies(60, 40), Ok(()));
         assert!(check_copies(80, 40).is_err_and(|wrong| wrong.starts_with("swings: 80 replicas")));
+    }
+
+    #[test]
+    fn a_move_that_the_return_of_a_store_undoes_is_not_in_vain() {
+        let on = |store| BTreeSet::from([(RegionId(1), StoreId(store))]);
+        assert_eq!(moved(&[on(1), on(2), on(1)]), 2);
+        assert_eq!(moved(&[on(1), on(1), on(1)]), 0);
+        assert_eq!(moved(&[on(1), BTreeSet::new(), on(1)]), 0);
     }
 
     /// A balanced cluster, whose first store has lost its leaders and is back.
