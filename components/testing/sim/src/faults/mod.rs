@@ -29,7 +29,6 @@ use self::hosted::HostingFault;
 use crate::chance::Dice;
 use crate::node::{Endpoint, Loss};
 use crate::observation::key_leases::LeaseEvent;
-use crate::observation::txn::TxnEvent;
 use crate::process::hosted_tasks;
 use crate::setup::feature::Feature;
 use crate::setup::profile::{FaultKind, HOSTING, Profile};
@@ -455,7 +454,6 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
         Fault::RestApply { node, lasts } => rest_apply(world, node, lasts),
         Fault::Crowd { node, lasts } => world.nodes[node].is_crowded_until = world.now + lasts,
         Fault::SlowDisk { node, slowness, lasts } => {
-            tell_of_clock(world, LeaseEvent::RunsAhead(lasts));
             world.nodes[node].cell.set_pace(|pace| pace.slowness = slowness);
             // What rewrites files in the background falls behind.
             world.nodes[node].disk.set_crowded(true);
@@ -465,7 +463,6 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
             });
         }
         Fault::SlowSyncs { node, by, lasts } => {
-            tell_of_clock(world, LeaseEvent::RunsAhead(lasts));
             for node in node.map_or(0..world.shape.machines, |node| node..node + 1) {
                 world.nodes[node].cell.set_pace(|pace| pace.delay = by);
                 plan_end(world, lasts, move |world| {
@@ -500,7 +497,7 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
         }
         Fault::Jump { node, by } => {
             world.nodes[node].time.jump(world.now, by);
-            tell_of_clock(world, LeaseEvent::Jumped(by));
+            transactions::tell_of_clock(world, LeaseEvent::Jumped(by));
         }
         // Keys expire early if two stores have wrong clocks, and `expiry` has chosen its one.
         Fault::WallJump { .. }
@@ -670,11 +667,4 @@ pub(crate) fn plan_slow_disk(world: &mut World) {
 pub(crate) fn inflict(world: &mut World, fault: Fault) -> Result<(), Wrong> {
     world.recorder.tell(0, "fault", format!("{fault:?}"));
     carry_out(world, fault)
-}
-
-/// The reapers of key leases count by their stores' clocks.
-fn tell_of_clock(world: &World, event: LeaseEvent) {
-    if transactions::with_state(world, |state| state.has_reapers) == Some(true) {
-        transactions::tell_checkers(world, TxnEvent::Lease(event));
-    }
 }

@@ -37,10 +37,13 @@ pub enum LeaseEvent {
     },
     /// The monotonic clock of a store has jumped ahead.
     Jumped(Duration),
-    /// A disk is slow for this time. The simulated clock of its store runs ahead meanwhile, by the waits of its
-    /// threads.
+    /// A store's simulated clock is so far ahead, because the waits of all its threads add up. A slow disk does that,
+    /// and so do many syncs at once.
     RunsAhead(Duration),
 }
+
+/// Nearly each turn of a process has a lead up to this one. The checker allows for it without an event.
+pub(crate) const UNTOLD_LEAD: Duration = Duration::from_millis(5);
 
 /// The key of a record. It is built without the product's code.
 pub(crate) fn record(kind: &str, rest: &[u8]) -> Bytes {

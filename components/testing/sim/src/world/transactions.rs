@@ -13,6 +13,7 @@ use crate::node::cell::Life;
 use crate::node::txn::oracle::OwnOracle;
 use crate::node::txn::server::Unattached;
 use crate::node::txn::shared::{State, TxnRun};
+use crate::observation::key_leases::LeaseEvent;
 use crate::observation::{Event, Observation};
 
 /// The part of the world that only a run with transactions has.
@@ -76,6 +77,13 @@ pub(crate) fn is_transactional(world: &World) -> bool {
 
 pub(crate) fn with_state<T>(world: &World, work: impl FnOnce(&mut State) -> T) -> Option<T> {
     world.transactions.as_ref().map(|transactions| work(&mut transactions.shared.state.lock()))
+}
+
+/// The reapers of key leases count by their stores' clocks.
+pub(crate) fn tell_of_clock(world: &World, event: LeaseEvent) {
+    if with_state(world, |state| state.has_reapers) == Some(true) {
+        tell_checkers(world, TxnEvent::Lease(event));
+    }
 }
 
 pub(crate) fn tell_checkers(world: &World, event: TxnEvent) {

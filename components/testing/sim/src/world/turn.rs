@@ -7,11 +7,12 @@ use types::Instant;
 
 use super::happening::Happening;
 use super::wire::{Cargo, Packet};
-use super::{World, Wrong, agent_calls, endings, sending};
+use super::{World, Wrong, agent_calls, endings, sending, transactions};
 use crate::chance::Dice;
 use crate::node::cell::Outgoing;
 use crate::node::due::Due;
 use crate::node::{Endpoint, Part, Process, Running, Turn, draw_cpu};
+use crate::observation::key_leases::{LeaseEvent, UNTOLD_LEAD};
 
 impl World {
     /// Lets a running process do something, and takes up its outputs, its duration and its end.
@@ -31,6 +32,10 @@ impl World {
         let wakes = run_guests(self, at);
         run_tasks(self, at);
         run_hosted(self, at);
+        let lead = self.nodes[at].cell.clock.lead();
+        if lead > UNTOLD_LEAD {
+            transactions::tell_of_clock(self, LeaseEvent::RunsAhead(lead));
+        }
         take_up(self, at)?;
         if let Some((after, life)) = wakes {
             self.plan_by_own_clock(after, at, life, Due::Guests);

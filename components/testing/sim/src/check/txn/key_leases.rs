@@ -13,7 +13,7 @@ use types::{Instant, KeyRange, Timestamp};
 
 use super::history::{History, Moment, Write};
 use crate::check::Violation;
-use crate::observation::key_leases::{DATA, FENCED, LeaseEvent, living, record};
+use crate::observation::key_leases::{DATA, FENCED, LeaseEvent, UNTOLD_LEAD, living, record};
 use crate::observation::txn::TxnEvent;
 
 const NAME: &str = "key-leases";
@@ -33,8 +33,8 @@ pub(super) struct KeyLeases {
     /// The `l/id` of the leases with a credit. Their leader takes each jump of its clock for time (X13).
     on_credit: BTreeSet<Bytes>,
     jumps: Vec<(Instant, Duration)>,
-    /// From when until when a store's clock may have run ahead.
-    leads: Vec<(Instant, Instant)>,
+    /// When a store's clock was ahead, and how far.
+    leads: Vec<(Instant, Duration)>,
 }
 
 impl KeyLeases {
@@ -52,7 +52,7 @@ impl KeyLeases {
             LeaseEvent::Revokes(id) => _ = self.revokes.entry(living(*id)).or_insert(at),
             LeaseEvent::UsesCredit(id) => _ = self.on_credit.insert(living(*id)),
             LeaseEvent::Jumped(by) => self.jumps.push((at, *by)),
-            LeaseEvent::RunsAhead(lasts) => self.leads.push((at, at + *lasts)),
+            LeaseEvent::RunsAhead(by) => self.leads.push((at, *by)),
             LeaseEvent::Holds { name, token } => {
                 if let Some(first) = first_place(history, name.as_bytes(), Timestamp::MAX).filter(|first| first < token)
                 {
@@ -90,9 +90,10 @@ impl KeyLeases {
         }
         let jumps = self.jumps.iter().filter(|(at, _)| (began..=ended).contains(at)).map(|(_, by)| *by);
         let jumped = jumps.filter(|by| *by <= LONGEST_COUNTED_JUMP || self.on_credit.contains(key)).sum();
-        let has_true_clocks = self.leads.iter().all(|(from, until)| *until < began || ended < *from);
+        let leads = self.leads.iter().filter(|(at, _)| (called..=ended).contains(at));
+        let lead = leads.map(|(_, by)| *by).fold(UNTOLD_LEAD, Duration::max);
         // The clock of a store goes at most a tenth too fast.
-        let is_early = has_true_clocks && ended + jumped < called + ttl * 10 / 11;
+        let is_early = ended + jumped + lead < called + ttl * 10 / 11;
         if is_early && self.revokes.get(key).is_none_or(|revoked| *revoked > ended) {
             return Err(format!("{key:?} ends early, at {ended}: it was promised for {ttl:?} from {called}"));
         }

@@ -3,6 +3,7 @@
 mod answers;
 mod isolation;
 mod kept;
+mod key_leases;
 mod others;
 mod versions;
 mod watches;
