@@ -129,6 +129,16 @@ pub fn etcd_range(key: &[u8], range_end: &[u8]) -> KeyRange {
 }
 
 impl Policy {
+    /// Stands in for a server's lost copy. No real policy has rights on at revision 0.
+    pub fn lost() -> Self {
+        Self { enabled: true, ..Self::default() }
+    }
+
+    /// Whether this is [`Policy::lost`].
+    pub fn is_lost(&self) -> bool {
+        self.enabled && self.revision == 0
+    }
+
     /// The bytes of the record.
     pub fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("a policy is plain data").into()

@@ -24,7 +24,7 @@ pub(crate) fn read(dir: &Path) -> Result<Option<(PolicyRecord, Policy)>, PolicyF
     let bytes = match fs::read(dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let is_lost = dir.join(MARK).try_exists().map_err(|error| unusable(dir, error))?;
-            return Ok(is_lost.then(|| (PolicyRecord::default(), Policy { enabled: true, ..Policy::default() })));
+            return Ok(is_lost.then(|| (PolicyRecord::default(), Policy::lost())));
         }
         bytes => bytes.map_err(|error| unusable(dir, error))?,
     };

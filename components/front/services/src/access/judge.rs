@@ -117,8 +117,8 @@ impl Judge {
     /// Finds the caller's rights, and judges nothing yet.
     pub fn access(&self, caller: Caller, call: Uri) -> Access {
         let rules = self.0.rules.borrow();
-        // Such a policy stands in for a lost copy. Its refusals would be final, and false.
-        let is_lost = matches!(rules.policy(), Policy { enabled: true, revision: 0, .. });
+        // Refusals by a lost policy would be final, and false.
+        let is_lost = rules.policy().is_lost();
         let is_served =
             self.0.is_member.load(Ordering::Relaxed) || table::is_served_outside_cluster(caller.port, call.path());
         let can_judge = is_served && !is_lost || caller.port != Port::Etcd && caller.identity.is_store();
@@ -160,5 +160,25 @@ impl Judge {
 
     pub(super) fn audit(&self) -> &Arc<Audit> {
         &self.0.audit
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_open_stream_ends_when_the_server_leaves_its_cluster() {
+        let judge = Judge::new(Security::plain(), observe::discard_logger());
+        judge.set_member(true);
+        let caller = Caller { port: Port::Etcd, identity: rights::Identity::Plain, ..Caller::default() };
+        let mut end = pin!(judge.access(caller, Uri::from_static("/etcdserverpb.Watch/Watch")).revoked(Need::User));
+        assert_eq!(end.as_mut().now_or_never(), None);
+        judge.set_member(false);
+        assert_eq!(end.now_or_never(), Some(Refusal::UnknownPolicy));
     }
 }

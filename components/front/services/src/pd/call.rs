@@ -122,7 +122,7 @@ impl Bridge {
     }
 
     async fn admit(&self, request: &impl RequestMessage) -> Result<ClusterId, Status> {
-        // The id never changes. What the request does next has its own confirmation.
+        // The id never changes, so a deposed leader knows it too.
         let cluster =
             self.look_up(|view| Ok(view.cluster_id())).await.map_err(|error| super::refusal::status(&error))?;
         check_cluster(request, cluster)?;

@@ -71,7 +71,7 @@ impl PolicyKeeper {
             copy = None;
         }
         match &copy {
-            Some(copy) if copy.stamp.revision == 0 => {
+            Some(_) if parts.judge.rules().policy().is_lost() => {
                 warn!(parts.logger, "the file POLICY is lost: the store refuses clients until it has a new copy");
             }
             // Release 0.4 has made no mark. A full disk must not keep the store from starting.
