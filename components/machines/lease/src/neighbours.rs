@@ -43,6 +43,11 @@ impl Timing {
         self.promise_ticks() / 2
     }
 
+    /// In a longer round, nothing that a store sends may keep its followers from campaigning (P8).
+    pub fn mute_ticks(self) -> u32 {
+        2 * self.promise_ticks()
+    }
+
     /// The ticks from one heartbeat to the next.
     pub fn heartbeat_ticks(self) -> u32 {
         (self.election_ticks / 5).max(1)
@@ -185,12 +190,8 @@ impl Neighbours {
     }
 
     /// The heartbeats to send now. `needed` are the other stores on which the regions of this store have members.
-    pub fn heartbeats(&self, needed: &BTreeSet<StoreId>, now: Uptime) -> Vec<(StoreId, LivenessHeartbeat)> {
-        self.heartbeats_for(false, needed, now)
-    }
-
-    /// The same, but with `only_slow` none for a neighbour with a quick disk (P12).
-    pub fn heartbeats_for(
+    /// With `only_slow`, a neighbour with a quick disk gets none (P12).
+    pub fn heartbeats(
         &self,
         only_slow: bool,
         needed: &BTreeSet<StoreId>,
@@ -242,8 +243,9 @@ impl Neighbours {
             return None;
         }
         neighbour.silent_ticks = 0;
+        let grace_ticks = self.grace_ticks();
         // The neighbour's disk may be as slow as ours, and its heartbeats have gaps until it knows of ours (P12).
-        neighbour.excused_for = (self.grace_ticks() / 2).min(2 * self.timing.promise_ticks());
+        neighbour.excused_for = (grace_ticks / 2).min(self.timing.mute_ticks());
         let number = promise.number;
         let lasts = self.timing.promise();
         Some(LivenessResponse {
@@ -253,7 +255,7 @@ impl Neighbours {
             lasts,
             denials: Vec::new(),
             readiness: None,
-            is_slow: self.grace_ticks() > 0,
+            is_slow: grace_ticks > 0,
         })
     }
 

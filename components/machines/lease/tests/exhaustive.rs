@@ -19,7 +19,7 @@ fn process(life: u64) -> Neighbours {
 }
 
 fn heartbeat(from: &Neighbours, to: StoreId, now: Uptime) -> LivenessHeartbeat {
-    from.heartbeats(&BTreeSet::from([to]), now).remove(0).1
+    from.heartbeats(false, &BTreeSet::from([to]), now).remove(0).1
 }
 
 /// A process of X that hears Y all the time.

@@ -75,15 +75,10 @@ impl Liveness {
         self.delays.hung_ticks.load(Ordering::Relaxed) > self.neighbours.timing().stuck_ticks()
     }
 
-    /// In a longer round, nothing that this store sends may keep its followers from campaigning (P8).
-    pub(super) fn mute_ticks(&self) -> u32 {
-        2 * self.neighbours.timing().promise_ticks()
-    }
-
     /// Whether a message must not leave (P8). While the log hangs for long, each client's request would otherwise make
     /// a heartbeat or an append, and each of those would restart the election timers of the followers.
     pub(crate) fn withholds(&self, message: &RegionMessage) -> bool {
-        self.delays.raft_hangs_beyond(self.mute_ticks())
+        self.delays.raft_hangs_beyond(self.neighbours.timing().mute_ticks())
             && message.note.is_none()
             && matches!(message.raft.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend)
     }

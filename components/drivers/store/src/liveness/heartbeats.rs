@@ -32,7 +32,7 @@ impl Liveness {
             // The sweep first: its questions leave with these heartbeats (Q4).
             self.sweep();
             self.send_heartbeats(false);
-        } else if are_due && neighbours.grace_ticks() > 0 && round_ticks <= self.mute_ticks() {
+        } else if are_due && neighbours.grace_ticks() > 0 && round_ticks <= neighbours.timing().mute_ticks() {
             // Otherwise the leases would lapse in each sync. A store with a quick disk shall take the leaders (P12).
             self.send_heartbeats(true);
         }
@@ -51,7 +51,7 @@ impl Liveness {
         needed.extend(self.expiry.switch.missing());
         needed.remove(&from);
         // The clock is read before any heartbeat leaves (P3).
-        for (to, heartbeat) in self.neighbours.heartbeats_for(only_slow, &needed, self.env.clock.uptime()) {
+        for (to, heartbeat) in self.neighbours.heartbeats(only_slow, &needed, self.env.clock.uptime()) {
             let knows_liveness = self.env.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(heartbeat) });
             self.neighbours.set_knows_liveness(to, knows_liveness);
         }
