@@ -101,8 +101,6 @@ struct Inner {
 pub(crate) struct Cell {
     /// The id of a store that takes no liveness heartbeats, like an earlier release; zero for none.
     pub(crate) old_store: AtomicU64,
-    /// A log entry of more bytes may not fit on the disk, although the store keeps its reserve.
-    pub(crate) headroom: AtomicU64,
     /// Its number in the trace, from 1 on.
     pub(crate) number: u64,
     pub(crate) store: StoreId,
@@ -131,7 +129,6 @@ impl Cell {
         let clock = NodeClock::default();
         let wall_clock = clock.wall.clone();
         Arc::new(Self {
-            headroom: AtomicU64::new(u64::MAX),
             number,
             store,
             clock,

@@ -3,15 +3,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use engine::disk::make_room;
 use engine::memory::{MemDisk, MemLogEngine, MemStateEngine};
 use engine::{
-    Durability, Entry, Family, FileReader, HeartbeatAnswer, IngestFile, IterRange, LogBatch, LogEngine, LogOp,
-    LogStatistics, RegionLog, Result, SnapshotMarker, SstWriter, StateBatch, StateEngine, StateIterator, StateRead,
-    StateStatistics, StoreIdent, WriterId,
+    Durability, Entry, Family, FileReader, HeartbeatAnswer, IngestFile, IterRange, LogBatch, LogEngine, LogStatistics,
+    RegionLog, Result, SnapshotMarker, SstWriter, StateBatch, StateEngine, StateIterator, StateRead, StateStatistics,
+    StoreIdent, WriterId,
 };
 use snapshot::MemoryFiles;
 use store::Engines;
@@ -58,14 +57,6 @@ impl LogEngine for WatchedLog {
                 self.life.observe(|| Event::LogWritten { batch: seen, durability });
             }
             Err(_) => {
-                let headroom = self.life.cell.headroom.load(Ordering::Relaxed);
-                let is_oversized = |op: &LogOp| match op {
-                    LogOp::Append { entries, .. } => entries.iter().any(|entry| entry.data.len() as u64 > headroom),
-                    _ => false,
-                };
-                if seen.ops.iter().any(is_oversized) {
-                    self.life.cell.expect_faults();
-                }
                 self.life.note(LOG_WRITE_FAILED, &numbers);
                 self.life.observe(|| Event::LogWriteFailed { batch: seen });
             }

@@ -132,7 +132,6 @@ impl World {
             let disk = MemDisk::new(shape.disk);
             if part == Part::Store {
                 disk.set_capacity(shape.disk_bytes);
-                cell.headroom.store(shape.headroom(), Ordering::Relaxed);
             }
             Node {
                 part,
