@@ -98,6 +98,15 @@ impl Reserve {
     pub fn real(&self, capacity: u64) -> u64 {
         self.of(capacity) / 4
     }
+
+    /// The bytes that a running store can write on a disk of this size that has just become
+    /// [spent](DiskUsage::Spent), but not more than this disk has left. Without a reserve there is no limit.
+    pub fn headroom(&self, space: DiskSpace) -> u64 {
+        match self.of(space.capacity) {
+            0 => u64::MAX,
+            usual => spent_below(usual).saturating_sub(self.real(space.capacity)).min(space.available),
+        }
+    }
 }
 
 /// What a store may still write, by the space on its disk.
@@ -176,6 +185,13 @@ mod tests {
         let for_entries = |free, backlog| Reserve::default().for_entries(4_000, free, backlog);
         assert_eq!([1_000, 400, 150, 0].map(|free| for_entries(free, 0)), [850, 250, 0, 0]);
         assert_eq!([1_060, 910].map(|free| for_entries(free, 760)), [150, 0]);
+    }
+
+    #[test]
+    fn the_headroom_lies_between_a_spent_disk_and_its_real_reserve() {
+        let space = |available| DiskSpace { capacity: 8_000, available };
+        assert_eq!([5_000, 100, 7].map(|available| Reserve::default().headroom(space(available))), [100, 100, 7]);
+        assert_eq!(Reserve::NONE.headroom(space(7)), u64::MAX);
     }
 
     #[test]

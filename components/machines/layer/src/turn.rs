@@ -93,6 +93,17 @@ pub trait Caller {
     fn max_entry_bytes(&self) -> usize {
         MAX_ENTRY_BYTES
     }
+    /// See [`Turn::max_gc_bytes`].
+    fn max_gc_bytes(&self) -> u64 {
+        u64::MAX
+    }
+    /// See [`Turn::admit_gc`].
+    ///
+    /// # Errors
+    /// The time of the next attempt.
+    fn admit_gc(&self, _bytes: u64) -> Result<(), Instant> {
+        Ok(())
+    }
     /// See [`Turn::may_keep`].
     fn may_keep(&self) -> bool {
         true
@@ -173,6 +184,20 @@ impl<'a> Turn<'a> {
     /// follows a setting.
     pub fn max_batch_bytes(&self) -> usize {
         self.caller.max_entry_bytes().saturating_sub(ENTRY_FRAME_BYTES)
+    }
+
+    /// A batch that collects garbage should end at so many bytes of keys, so that it fits on a full disk (D18).
+    pub fn max_gc_bytes(&self) -> u64 {
+        self.caller.max_gc_bytes()
+    }
+
+    /// Asks whether such a batch may be written now, and counts it. Deletes take space before they free any, so the
+    /// store throttles them while a disk has very little left.
+    ///
+    /// # Errors
+    /// The time of the next attempt, for [`Step::Wait`](crate::Step::Wait).
+    pub fn admit_gc(&self, bytes: u64) -> Result<(), Instant> {
+        self.caller.admit_gc(bytes)
     }
 
     /// Whether this evaluation may keep a change of its latched rows only in the layer's memory. After a yes, the store

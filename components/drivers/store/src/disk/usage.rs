@@ -182,6 +182,7 @@ impl DiskWatch {
             (last.status, last.for_entries) = (DiskStatus::default(), u64::MAX);
             self.allowance.store(u64::MAX, Ordering::Release);
             self.free.store(u64::MAX, Ordering::Release);
+            self.env.deletes.set_headroom(u64::MAX);
             return self.enter(DiskUsage::Ample, last.status, 0);
         };
         // A compaction that has begun cannot be held back, so new data must leave its space free.
@@ -193,6 +194,11 @@ impl DiskWatch {
         // A running store cannot use the bytes for its next start, so they count like data.
         let free = available.saturating_add(reserved).saturating_sub(for_start);
         let usage = self.found().next(free, kept_back);
+        self.env.deletes.set_headroom(reserve.headroom(DiskSpace { capacity, available }));
+        // Not only when it is spent: flushes and compactions write the tombstones again, long after the log has them.
+        if usage != DiskUsage::Ample {
+            self.env.deletes.note_full_disk(self.env.clock.now());
+        }
         let for_data = free.saturating_sub(kept_back);
         let is_full = usage != DiskUsage::Ample;
         last.status = DiskStatus { capacity, available: if is_full { 0 } else { for_data }, is_full };

@@ -3,6 +3,7 @@
 //! Every other part holds the [`Env`]. It knows no region and no queue, and its open fields never change.
 
 pub mod carrier;
+mod delete_throttle;
 mod engines;
 pub mod ids;
 mod kind;
@@ -31,6 +32,7 @@ use self::status::Status;
 use self::taps::Taps;
 use crate::config::StoreConfig;
 
+pub(crate) use self::delete_throttle::DeleteThrottle;
 pub use self::engines::Engines;
 pub use self::outside::{Outbox, RegionView, StoreEnv, StoreObserver};
 pub(crate) use self::panic::catch;
@@ -54,6 +56,7 @@ pub(crate) struct Env {
     pub(crate) watchers: Watchers,
     pub(crate) taps: Taps,
     pub(crate) sweeps: Arc<apply::Sweeps>,
+    pub(crate) deletes: DeleteThrottle,
     split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
 }
 
@@ -86,6 +89,7 @@ impl Env {
             watchers: Watchers::new(),
             taps: Taps::default(),
             sweeps: Arc::default(),
+            deletes: DeleteThrottle::new(),
             split_ids,
         }
     }

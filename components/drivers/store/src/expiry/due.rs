@@ -21,24 +21,36 @@ const KEY_OVERHEAD_BYTES: u64 = 4;
 pub(crate) struct DueKeys {
     pub(crate) now_ms: u64,
     keys: Vec<Bytes>,
-    free_bytes: u64,
+    bytes: u64,
+    max_bytes: u64,
 }
 
 impl DueKeys {
     pub(crate) fn new(env: &Env, now_ms: u64) -> Self {
-        Self { now_ms, keys: Vec::new(), free_bytes: MAX_BYTES.min(env.config.region.max_entry_bytes / 2) }
+        let max_bytes = MAX_BYTES.min(env.config.region.max_entry_bytes / 2).min(env.deletes.max_bytes());
+        Self { now_ms, keys: Vec::new(), bytes: 0, max_bytes }
     }
 
     /// Adds a key. False if the entry has no room for it; the first key always fits.
     #[must_use]
     pub(crate) fn add(&mut self, key: &[u8]) -> bool {
         let bytes = key.len() as u64 + KEY_OVERHEAD_BYTES;
-        let fits = self.is_empty() || self.keys.len() < MAX_KEYS && bytes <= self.free_bytes;
+        let fits = self.is_empty() || self.keys.len() < MAX_KEYS && self.bytes + bytes <= self.max_bytes;
         if fits {
-            self.free_bytes = self.free_bytes.saturating_sub(bytes);
+            self.bytes += bytes;
             self.keys.push(Bytes::copy_from_slice(key));
         }
         fits
+    }
+
+    /// Whether the keys may be deleted now (D18). The throttle then counts them.
+    #[must_use]
+    pub(crate) fn admit(&self, env: &Env) -> bool {
+        env.deletes.admit(self.bytes, env.clock.now()).is_ok()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.keys.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

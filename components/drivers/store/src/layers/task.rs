@@ -21,7 +21,7 @@ use super::sleeper::Sleeper;
 use super::tenure::TenureState;
 use super::work::Work;
 use super::{Admission, Layers};
-use crate::env::metrics;
+use crate::env::{DeleteThrottle, metrics};
 use crate::reads::AnswerRoom;
 use crate::regions::RequestKind;
 
@@ -339,6 +339,7 @@ impl Holding {
             tenure,
             is_counted: &task.is_counted,
             sweeps: &layers.env.sweeps,
+            deletes: &layers.env.deletes,
         };
         match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
             Ok(Step::Write(batch, answer)) if !batch.is_empty() => self.propose(layers, batch, answer.is_some()),
@@ -494,6 +495,7 @@ struct Slice<'a> {
     tenure: &'a TenureState<Claiming>,
     is_counted: &'a Cell<bool>,
     sweeps: &'a Sweeps,
+    deletes: &'a DeleteThrottle,
 }
 
 impl Caller for Slice<'_> {
@@ -520,6 +522,14 @@ impl Caller for Slice<'_> {
 
     fn max_entry_bytes(&self) -> usize {
         self.max_entry_bytes
+    }
+
+    fn max_gc_bytes(&self) -> u64 {
+        self.deletes.max_bytes()
+    }
+
+    fn admit_gc(&self, bytes: u64) -> Result<(), Instant> {
+        self.deletes.admit(bytes, self.now)
     }
 
     fn may_keep(&self) -> bool {

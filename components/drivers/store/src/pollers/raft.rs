@@ -198,6 +198,9 @@ impl RaftPoller {
     /// Gives a region an input that may be an append. All regions share the disk's space for entries, and one round may
     /// bring more (D18).
     fn take_from_mailbox(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
+        if matches!(&input, Input::Message(message) if message.is_disk_full) {
+            self.env.deletes.note_full_disk(self.env.clock.now());
+        }
         let message = match &input {
             Input::Message(message) if !message.raft.entries.is_empty() => message,
             _ => return self.take(actor, input),

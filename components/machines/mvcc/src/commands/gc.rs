@@ -7,7 +7,7 @@
 //! The rows of the etcd port are collected at the history point. Their versions between both points are measured (E15).
 
 use bytes::Bytes;
-use layer::{Step, WriteBatch};
+use layer::{Step, Turn, WriteBatch};
 use proto::txn::{RegionGcRequest, RegionGcResponse};
 use types::{ColumnFamily, KeyRange, Timestamp, planted};
 
@@ -20,7 +20,7 @@ use crate::versions::{parts, pass};
 /// The bounds of one batch.
 const BATCH_ROWS: usize = 256;
 const BATCH_KEYS: usize = 1024;
-const BATCH_BYTES: usize = 256 << 10;
+const BATCH_BYTES: u64 = 256 << 10;
 /// A request ends at the first row after so many bytes were read.
 const REQUEST_BYTES: u64 = 1 << 20;
 /// A request ends within a row after so many batches. The next request then passes the deleted keys of the row again.
@@ -97,7 +97,7 @@ impl Row {
 struct Garbage {
     batch: WriteBatch,
     rows: Vec<Bytes>,
-    bytes: usize,
+    bytes: u64,
 }
 
 impl Garbage {
@@ -105,12 +105,14 @@ impl Garbage {
         if self.rows.last() != Some(row) {
             self.rows.push(row.clone());
         }
-        self.bytes += key.len();
+        self.bytes += key.len() as u64;
         self.batch.delete(family, key);
     }
 
-    fn is_full(&self) -> bool {
-        self.rows.len() >= BATCH_ROWS || self.batch.mutations.len() >= BATCH_KEYS || self.bytes >= BATCH_BYTES
+    fn is_full(&self, turn: &Turn<'_>) -> bool {
+        self.rows.len() >= BATCH_ROWS
+            || self.batch.mutations.len() >= BATCH_KEYS
+            || self.bytes >= turn.max_gc_bytes().clamp(1, BATCH_BYTES)
     }
 }
 
@@ -126,7 +128,7 @@ impl GcPass {
         self.response.deleted_keys += deleted_keys;
         context.mvcc.metrics().swept_keys.inc_by(deleted_keys);
         if self.is_full {
-            return Ok(self.delete());
+            return Ok(self.delete(context.turn));
         }
         if self.is_over {
             return Ok(self.answer());
@@ -148,7 +150,7 @@ impl GcPass {
             return Ok(Step::More);
         }
         self.search(context)?;
-        self.is_full = !self.garbage.rows.is_empty() && (self.is_over || self.garbage.is_full());
+        self.is_full = !self.garbage.rows.is_empty() && (self.is_over || self.garbage.is_full(context.turn));
         Ok(match (self.is_full, self.is_over) {
             (true, _) => Step::Again,
             (false, true) => self.answer(),
@@ -182,7 +184,7 @@ impl GcPass {
                 (self.is_over, self.response.next_row) = (true, Some(Bytes::copy_from_slice(row)));
                 return Ok(());
             }
-            if self.garbage.is_full() || context.turn.is_slice_over() {
+            if self.garbage.is_full(context.turn) || context.turn.is_slice_over() {
                 self.position = Some(Bytes::copy_from_slice(stored));
                 return Ok(());
             }
@@ -222,7 +224,12 @@ impl GcPass {
         }
     }
 
-    fn delete(&mut self) -> Step<RegionGcResponse> {
+    fn delete(&mut self, turn: &Turn<'_>) -> Step<RegionGcResponse> {
+        if let Err(until) = turn.admit_gc(self.garbage.bytes) {
+            // The request ends after this batch: many such waits would outlast its deadline.
+            self.batches = REQUEST_BATCHES;
+            return Step::Wait(until);
+        }
         let batch = std::mem::take(&mut self.garbage).batch;
         self.is_full = false;
         self.batches += 1;

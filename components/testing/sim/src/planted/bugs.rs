@@ -217,6 +217,12 @@ bugs! {
     rollbacks_on_a_spent_disk: "frees-when-spent", "T8", Calm in disks_fill_up,
         "A disk without a reserve takes ever more rollbacks.",
         &[("scene", "a spent disk must refuse")];
+    large_deletes_on_a_spent_disk: "deletes-in-large-batches", "D18", Calm in gc_runs_on_spent_disks,
+        "One batch of the GC is larger than the rest of the disk.",
+        &[("opening", "on a sound disk")];
+    fast_deletes_on_a_spent_disk: "deletes-at-full-speed", "D18", Calm in gc_runs_beside_spent_followers,
+        "Small batches of the GC fill the rest of a follower's disk before a flush frees any space.",
+        &[("opening", "on a sound disk")];
     a_store_that_decides_the_kind: "store-decides-kind", "T21", Calm in two_kinds_race,
         "A store of an open cluster takes the kind of its first client without a question to the coordinator.",
         &[("kinds", "")];

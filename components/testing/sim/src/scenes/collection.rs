@@ -2,15 +2,19 @@
 
 use std::time::Duration;
 
-use proto::kvrpcpb::Op;
+use engine::Reserve;
+use proto::kvrpcpb::{Op, PrewriteRequest};
 use proto::txn::RegionGcRequest;
 use types::Timestamp;
 
-use super::requests::{EXPIRY, commit, get, one_phase, one_phase_of, prewrite};
+use super::requests::{EXPIRY, commit, get, mutation, one_phase, one_phase_of, prewrite};
 use super::stage::{Played, StagedCluster, require};
-use crate::check::txn::{TxnEvent, garbage};
+use crate::check::txn::{TxnEvent, garbage, value_of};
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// The reserve of each disk in [`gc_beside_full_disks`].
+const KEPT_BACK: u64 = 256 << 10;
 
 /// Of [`walks_follow_each_other`]. A resolve-locks pass is due at two life times, and a store looks after each quarter.
 pub(super) const LIFE_TIME: Duration = Duration::from_secs(4);
@@ -106,4 +110,50 @@ pub(super) fn a_reader_takes_long(stage: &mut StagedCluster<'_>) -> Played {
     stage.put("first")?;
     (0..16).try_for_each(|_| stage.read(&reader, "first").and_then(|()| stage.pass(SECOND / 2)))?;
     stage.commit(reader).map(drop)
+}
+
+/// GC must delete twice as many bytes of keys as the leader's disk can still write.
+pub(super) fn gc_runs_on_spent_disks(stage: &mut StagedCluster<'_>) -> Played {
+    gc_beside_full_disks(stage, &[0, 1, 2], KEPT_BACK / 8)
+}
+
+/// The same at both followers, while the leader has free space.
+pub(super) fn gc_runs_beside_spent_followers(stage: &mut StagedCluster<'_>) -> Played {
+    gc_beside_full_disks(stage, &[0, 1], KEPT_BACK / 8)
+}
+
+/// The deletes would fit here. But a real engine writes them several times, so the throttle must be on already.
+pub(super) fn gc_slows_down_before_a_disk_is_spent(stage: &mut StagedCluster<'_>) -> Played {
+    gc_beside_full_disks(stage, &[0, 1, 2], KEPT_BACK * 3 / 4)
+}
+
+fn gc_beside_full_disks(stage: &mut StagedCluster<'_>, full: &[usize], free: u64) -> Played {
+    let long_key = std::str::from_utf8(&[b'a'; 1000]).expect("it is ASCII");
+    let config = &mut stage.simulation.world.shape.store;
+    config.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    config.region.compact_bytes = 16 << 10;
+    stage.open()?;
+    // The reserve is at most the whole disk, so the disk must hold much other data.
+    let start_ts = stage.timestamp()?;
+    let mutations = vec![mutation(Op::Put, "x", value_of(&[start_ts], KEPT_BACK as usize))];
+    stage.send(PrewriteRequest { mutations, ..one_phase("x", start_ts) })?;
+    (0..64).try_for_each(|_| stage.put(long_key))?;
+    stage.resolve_locks()?;
+    stage.lead("a", 2)?;
+    stage.put("b")?;
+    // The logs of these writes must go first. Otherwise their space would come free for the deletes.
+    stage.pass(5 * SECOND)?;
+    stage.flush()?;
+    stage.pass(2 * SECOND)?;
+    for (at, node) in stage.simulation.world.nodes.iter().enumerate().take(3) {
+        let free = if full.contains(&at) { free } else { 4 * KEPT_BACK };
+        node.disk.set_capacity(node.disk.used_bytes() + free);
+    }
+    stage.pass(2 * SECOND)?;
+    let mut deleted_keys = stage.send(RegionGcRequest::default())?.deleted_keys;
+    require(deleted_keys < 8, "the first request must end after a few batches", deleted_keys)?;
+    for _ in 0..64 {
+        deleted_keys += stage.send(RegionGcRequest::default())?.deleted_keys;
+    }
+    require(deleted_keys == 63, "GC must delete all old versions", deleted_keys)
 }

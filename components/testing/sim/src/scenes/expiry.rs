@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use apply::build;
 use bytes::Bytes;
-use engine::{Family, ends};
+use engine::{Family, Reserve, ends};
 use node::serve::{Request, Response};
 use store::{Query, TtlState};
 use types::{ColumnFamily, CommandOutput};
@@ -60,6 +60,30 @@ pub(super) fn the_clocks_of_the_others_come_late(stage: &mut StagedCluster<'_>) 
     let pairs = stage.simulation.world.nodes[0].disk.peek_state();
     let end = pairs.iter().find(|(family, ..)| *family == Family::Expiry).and_then(|(.., end)| ends::decode(end).ok());
     require(end >= Some(earliest_ms), &format!("the key must not end before {earliest_ms}"), end)
+}
+
+/// The due keys have twice as many bytes as the disks can still write. A pass and a reader both want them deleted.
+pub(super) fn keys_expire_on_spent_disks(stage: &mut StagedCluster<'_>) -> Played {
+    const KEPT_BACK: u64 = 256 << 10;
+    let config = &mut stage.simulation.world.shape.store;
+    config.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    config.region.compact_bytes = 16 << 10;
+    stage.open_with_ttl()?;
+    // The reserve is at most the whole disk, so the disk must hold much other data.
+    stage.raw(Request::Write(build::batch(vec![build::put(FAMILY, "b", vec![0; KEPT_BACK as usize])])))?;
+    let keys: Vec<Bytes> = (0..128).map(|number| format!("a{number:0500}").into()).collect();
+    let puts = keys.iter().map(|key| build::put(FAMILY, key.clone(), "old")).collect();
+    stage.raw(Request::Write(build::with_ttls(build::batch(puts), vec![10_000; keys.len()])))?;
+    stage.pass(Duration::from_secs(5))?;
+    stage.flush()?;
+    stage.leave_free(KEPT_BACK / 8)?;
+    for _ in 0..60 {
+        stage.begin_raw(Request::Read(Query::MultiGet { family: FAMILY, keys: keys.clone() }))?;
+        stage.pass(Duration::from_secs(1))?;
+    }
+    let pairs = stage.simulation.world.nodes[0].disk.peek_state();
+    let left = pairs.iter().filter(|(family, ..)| *family == Family::Expiry).count();
+    require(left == 0, "all due keys must go", left)
 }
 
 fn put(key: &'static str, value: &'static str, ttl_ms: u64) -> Request {
